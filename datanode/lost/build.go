@@ -13,24 +13,30 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A node that comes back with entries that the cluster hasn't makes a list of the keys that these have changed, with their last values.
-// The log's tail from the fork on names exactly them. The values are not read from the log, where a change of a large collection has a few rows of
-// it, nor from the rows that are served, since a replica may hold entries that it has never shown: a save has both, and is opened beside the store.
+// A node that rejoins with entries that the primary lacks builds a list of the keys that those entries changed, with
+// their last values. The log after the fork (the last entry that both nodes have) names exactly these keys. The values
+// can't come from the log, which has only the changed rows of a large collection. They can't come from the live store
+// either, because a replica may have entries that it never applied. They come from a save that includes the whole log,
+// which is opened as a second store:
 //
-//   - The save is made first, as before every such replacement (preserve.go). It has all, and costs no room while the node uses the same files.
-//   - The list is made from it, and gets its name when it is fsynced. Then the save goes, which else would hold on to a copy of all data.
-//   - The save stays where the list hasn't all: of functions, of values beyond valueMax, of keys beyond keysMax, and where the fork isn't known.
-//   - Only then are the entries cut, or a full sync begins. A process that ends in between finds what the last one has done by the names.
+//   - The save is made first (preserve.go). It takes no extra space while the live store uses the same files.
+//   - The list is built from the save, fsynced, and renamed to its final name. Then the save is removed, because it
+//     would otherwise retain a copy of all data.
+//   - The save stays if the list is incomplete: for functions, for values above valueMax, for more than listKeysMax
+//     keys, and if the fork is unknown.
+//   - Only then is the log truncated or the full sync started. After a crash in between, the directory names tell the
+//     next process which steps are done.
 //
-// On a full disk the node waits for room with the data that it has, as it would for the full sync, which needs far more.
+// On a full disk the node keeps its data and waits for space, as it would for the full sync, which needs far more.
 const (
 	lostPrefix = "lost-"
 
-	listKeysMax = 2 << 20 // keys: what has to be remembered of each while the list is made takes some 50 bytes
+	listKeysMax = 2 << 20 // The most keys in a list. Building a list takes about 50 bytes of memory per key.
 	valueMax    = 512 << 20
 )
 
-// keyID stands for a key while a list is made. Two keys must not have the same one, so the hash is not enough.
+// keyID identifies a key while a list is built. It adds a CRC to the 64-bit hash, because a collision would drop a key
+// from the list.
 type keyID struct {
 	hash uint64
 	sum  uint32
@@ -38,15 +44,15 @@ type keyID struct {
 
 func keyIDOf(e store.Edit) keyID { return keyID{e.Hash(), replog.Checksum(e.Key)} }
 
-// tail is what a node's log has behind the fork.
+// tail summarizes the part of this node's log after the fork.
 type tail struct {
 	fork       Position
-	last       uint64           // of the log
-	lastChange map[keyID]uint64 // the last entry that has changed each key
-	truncated  bool             // the list can't have all keys
+	last       uint64           // The last index in the log.
+	lastChange map[keyID]uint64 // The index of the last entry that changed each key.
+	truncated  bool             // Whether the list will be incomplete.
 }
 
-// tailOf reads a store's log from the fork on.
+// tailOf reads the log of s after the fork, and finds the last change of each key.
 func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
 	shown := s.Applied().Index
@@ -55,7 +61,7 @@ func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 			return true
 		}
 		if edit.Whole && e.Index > shown {
-			t.truncated = true // the databases' places are those of what is shown
+			t.truncated = true // Later keys may get the wrong database number, because the mapping reflects only applied entries.
 		}
 		k := keyIDOf(edit)
 		if _, had := t.lastChange[k]; !had && len(t.lastChange) >= listKeysMax {
@@ -68,7 +74,8 @@ func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	return t, err
 }
 
-// buildList makes a list of what a save has of the tail, and says whether it has all of that.
+// buildList builds the list called name from the keys in t and their values in the save called saved. whole reports
+// whether the list holds every lost write, so that the save is no longer needed.
 func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about Summary, whole bool, err error) {
 	if err := m.cfg.Saves.Claim(); err != nil {
 		return about, false, err
@@ -82,13 +89,13 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	o := m.cfg.Options(m.cfg.Saves.Path(saved))
 	o.RowCacheBytes = 1 << 20
 	var broken error
-	o.Fatal = func(err error) { broken = errors.Join(broken, err) } // it is no trouble of the store that is served
+	o.Fatal = func(err error) { broken = errors.Join(broken, err) } // A failure of this second store must not end the process.
 	whole = !t.truncated
 	err = store.Inspect(o, func(from *store.Store) error {
 		var failed error
 		err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 			if edit.Namespace == 0 || t.lastChange[keyIDOf(edit)] != e.Index {
-				return true // the mark behind each entry, or a later entry has changed the key again
+				return true // Skip the end-of-entry marker, and keys that a later entry changes again.
 			}
 			delete(t.lastChange, keyIDOf(edit))
 			var all bool
@@ -114,7 +121,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	return about, whole, diskfile.SyncDir(m.cfg.FS, m.cfg.FS.PathDir(temp))
 }
 
-// addKey adds a key as the node had it at last.
+// addKey adds a key to the list, with its value in the store from. all is false if the list can't hold the value.
 func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit store.Edit) (all bool, err error) {
 	k := Key{Namespace: edit.Namespace, DB: edit.DB, Name: edit.Key, What: Written, Index: e.Index, TimeMS: e.TimeMS}
 	if edit.Whole {
@@ -122,7 +129,7 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 		return true, w.Add(&k, edit.Hash())
 	}
 	defer func() {
-		if r := recover(); r != nil { // which is how a read of damaged rows ends
+		if r := recover(); r != nil { // The store panics when it reads damaged rows.
 			err = fmt.Errorf("read a lost write of namespace %d: %w: %v", edit.Namespace, store.ErrDamage, r)
 		}
 	}()
@@ -137,13 +144,14 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 	return k.What == Removed || len(value) > 0, w.Add(&k, edit.Hash())
 }
 
-// preserveAsList has what only this node has in a list. It returns false where a save of all has to do, which is made then.
+// preserveAsList preserves the writes that only this node has as a list. It returns false if no list can be built, for
+// example because the fork is unknown. The caller then makes a save instead.
 func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	m.setListing(&saved)
 	defer m.setListing(nil)
 	about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
-	if err == nil { // the last process ended before the data was replaced
+	if err == nil { // An earlier attempt built the list, but ended before the data was replaced.
 		return true, m.dropSourceSave(about, saved)
 	}
 	if m.cfg.Values == nil {
@@ -168,7 +176,8 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	return true, m.preserveTail(ctx, s, t, suffix, reason)
 }
 
-// preserveTail has a list of what the tail has changed, or, where that can't be made, a save of all.
+// preserveTail makes a save, and builds from it the list of the keys that the tail changed. If building fails for a
+// reason that a retry won't fix, the save alone preserves the writes.
 func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suffix, reason string) error {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	if _, err := m.saveOnce(ctx, s, saved); err != nil {
@@ -188,7 +197,7 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 	return m.dropSourceSave(about, saved)
 }
 
-// dropSourceSave removes the save that a list was made from, unless it has more.
+// dropSourceSave removes the save from which a list was built, unless the list is incomplete.
 func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(saved)); about.Save != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
@@ -200,7 +209,7 @@ func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	return m.cfg.Saves.Remove(saved)
 }
 
-// formatCounts says how many keys of a list are of which namespace: "acme=200 shop=54".
+// formatCounts formats a list's number of keys per namespace, such as "acme=200 shop=54".
 func (m *Manager) formatCounts(about Summary) string {
 	const most = 8
 	var b strings.Builder

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// editsChunk is how many keys one message of Edits has at most.
+// editsChunk is the maximum number of keys and databases in one message of the Edits stream.
 const editsChunk = 8192
 
 // EntryChecksum returns the checksum of an entry in a store's log, or nil if the log doesn't have it. An unreadable
@@ -29,8 +29,9 @@ func EntryChecksum(ctx context.Context, s *store.Store, index uint64) *uint32 {
 	return sum
 }
 
-// MatchEntry says what this store's log has in the place of another log's entry. Two logs of a group have a common beginning, and differ in all that
-// follows it; so an entry that is the same means that all before it are.
+// MatchEntry reports whether the log of s has the same entry as another log, given that entry's index and checksum. Two
+// logs of a group share a prefix and differ in everything after it, so a matching entry means that all earlier entries
+// match too.
 func MatchEntry(ctx context.Context, s *store.Store, index uint64, sum uint32) atollpb.Known {
 	if index > s.Log().State().Last {
 		return atollpb.Known_KNOWN_OTHER
@@ -52,7 +53,7 @@ func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStrea
 		return err
 	}
 	part := &atollpb.EditsResponse{ToIndex: r.GetAfterIndex(), ToSum: r.GetAfterSum()}
-	last := s.Log().State().Last // it may never end otherwise
+	last := s.Log().State().Last // Fix the end now, or continuous writes could keep the stream open forever.
 	var sent error
 	err := eachEdit(stream.Context(), s, r.GetAfterIndex(), last, func(e *replog.Entry, sum uint32, edit store.Edit) bool {
 		part.ToIndex, part.ToSum = e.Index, sum
@@ -74,8 +75,8 @@ func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStrea
 	return stream.Send(part)
 }
 
-// eachEdit calls yield for all that the entries behind after, up to last, have changed; once more for each entry, with no edit, when that is through.
-// The sum is that of the entry's body.
+// eachEdit calls yield for every key or database that the entries in (after, last] changed. After each entry it calls
+// yield once more with a zero Edit. sum is the checksum of the entry's body.
 func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield func(e *replog.Entry, sum uint32, edit store.Edit) bool) error {
 	r, err := s.Log().NewReader(after + 1)
 	if err != nil {
@@ -121,7 +122,8 @@ func (m *Manager) dialPrimary() (*primaryClient, error) {
 	return &primaryClient{m, client, primary}, err
 }
 
-// editsSince begins to read what the primary has changed after an entry, and returns what it knows of that.
+// editsSince opens a stream of the keys that the primary has changed after the entry at. It also returns whether the
+// primary's log has that entry. With probe set, the primary sends only that answer.
 func (e *primaryClient) editsSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
@@ -134,10 +136,10 @@ func (e *primaryClient) editsSince(ctx context.Context, at Position, probe bool)
 	return stream, first.GetKnown(), err
 }
 
-// findFork finds the last entry of a store's log that the primary's log has too. ok is false where that can't be told: the primary's log begins
-// later, or its program is of an earlier version.
+// findFork finds the last entry that the log of s shares with the primary's log, by binary search. ok is false if the
+// entry can't be determined, because it is no longer in both logs or the primary runs an earlier release.
 func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Position, ok bool, err error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the streams
+	ctx, cancel := context.WithCancel(ctx) // Closes the probe streams.
 	defer cancel()
 	st := s.Log().State()
 	places := make(map[uint64]Position)
@@ -151,7 +153,7 @@ func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Positi
 		_, k, err = e.editsSince(ctx, places[index], true)
 		return k
 	}
-	first := max(st.First, 1) - 1 // the log knows the checksum of the entry before its first
+	first := max(st.First, 1) - 1 // A log also knows the checksum of the entry before its first.
 	n := sort.Search(int(st.Last-first), func(i int) bool { return known(st.Last-uint64(i)) != atollpb.Known_KNOWN_OTHER })
 	index := st.Last - uint64(n)
 	ok = known(index) == atollpb.Known_KNOWN_SAME

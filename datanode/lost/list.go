@@ -15,29 +15,29 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// State is what is known of a key in the cluster since the fork.
+// State says what has happened to a listed key in the cluster since the write was lost.
 type State uint8
 
-// The numbers are part of the format.
+// These numbers are stored on disk, and must not change.
 const (
-	Unchanged State = 0 // it can be written back
+	Unchanged State = 0 // No client has changed the key, so it can be written back.
 	Changed   State = 1
-	Unknown   State = 2 // the cluster's log no longer tells
-	Restored  State = 3 // the cluster has what the list has
+	Unknown   State = 2 // The primary's log no longer reaches back far enough to tell.
+	Restored  State = 3 // The cluster has the listed value again.
 )
 
-// String is the state's name in the API.
+// String returns the state's name in the API.
 func (s State) String() string {
 	return [...]string{"unchanged", "changed", "unknown", "restored"}[min(s, Restored)]
 }
 
-// ErrDamage says that a list isn't what was written.
+// ErrDamage means that a list's files are corrupt.
 var ErrDamage = errors.New("the list of lost writes is damaged")
 
-// List is a list that was made. It is for one goroutine.
+// List is an opened list of lost writes. It is not safe for concurrent use.
 type List struct {
 	About Summary
-	// Seen is the last entry of the cluster's log that the states know of.
+	// Seen is the last entry of the primary's log that the keys' states reflect.
 	Seen Position
 
 	fs     vfs.FS
@@ -47,7 +47,7 @@ type List struct {
 	file   vfs.File
 }
 
-// Read returns what a list is about.
+// Read returns the summary of the list in dir, without opening its other files.
 func Read(fs vfs.FS, dir string) (a Summary, err error) {
 	b, err := diskfile.Read(fs, fs.PathJoin(dir, listFile))
 	if err != nil {
@@ -62,7 +62,7 @@ func Read(fs vfs.FS, dir string) (a Summary, err error) {
 	return a, nil
 }
 
-// Open opens a list. Close ends that.
+// Open opens the list in dir. The caller must close it.
 func Open(fs vfs.FS, dir string) (*List, error) {
 	l := &List{fs: fs, dir: dir}
 	var err error
@@ -82,7 +82,8 @@ func Open(fs vfs.FS, dir string) (*List, error) {
 	return l, err
 }
 
-// readState begins anew where there is no state, or a broken one: what it told can be found out again.
+// readState loads the keys' states. If the file is missing or damaged, all keys start as Unchanged at the fork, and the
+// next refresh recomputes their states.
 func (l *List) readState() error {
 	l.Seen, l.states = l.About.Fork, make([]byte, l.Len())
 	b, err := readChecked(l.fs, l.fs.PathJoin(l.dir, stateFile))
@@ -98,7 +99,7 @@ func (l *List) readState() error {
 
 const positionBytes = 8 + 4
 
-// Save stores the states, so that a crash leaves the old or the new ones.
+// Save writes the keys' states and Seen to disk atomically.
 func (l *List) Save() error {
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, positionBytes+len(l.states)+4), l.Seen.Index)
 	b = append(binary.LittleEndian.AppendUint32(b, l.Seen.Sum), l.states...)
@@ -109,19 +110,19 @@ func (l *List) Save() error {
 // Close closes the list's file.
 func (l *List) Close() error { return l.file.Close() }
 
-// Len returns how many keys there are.
+// Len returns the number of keys in the list.
 func (l *List) Len() int { return len(l.index) / indexEntry }
 
-// Hash returns the hash of a key.
+// Hash returns the hash of key i.
 func (l *List) Hash(i int) uint64 { return binary.LittleEndian.Uint64(l.index[i*indexEntry+8:]) }
 
-// State returns what is known of a key.
+// State returns the state of key i.
 func (l *List) State(i int) State { return State(l.states[i]) }
 
-// Set notes what is known of a key. Save stores it.
+// Set changes the state of key i in memory. Save persists it.
 func (l *List) Set(i int, s State) { l.states[i] = byte(s) }
 
-// Count returns how many keys have a state.
+// Count returns the number of keys in state s.
 func (l *List) Count(s State) (n int) {
 	for _, have := range l.states {
 		if State(have) == s {
@@ -131,7 +132,7 @@ func (l *List) Count(s State) (n int) {
 	return n
 }
 
-// Mark sets the state of the keys that are unchanged so far, and whose hash is one of a set.
+// Mark gives state s to each Unchanged key for whose hash in returns true.
 func (l *List) Mark(s State, in func(hash uint64) bool) {
 	for i := range l.states {
 		if State(l.states[i]) == Unchanged && in(l.Hash(i)) {
@@ -140,7 +141,7 @@ func (l *List) Mark(s State, in func(hash uint64) bool) {
 	}
 }
 
-// Hashes returns the hashes of the keys that are unchanged so far, ascending.
+// Hashes returns the hashes of the Unchanged keys, ascending.
 func (l *List) Hashes() []uint64 {
 	list := make([]uint64, 0, len(l.states))
 	for i := range l.states {
@@ -152,7 +153,7 @@ func (l *List) Hashes() []uint64 {
 	return list
 }
 
-// Key reads a key, with its value if that is asked for.
+// Key reads key i from disk. It reads the key's value too if value is true.
 func (l *List) Key(i int, value bool) (k Key, err error) {
 	at := int64(binary.LittleEndian.Uint64(l.index[i*indexEntry:]))
 	var h [recordHeader]byte
@@ -185,7 +186,7 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 	return k, nil
 }
 
-// headFixed is what a record's head has before the key's name.
+// headFixed is the size in bytes of the fields before the key's name in a record's head.
 const headFixed = 3 + 4*8
 
 func (l *List) readAt(b []byte, at int64) error {
@@ -205,7 +206,7 @@ func (l *List) damaged(at int64) error {
 	return fmt.Errorf("%w: %s, at byte %d", ErrDamage, l.fs.PathJoin(l.dir, keysFile), at)
 }
 
-// readChecked reads a file that ends with the CRC-32C of what is before.
+// readChecked reads a file that ends with the CRC-32C of its content, and returns the verified content.
 func readChecked(fs vfs.FS, path string) ([]byte, error) {
 	b, err := diskfile.Read(fs, path)
 	if err != nil {

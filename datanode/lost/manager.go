@@ -37,13 +37,13 @@ type Config struct {
 
 // Values reads and writes values for the lists of lost writes.
 type Values struct {
-	// Read returns a key's type, its value in the form of DUMP, and when it runs out, in Unix milliseconds. The type is 0 where there is none, and the
-	// value empty where it has more than most bytes.
+	// Read returns a key's type, its value in the format of DUMP, and its expiry time in Unix milliseconds. The type is
+	// 0 if the key doesn't exist. The value is empty if it is larger than most bytes.
 	Read func(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error)
-	// Preview returns the beginning of a value in the form of DUMP as one line of text.
+	// Preview formats the beginning of a DUMP-encoded value as one line of text.
 	Preview func(dump []byte) (string, error)
-	// Write writes a value on the primary, as a client of the namespace does, unless changed says that somebody has written the key since. It is asked
-	// when nobody can any more.
+	// Write writes a value on the primary as a client of the namespace would, unless changed reports that the key was
+	// written since the fork. It calls changed while it holds the key's lock, so that no other write can intervene.
 	Write func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, refused string)
 }
 

@@ -12,20 +12,24 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// What only this node has is kept before the primary's data replaces it (P7): as a list of the lost writes where the last common entry can be found
-// (build.go), and else as a save of all rows. Where the two logs are known to differ, the save is named diverged, and stays until an operator removes
-// it. Where that can't be told, since the primary's log begins after this node's last entry, it is named replaced, and goes by itself: mostly it holds
-// nothing of its own.
+// Data that only this node has is preserved before the primary's data replaces it (guarantee P7). If the last entry
+// that both logs share can be found, the result is a list of the lost writes (build.go). Otherwise it is a save of all
+// rows, with one of two name prefixes:
+//
+//   - "diverged-" if the logs are known to differ. The save stays until an operator removes it.
+//   - "replaced-" if the logs can't be compared, because the primary's log begins after this node's last entry. Such a
+//     save usually holds nothing that the primary lacks, so it is removed after replacedMaxAge.
 const (
 	divergedPrefix = "diverged-"
 	replacedPrefix = "replaced-"
 	replacedMaxAge = 72 * time.Hour
 	tidyEvery      = 10 * time.Second
-	preserveMax    = time.Minute // for the view that the last entries need; then it is tried again
+	// Timeout of a save, including the wait for the view that its entries need. The follower retries after it.
+	preserveMax = time.Minute
 )
 
-// Preserve keeps what a store has, if the source's decision costs it entries that the cluster may not have. That may be the store of a full sync which isn't current
-// yet: where the former primary is lost, nobody else may have its last entries.
+// Preserve preserves the data in s if the primary's decision d would discard entries that the cluster may not have. s
+// may also be the staged store of a full sync: if the former primary is gone, no other node may have its last entries.
 func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
 	cut := d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
@@ -40,7 +44,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 		prefix = replacedPrefix
 	}
 	last, suffix := s.Log().State().Last, namePrefix(s, "")
-	if sum := EntryChecksum(ctx, s, last); sum != nil { // an earlier fork may have ended at the same numbers
+	if sum := EntryChecksum(ctx, s, last); sum != nil { // An earlier fork may have ended at the same epoch and index.
 		suffix += fmt.Sprintf("%08x", *sum)
 	}
 	if listed, err := m.preserveAsList(ctx, s, suffix, d.GetReason()); err != nil {
@@ -64,13 +68,14 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 	return nil
 }
 
-// namePrefix is how the name of such a save begins that is made of what a store has now.
+// namePrefix returns prefix followed by the epoch and index of the last entry in the log of s. The names of the saves
+// that preserve this state begin with it.
 func namePrefix(s *store.Store, prefix string) string {
 	st := s.Log().State()
 	return fmt.Sprintf("%s%d-%d-", prefix, st.LastEpoch, st.Last)
 }
 
-// saveOnce makes a save of that name, unless there is one: then an earlier process ended before the sync began.
+// saveOnce makes a save with the given name, unless an earlier attempt has already made it.
 func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (made bool, err error) {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(name)); err == nil {
 		return false, nil
@@ -79,7 +84,7 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 		return false, err
 	}
 	defer m.cfg.Saves.Release()
-	if _, err := m.dropReplaced(nil); err != nil { // one is enough
+	if _, err := m.dropReplaced(nil); err != nil { // Keep at most one "replaced-" save.
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, preserveMax)
@@ -102,7 +107,7 @@ func (m *Manager) countAll() {
 	m.countLists()
 }
 
-// setListing names the save that a list is being made from, or none.
+// setListing records the name of the save from which a list is being built, or nil when that is done.
 func (m *Manager) setListing(name *string) {
 	m.counting.Lock()
 	m.listing = name
@@ -110,7 +115,8 @@ func (m *Manager) setListing(name *string) {
 	m.countAll()
 }
 
-// dropReplaced removes the saves that are kept for a while only, unless they are of what a store has now, and says whether there were any.
+// dropReplaced removes the "replaced-" saves, and reports whether it removed any. If now is not nil, it spares saves of
+// that store's current state.
 func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
 		if now != nil && strings.HasPrefix(name, namePrefix(now, replacedPrefix)) {
@@ -124,8 +130,9 @@ func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 	return dropped, nil
 }
 
-// MakeRoom returns how many bytes are free for a snapshot. Where they are too few, what was kept before an earlier full sync goes; what is kept before
-// this one takes no room, since its files are those that the node still uses.
+// MakeRoom returns the disk's free bytes, and whether a snapshot of need bytes fits. If it doesn't fit, MakeRoom first
+// removes the "replaced-" saves of earlier full syncs. The save for the current full sync stays: it shares its files
+// with the live store, so removing it would free nothing.
 func (m *Manager) MakeRoom(need uint64) (free uint64, enough bool) {
 	fits := func() bool {
 		u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir)
@@ -146,7 +153,9 @@ func (m *Manager) MakeRoom(need uint64) (free uint64, enough bool) {
 	return free, dropped && fits()
 }
 
-// Tidy notices what an operator has removed, and removes what was kept long enough, or stands in the way on a disk that is short of room.
+// Tidy does the periodic work, at most every tidyEvery. It recounts the lists and saves, which an operator may have
+// removed, and starts a refresh if one is due. It removes the expired "replaced-" saves, or all of them if short says
+// that the disk is full.
 func (m *Manager) Tidy(now time.Time, short bool) {
 	if now.Sub(m.tidied) < tidyEvery {
 		return

@@ -12,28 +12,30 @@ import (
 	"google.golang.org/grpc"
 )
 
-// refreshEvery is how often a node asks which keys of its lists the cluster has changed, if nobody asks for the lists. The primary's log tells that only
-// as long as it reaches back, so it is asked before its retention comes to what wasn't looked at yet.
+// refreshEvery is the longest interval at which a node asks the primary which of its listed keys have changed. The
+// primary can only answer from its log, so a refresh must happen before retention removes entries that it has not seen.
 const (
 	refreshEvery          = 10 * time.Minute
 	refreshMax            = 5 * time.Minute
-	refreshesPerRetention = 4 // parts of the retention
+	refreshesPerRetention = 4 // The minimum number of refreshes per log retention period, by age and by size.
 )
 
-// Keys returns how many keys of lost writes this node keeps that weren't written back.
+// Keys returns the number of keys in this node's lists that have not been written back.
 func (m *Manager) Keys() uint64 { return uint64(m.lists.keys.Load()) }
 
-// countLists counts again if somebody has removed a list, or one was made.
+// countLists updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
+// are locked.
 func (m *Manager) countLists() {
 	l := &m.lists
-	if !l.mu.TryLock() { // who holds it counts
+	if !l.mu.TryLock() { // Serve recounts before it unlocks, and Tidy calls again later.
 		return
 	}
 	defer l.mu.Unlock()
 	m.recount()
 }
 
-// recount opens the lists that aren't counted yet. The lock is held.
+// recount updates the number of listed keys, and opens only the lists that have no cached count. The caller holds
+// m.lists.mu.
 func (m *Manager) recount() {
 	l := &m.lists
 	counts, sum := make(map[string]int64), int64(0)
@@ -46,7 +48,7 @@ func (m *Manager) recount() {
 				continue
 			}
 			n = int64(list.Len() - list.Count(Restored))
-			_ = list.Close() // which was only read
+			_ = list.Close() // The list was only read.
 		}
 		counts[name] = n
 		sum += n
@@ -55,14 +57,16 @@ func (m *Manager) recount() {
 	l.keys.Store(sum)
 }
 
-// refreshIfDue has the lists looked at when it is time for that.
+// refreshIfDue starts a background refresh of all lists, if enough time has passed or enough log was written since the
+// last one.
 func (m *Manager) refreshIfDue(now time.Time) {
 	l, s := &m.lists, m.cfg.Store()
 	if s == nil || l.keys.Load() == 0 {
 		return
 	}
 	o, end := m.cfg.Options(m.cfg.Dir), s.Log().State().EndOffset
-	soon := end < l.logEnd || end-l.logEnd > uint64(o.RetainBytes)/refreshesPerRetention // less: a full sync has brought another log
+	// A smaller offset means that a full sync has replaced the log.
+	soon := end < l.logEnd || end-l.logEnd > uint64(o.RetainBytes)/refreshesPerRetention
 	m.refresher.Lock()
 	defer m.refresher.Unlock()
 	if !soon && now.Sub(l.refreshed) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || m.refresher.Ready() != nil {
@@ -87,7 +91,7 @@ func (m *Manager) refreshIfDue(now time.Time) {
 	}, func(error) {})
 }
 
-// openRefreshed opens a list, and has it know of all that the cluster has changed so far. The lock is held.
+// openRefreshed opens a list, and marks the keys that the cluster has changed up to now. The caller holds m.lists.mu.
 func (m *Manager) openRefreshed(ctx context.Context, name string) (*List, error) {
 	list, err := Open(m.cfg.FS, m.cfg.Saves.Path(name))
 	if err != nil {
@@ -104,7 +108,8 @@ func (m *Manager) openRefreshed(ctx context.Context, name string) (*List, error)
 	return list, nil
 }
 
-// refresh marks the keys that were changed since the list was looked at last.
+// refresh marks the keys that the cluster has changed since the list's last refresh. If the primary's log can't tell,
+// the Unchanged keys become Unknown.
 func (m *Manager) refresh(ctx context.Context, list *List) error {
 	e, err := m.dialPrimary()
 	if err != nil {
@@ -112,7 +117,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Another failover may have lost what was looked at last; then all that came after the first fork is looked at again.
+	// Another failover may have lost the entry list.Seen. In that case, start again from the original fork.
 	for _, from := range [...]Position{list.Seen, list.About.Fork} {
 		stream, known, err := e.editsSince(ctx, from, false)
 		switch {
@@ -126,7 +131,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 	return nil
 }
 
-// markChanged takes what the primary tells.
+// markChanged reads the primary's stream of changed keys, marks those that are in the list, and advances list.Seen.
 func (m *Manager) markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
 	ours := list.Hashes()
 	changed := make(map[uint64]bool)
@@ -158,7 +163,7 @@ func (m *Manager) markChanged(list *List, stream grpc.ServerStreamingClient[atol
 	return nil
 }
 
-// markDatabases marks all keys of databases that were emptied, or swapped.
+// markDatabases marks the listed keys of flushed or swapped databases as Changed.
 func markDatabases(list *List, databases []*atollpb.EditedDatabase) error {
 	for i := range list.Len() {
 		if list.State(i) != Unchanged {

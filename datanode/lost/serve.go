@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	pageKeysMax     = 1000            // keys of an answer
-	shownKeyMax     = 1024            // bytes of a key that are shown
-	pageBytesMax    = 1 << 20         // bytes of keys in an answer, which metadata nodes take up to 4 MiB of
-	previewValueMax = 1 << 20         // bytes of a value that is read to show its beginning
-	batchKeys       = 256             // of one request to the primary
-	batchBytes      = 8 << 20         // or of so many bytes
-	pageTimeMax     = 3 * time.Second // after which an answer says how far it has come
+	pageKeysMax     = 1000            // The most keys in one response.
+	shownKeyMax     = 1024            // Longer key names are truncated to this many bytes.
+	pageBytesMax    = 1 << 20         // Bytes of keys after which a response ends. Metadata nodes accept messages of up to 4 MiB.
+	previewValueMax = 1 << 20         // Values with more bytes get no preview.
+	batchKeys       = 256             // The most keys in one write-back request to the primary.
+	batchBytes      = 8 << 20         // Bytes of values after which a write-back request is sent.
+	pageTimeMax     = 3 * time.Second // After this time a response ends, with a cursor for the next request.
 )
 
-// Serve answers what an operator asks of this node's lists of lost writes.
+// Serve handles an operator's request to list, restore, copy or remove this node's lost writes.
 func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -62,7 +62,8 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	return w.out, nil
 }
 
-// newestFirst orders lists: what was lost last is what a key had last, so it is written back first.
+// newestFirst orders list names from newest to oldest. The newest list has a key's latest lost value, so it is written
+// back first.
 func (m *Manager) newestFirst(a, b string) int {
 	of := func(name string) int64 {
 		about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
@@ -99,22 +100,23 @@ func (m *Manager) dropSave(name string) error {
 	return nil
 }
 
-// listWalk goes over the lists, from where the last answer has ended.
+// listWalk is the state of one paged request, which iterates over the keys of all lists from the request's cursor.
 type listWalk struct {
 	m        *Manager
 	ctx      context.Context
 	request  *atollpb.LostRequest
 	out      *atollpb.LostResponse
-	size     int // of out's keys
+	size     int // The approximate size of out.Keys in bytes.
 	deadline time.Time
-	newer    map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
+	newer    map[uint64]bool // The hashes of the keys in all lists that are newer than the current one.
 
 	list  *List
-	batch []int // keys of the list that go to the primary next
+	batch []int // Positions in list of the keys for the next write-back request.
 	bytes uint64
 }
 
-// walk describes every list, and goes over the keys from the place that the caller has come to, as far as an answer goes.
+// walk adds a description of every list to the response, and processes keys from the request's cursor until the
+// response is full.
 func (w *listWalk) walk(names []string) error {
 	first, place := 0, 0
 	if w.request.GetAfter() != "" {
@@ -123,7 +125,7 @@ func (w *listWalk) walk(names []string) error {
 		if err != nil || n < 0 {
 			return fmt.Errorf("after: %q is no place in the lists", w.request.GetAfter())
 		}
-		if i := slices.Index(names, name); i >= 0 { // else that list was removed, and what comes is told again
+		if i := slices.Index(names, name); i >= 0 { // If the cursor's list was removed, start again from the beginning.
 			first, place = i, n
 		}
 	}
@@ -144,7 +146,8 @@ func (w *listWalk) walk(names []string) error {
 	return nil
 }
 
-// walkList goes over one list, unless an answer before has done that.
+// walkList processes the keys of one list, starting at position from. If done is true, an earlier response has covered
+// the keys, and the list is only described.
 func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 	if w.list, err = w.m.openRefreshed(w.ctx, name); err != nil {
 		return err
@@ -210,13 +213,13 @@ func (w *listWalk) destination(k Key) uint64 {
 	return k.Namespace
 }
 
-// full says that the answer ends here.
+// full reports whether the response has reached its limit of keys, bytes or time.
 func (w *listWalk) full() bool {
 	most := min(cmp.Or(int(w.request.GetLimit()), pageKeysMax), pageKeysMax)
 	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.deadline)
 }
 
-// report adds a key to the answer.
+// report adds key i to the response. refused is the reason why the key was not written, if any.
 func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
 		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
@@ -227,12 +230,12 @@ func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 	return out
 }
 
-// restore has a key written back, in a batch with others.
+// restore adds key i to the next write-back batch, or reports the key if it can't be written back.
 func (w *listWalk) restore(i int, k Key) error {
 	switch {
 	case w.list.State(i) == Restored && !w.copying():
 		return nil
-	case w.newer[w.list.Hash(i)]: // only a key's last lost write is restored or copied
+	case w.newer[w.list.Hash(i)]: // Only a key's latest lost write is restored or copied.
 		w.report(i, k, "")
 		return nil
 	case k.What == Emptied:
@@ -249,7 +252,7 @@ func (w *listWalk) restore(i int, k Key) error {
 	return w.writeBatch()
 }
 
-// writeBatch has the primary write the batch.
+// writeBatch sends the batched keys to the primary, which writes them.
 func (w *listWalk) writeBatch() error {
 	batch := w.batch
 	w.batch, w.bytes = nil, 0
@@ -284,7 +287,7 @@ func (w *listWalk) writeBatch() error {
 	return w.recordResults(batch, got)
 }
 
-// recordResults notes what the primary has done.
+// recordResults updates the keys' states from the primary's results, and reports the keys that were not written.
 func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) error {
 	for at, result := range got.GetResults() {
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
@@ -315,7 +318,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 	return nil
 }
 
-// count notes of whom a key was that is back.
+// count adds a successfully written key to the response's total and to the count of its destination namespace.
 func (w *listWalk) count(i int) error {
 	w.out.Restored++
 	k, err := w.list.Key(i, false)
@@ -357,7 +360,7 @@ func typeName(k Key) string {
 	}[min(k.Type, uint8(store.TypesEnd-1))]
 }
 
-// shownKey is a key as text. One that isn't printable is quoted as in Go.
+// shownKey formats a key's name for display. It truncates a long name, and quotes an unprintable one in Go syntax.
 func shownKey(key []byte) string {
 	cut := key[:min(len(key), shownKeyMax)]
 	shown := strconv.Quote(string(cut))

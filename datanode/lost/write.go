@@ -22,62 +22,63 @@ const (
 
 	format = 1
 
-	// A key's record is the lengths of head (4 bytes) and value (8), the CRC-32C of each (4), little endian, and then both.
+	// A record in the keys file starts with the lengths of its head (4 bytes) and value (8 bytes), and the CRC-32C of
+	// each (4 bytes each), all little endian. The head, with the key's metadata and name, and the value follow.
 	recordHeader = 4 + 8 + 4 + 4
-	indexEntry   = 8 + 8 // offset and hash, little endian
+	indexEntry   = 8 + 8 // A record's offset and its key's hash, little endian.
 )
 
-// Change is what happened to a key on the only node that had the write.
+// Change is the kind of a lost write.
 type Change uint8
 
-// The numbers are part of the format.
+// These numbers are stored on disk, and must not change.
 const (
 	Written Change = 1
 	Removed Change = 2
-	Emptied Change = 3 // the whole database, or it has changed places with another one
+	Emptied Change = 3 // The whole database was flushed, or swapped with another database.
 )
 
-// String is the name in the API.
+// String returns the change's name in the API.
 func (w Change) String() string {
 	return [...]string{"", "written", "removed", "emptied"}[min(w, Emptied)]
 }
 
-// Key is one key of a list.
+// Key is one key in a list of lost writes.
 type Key struct {
 	Namespace uint64
 	DB        int
 	Name      []byte
 	What      Change
-	Type      uint8  // of the value, as the store counts them
-	Index     uint64 // of the last entry that has changed it
-	TimeMS    int64  // of that entry, in Unix milliseconds
-	ExpireMS  int64  // of the value, in Unix milliseconds; 0: none
-	Bytes     uint64 // of Value
-	Value     []byte // in the form of DUMP
+	Type      uint8  // The value's store.Type.
+	Index     uint64 // The index of the last log entry that changed the key.
+	TimeMS    int64  // The time of that entry, in Unix milliseconds.
+	ExpireMS  int64  // The key's expiry time in Unix milliseconds, or 0 if it has none.
+	Bytes     uint64 // The length of the value, even if Value was not read.
+	Value     []byte // The value in the format of Redis' DUMP.
 }
 
-// Position is an entry of the cluster's log, with the CRC-32C of its body.
+// Position identifies a log entry by its index and the CRC-32C of its body.
 type Position struct {
 	Index uint64 `json:"index"`
 	Sum   uint32 `json:"sum"`
 }
 
-// Summary describes a list.
+// Summary describes a list. It is the content of list.json.
 type Summary struct {
 	Format     int         `json:"format"`
 	NodeID     string      `json:"node_id"`
-	MadeMs     int64       `json:"made_ms"` // Unix milliseconds
+	MadeMs     int64       `json:"made_ms"` // When the list was built, in Unix milliseconds.
 	Reason     string      `json:"reason"`
-	Fork       Position    `json:"fork"`       // the last entry that the cluster has too
-	LastIndex  uint64      `json:"last_index"` // of the node's log
+	Fork       Position    `json:"fork"`       // The last entry that this node's log shared with the primary's.
+	LastIndex  uint64      `json:"last_index"` // The last index in this node's log.
 	Keys       uint64      `json:"keys"`
-	Bytes      uint64      `json:"bytes"` // of the file of the keys
+	Bytes      uint64      `json:"bytes"` // The size of the keys file.
 	Namespaces []Namespace `json:"namespaces"`
-	Save       string      `json:"save,omitempty"` // of all rows, beside the list, where that hasn't all
-	Checksum   string      `json:"checksum"`       // CRC-32C in hex of the record with an empty checksum
+	Save       string      `json:"save,omitempty"` // If the list is incomplete, the name of the save that has all rows.
+	Checksum   string      `json:"checksum"`       // CRC-32C in hex of the summary with this field empty.
 }
 
-// Namespace is how many keys of a list are of one.
+// Namespace is the number of keys that a list has from one namespace.
 type Namespace struct {
 	ID   uint64 `json:"id"`
 	Keys uint64 `json:"keys"`
@@ -85,7 +86,7 @@ type Namespace struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Writer makes a list in a directory that it makes anew. Close or Abort ends it.
+// Writer builds a list in a new directory. The caller must call Close or Abort.
 type Writer struct {
 	fs     vfs.FS
 	dir    string
@@ -97,7 +98,7 @@ type Writer struct {
 	head   []byte
 }
 
-// Create begins a list.
+// Create starts a list in dir, and removes anything that dir contained.
 func Create(fs vfs.FS, dir string) (*Writer, error) {
 	if err := errors.Join(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700)); err != nil {
 		return nil, fmt.Errorf("list lost writes: %w", err)
@@ -109,7 +110,7 @@ func Create(fs vfs.FS, dir string) (*Writer, error) {
 	return &Writer{fs: fs, dir: dir, file: f, out: bufio.NewWriterSize(f, 256<<10), counts: make(map[uint64]uint64)}, nil
 }
 
-// Add appends a key, whose hash is what others compare.
+// Add appends a key. hash is the store.Edit hash by which the primary reports changes of the key.
 func (w *Writer) Add(k *Key, hash uint64) error {
 	w.head = k.appendHead(w.head[:0])
 	var b [recordHeader]byte
@@ -137,10 +138,11 @@ func (k *Key) appendHead(b []byte) []byte {
 	return append(b, k.Name...)
 }
 
-// Len returns how many keys there are.
+// Len returns the number of keys added so far.
 func (w *Writer) Len() int { return len(w.index) / indexEntry }
 
-// Close makes the list whole, and fsyncs it. The caller fsyncs the directory that it is in.
+// Close writes the index and the summary, fsyncs the list, and returns the completed summary. The caller fsyncs the
+// parent directory.
 func (w *Writer) Close(about Summary) (Summary, error) {
 	if err := w.out.Flush(); err != nil {
 		return about, errors.Join(fmt.Errorf("list lost writes: %w", err), w.file.Close())
@@ -168,5 +170,5 @@ func (w *Writer) Close(about Summary) (Summary, error) {
 	return about, err
 }
 
-// Abort ends a list that isn't to be.
+// Abort closes the Writer and removes the unfinished list.
 func (w *Writer) Abort() error { return errors.Join(w.file.Close(), w.fs.RemoveAll(w.dir)) }

@@ -1,17 +1,19 @@
 package replication
 
-// Acks is how many of the group's replicas, of those that follow this node's log now, have an entry.
+// Acks counts the group's currently connected replicas that have written and fsynced a log entry.
 type Acks struct {
-	Primary bool // else the rest says nothing
+	Primary bool // Whether this node is the primary. If not, only Changed is set.
 	Written int
 	Synced  int
-	// LocalSynced says that this node has fsynced it.
+	// LocalSynced reports whether this node has fsynced the entry.
 	LocalSynced bool
-	// Changed is closed when a replica has acknowledged more, one has come or gone, or the role has changed.
+	// Changed is closed when a replica sends an acknowledgement, connects or disconnects, or when this node stops being
+	// the primary.
 	Changed <-chan struct{}
 }
 
-// Acks tells who has the entry of an index. One beyond the log's end, of a history that has ended, is the last one.
+// Acks counts the replicas that have the entry at index. An index beyond the end of the log comes from an earlier
+// history, and is treated as the last entry.
 func (m *Member) Acks(index uint64) Acks {
 	o := m.source
 	o.mu.Lock()
@@ -38,7 +40,8 @@ func (m *Member) Acks(index uint64) Acks {
 	return a
 }
 
-// has reports whether a node has acknowledged an entry. A node that has reconnected has two streams for a while. The source's lock is held.
+// has reports whether a node has acknowledged an entry as written and as fsynced. It checks all streams, because a node
+// that has reconnected has two for a while. The caller holds o.mu.
 func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	for k := range o.followers {
 		if k.nodeID == nodeID {
@@ -52,7 +55,7 @@ func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	return written, synced
 }
 
-// wakeAckWaiters wakes those who wait for acknowledgements. The source's lock is held.
+// wakeAckWaiters closes the channel that Acks returned as Changed. The caller holds o.mu.
 func (o *source) wakeAckWaiters() {
 	if o.acked != nil {
 		close(o.acked)
@@ -60,7 +63,7 @@ func (o *source) wakeAckWaiters() {
 	}
 }
 
-// acknowledged is announce of a follower.
+// acknowledged wakes the waiters on Acks.Changed after a follower's acknowledgement.
 func (o *source) acknowledged() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

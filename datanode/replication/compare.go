@@ -13,45 +13,51 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The rows of the primary and of its replicas are compared, a range at a time, so that two copies that differ are found whatever the reason
-// (P10). Entries carry rows, so all nodes have the same bytes at the same entry. Both sides therefore look at their rows at one entry:
+// The primary and its replicas continuously compare checksums of their rows, one key range at a time, to detect copies
+// that differ for any reason (guarantee P10). Log entries contain the rows themselves, so all nodes have the same bytes
+// at the same log index. Both sides therefore take a snapshot at the same index:
 //
-//   - The primary takes its look between two entries, while its log ends with the one that it shows. Nothing behind that was sent to anybody.
-//   - It asks each follower between the same two entries of the stream. The follower's applier stops there for as long as it takes to open a look.
-//   - Each side digests the range that begins where the last one has ended, behind: writes, entries and reads go on. The follower gets the
-//     primary's digest later, and compares.
+//   - The primary takes its snapshot at a time when its last applied entry is also the last one in its log, so no later
+//     entry has been sent to a follower.
+//   - It inserts a comparison request into each follower's stream directly after that entry. The follower's applier
+//     pauses there just long enough to take its own snapshot.
+//   - Each side computes the checksum of the next range in the background, while writes, replication and reads
+//     continue. The follower receives the primary's checksum later, and compares the two.
 //
-// A difference doesn't tell who is right. Nothing is replaced: the replica says so until a whole round has found no difference, and an operator decides.
+// A difference doesn't show which copy is right, so nothing is replaced. The replica reports the difference until a
+// complete pass over all rows finds none, and an operator decides what to do.
 const (
-	compareBytes    = 1 << 20 // of a range, where the rate allows at least one a second
+	compareBytes    = 1 << 20 // Target size of a range, if the configured rate allows at least one such range per second.
 	compareEveryMin = 50 * time.Millisecond
-	compareWaitMax  = time.Minute // for a follower that is behind
-	compareTries    = 50          // for a moment between two entries
-	comparedRow     = 128         // bytes; a digest is bounded by rows of this size too, since small ones cost more
+	compareWaitMax  = time.Minute // How long the primary waits for a lagging follower before it starts the next range.
+	compareTries    = 50          // Attempts to take a snapshot while all of the log is applied.
+	// Assumed bytes per row. A range is also limited by row count, because small rows cost more per byte.
+	comparedRow = 128
 )
 
 // DiffersMessage is what a replica logs for each range that differs from the primary's.
 const DiffersMessage = "this replica's data differs from the primary's at the same entry: which of the two is right isn't known"
 
-// comparison is one range that the primary has looked at.
+// comparison is the primary's request and result for one key range.
 type comparison struct {
 	request *atollpb.Comparison
-	done    chan struct{} // closed once found is there; found is nil if the rows couldn't be read
+	done    chan struct{} // Closed once result is set. result stays nil if the rows couldn't be read.
 	result  *atollpb.Compared
 	began   time.Time
-	sent    atomic.Bool // a follower was
+	sent    atomic.Bool // Whether the request was sent to at least one follower.
 }
 
 // comparer is the primary's side of comparisons. Only its goroutine uses the fields.
 type comparer struct {
 	m         *Member
-	size      uint64       // bytes of a range
-	store     *store.Store // that the round is of
-	from      []byte       // where the next range begins
-	namespace uint64       // whose counters were compared last
+	size      uint64       // Size of the next range, in bytes.
+	store     *store.Store // The store that the current pass reads.
+	from      []byte       // The key at which the next range begins.
+	namespace uint64       // The namespace whose counters were compared last.
 }
 
-// run compares rate bytes a second. A higher rate makes more ranges and not only larger ones, since a snapshot pins write buffers while it is read.
+// run compares rate bytes per second until ctx ends. A higher rate makes ranges more frequent before it makes them
+// larger, because a snapshot pins write buffers while it is read.
 func (c *comparer) run(ctx context.Context, rate int64) {
 	if rate == 0 {
 		return
@@ -73,7 +79,8 @@ func (c *comparer) run(ctx context.Context, rate int64) {
 	}
 }
 
-// step compares the next range, unless a follower has not answered for the last one.
+// step compares the next range. It does nothing without followers, or while the previous range's result has yet to be
+// sent to a follower.
 func (c *comparer) step(ctx context.Context) {
 	o := c.m.source
 	o.mu.Lock()
@@ -88,7 +95,7 @@ func (c *comparer) step(ctx context.Context) {
 	}
 	if s != c.store {
 		c.store, c.from = s, nil
-	} else if last != nil && !last.sent.Load() { // all were further already
+	} else if last != nil && !last.sent.Load() { // Every follower was already past the request's index, so repeat the range.
 		c.from = last.request.GetFrom()
 	}
 	snapshot, now := c.snapshot(ctx, s)
@@ -99,7 +106,7 @@ func (c *comparer) step(ctx context.Context) {
 	defer close(now.done)
 	d, err := snapshot.Digest(ctx, now.request.GetFrom(), now.request.GetRows(), now.request.GetBytes())
 	if err != nil {
-		return // damage is logged where it is found
+		return // The store logs any damage that it finds.
 	}
 	c.from = d.To
 	now.result = &atollpb.Compared{Id: now.request.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(snapshot.Counters)}
@@ -116,7 +123,7 @@ func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Checksu
 			now = &comparison{done: make(chan struct{}), began: time.Now(), request: &atollpb.Comparison{
 				Index: index, From: c.from, Rows: max(1, c.size/comparedRow), Bytes: c.size, NamespaceId: c.namespace, Id: id,
 			}}
-			c.m.source.comparing.Store(now) // first: whoever reads a later entry from the log sees it
+			c.m.source.comparing.Store(now) // Publish first, so that a sender that reads a later entry sees the request.
 			return s.Log().State().Last == index
 		})
 		if snapshot != nil || err != nil {
@@ -136,7 +143,8 @@ func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Checksu
 	return nil, nil
 }
 
-// nextNamespace returns the one after the last, 0 if there is none.
+// nextNamespace returns the id of the namespace after c.namespace, wrapping around. It returns 0 if there are no
+// namespaces.
 func (c *comparer) nextNamespace() uint64 {
 	var ids []uint64
 	if v := c.m.cfg.Views.Current(); v != nil {
@@ -154,7 +162,8 @@ func (c *comparer) nextNamespace() uint64 {
 
 func countersOf(c store.Counters) []int64 { return []int64{c.Keys, c.Bytes, c.Expires, c.Timed} }
 
-// sendComparison sends the primary's question where the next entry would come, and what it has found later.
+// sendComparison sends the current comparison request once the stream has reached the request's index. It sends the
+// primary's result when that is ready, possibly in a later call.
 func (f *sender) sendComparison(m *Member) error {
 	c := m.source.comparing.Load()
 	if c == nil || f.follower.compared.Load() == c {
@@ -163,9 +172,9 @@ func (f *sender) sendComparison(m *Member) error {
 	at := c.request.GetIndex()
 	switch {
 	case f.comparison == c:
-	case at > f.next-1: // it comes to that
+	case at > f.next-1: // The stream has not reached the request's index yet.
 		return nil
-	case at < f.next-1: // it was further already when it began to follow
+	case at < f.next-1: // The stream began after the request's index.
 		f.follower.compared.Store(c)
 		return nil
 	default:
@@ -189,13 +198,13 @@ func (f *sender) sendComparison(m *Member) error {
 	return nil
 }
 
-// followerComparer is a stream's side of comparisons on a replica.
+// followerComparer is the replica's side of the comparisons on one log stream.
 type followerComparer struct {
 	in             *receiver
 	snapshots      chan rangeSnapshot
-	primaryResults chan rangeDigest // the primary's
+	primaryResults chan rangeDigest
 
-	lastRequest *atollpb.Comparison // only the stream's receiver uses it
+	lastRequest *atollpb.Comparison // Only the goroutine in receiveMessages uses this field.
 }
 
 // rangeDigest is one side's result for a request. Results are paired by the request and not by its id, since earlier releases repeat a withdrawn request
@@ -214,7 +223,7 @@ type rangeSnapshot struct {
 	snapshot *store.ChecksumSnapshot
 }
 
-// run digests what the applier has looked at, and compares it with what the primary has found.
+// run computes the checksums of the snapshots that the applier takes, and compares them with the primary's results.
 func (c *followerComparer) run(ctx context.Context) {
 	var mine, theirs rangeDigest
 	var first []byte
@@ -243,7 +252,8 @@ func (c *followerComparer) run(ctx context.Context) {
 	}
 }
 
-// snapshotIfRequested is called by the applier between two entries.
+// snapshotIfRequested takes a snapshot if the store has reached the index of the pending comparison request. The
+// applier calls it between entries.
 func (in *receiver) snapshotIfRequested() {
 	in.mu.Lock()
 	request := in.comparison
@@ -255,38 +265,40 @@ func (in *receiver) snapshotIfRequested() {
 	defer func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if in.comparison == request { // else the primary has asked its next question meanwhile
+		if in.comparison == request { // Otherwise the primary has sent its next request meanwhile.
 			in.comparison = nil
 		}
 	}()
-	if in.store != in.f.m.current.Load() || at != request.GetIndex() { // a full sync under way shows more than it has come to
+	// The store of an unfinished full sync may hold rows from beyond its applied index.
+	if in.store != in.f.m.current.Load() || at != request.GetIndex() {
 		return
 	}
 	snapshot, err := in.store.Look(request.GetNamespaceId(), func(uint64) bool { return true })
 	if err != nil {
-		in.store.NoteDamage(err) // if it is
+		in.store.NoteDamage(err) // NoteDamage ignores errors that don't mean damage.
 	}
 	if snapshot == nil {
 		return
 	}
 	select {
 	case in.comparer.snapshots <- rangeSnapshot{request, snapshot}:
-	default: // the last one takes long
+	default: // The comparer is still busy with earlier ranges, so skip this one.
 		snapshot.Close()
 	}
 }
 
-// differences is what comparisons have found on a replica.
+// differences records the results of the comparisons on a replica.
 type differences struct {
 	mu          sync.Mutex
-	round       int // ranges that differed since the round began
-	last        int // in the round before
+	round       int // Number of ranges that differed in the current pass over all rows.
+	last        int // Number of ranges that differed in the previous pass.
 	description string
 
-	compared uint64 // ranges since the start
+	compared uint64 // Number of ranges compared since the process started.
 }
 
-// compare compares two digests of one range, whose first row here is first.
+// compare compares the replica's and the primary's results for one range, and logs any difference. first is the key of
+// the replica's first row in the range.
 func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, theirs *atollpb.Compared, first []byte) {
 	rows := mine.GetSum() == theirs.GetSum() && mine.GetRows() == theirs.GetRows() && bytes.Equal(mine.GetTo(), theirs.GetTo())
 	counters := slices.Equal(mine.GetCounters(), theirs.GetCounters())
@@ -317,21 +329,23 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 	m.cfg.Logger.Error(DiffersMessage, args...)
 }
 
-// Differs says in words that this replica's data was found to differ from the primary's, empty if it wasn't.
+// Differs describes how this replica's data was found to differ from the primary's. It returns "" if no difference is
+// known.
 func (m *Member) Differs() string {
 	m.differences.mu.Lock()
 	defer m.differences.mu.Unlock()
 	return m.differences.description
 }
 
-// counts returns how many ranges were compared since the start, and how many differ.
+// counts returns the number of ranges compared since the process started, and the number that differed in the current
+// and the previous pass.
 func (d *differences) counts() (compared uint64, differing int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.compared, d.round + d.last
 }
 
-// reset is called where the data is replaced, or is the primary's own from now on.
+// reset forgets the differences. It is called when a full sync replaces the data, or this node becomes the primary.
 func (d *differences) reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

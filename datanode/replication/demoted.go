@@ -7,28 +7,32 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// demotedWaiter is the CommitWaiter of a store that a former primary goes on showing, as a replica. The store has entries that the group may not have kept, and whoever
-// leads now lacks them: what they changed isn't shown before the new primary has confirmed them, and never if a full sync takes the store's place.
+// demotedWaiter is the CommitWaiter of a former primary that continues to serve its store as a replica. The store may
+// have applied entries that the group never committed and that the new primary lacks. Replies that depend on such
+// entries wait until the new primary confirms them, and fail if a full sync replaces the store.
 type demotedWaiter struct {
 	store *store.Store
 	scale rpc.TimeoutScale
 }
 
-// Kept is store.CommitWaiter.
+// Kept implements store.CommitWaiter. It reports whether the entry is committed, or the durability level needs no
+// replicas.
 func (d demotedWaiter) Kept(index uint64, level store.Durability) bool {
 	return level&^store.Seen < store.Replicated || index <= d.store.Log().Committed()
 }
 
-// Takes is store.CommitWaiter.
+// Takes implements store.CommitWaiter. A former primary accepts no writes.
 func (demotedWaiter) Takes() (now, soon bool) { return false, false }
 
-// Appending is store.CommitWaiter.
+// Appending implements store.CommitWaiter, and does nothing.
 func (demotedWaiter) Appending(uint64) {}
 
-// Keep is store.CommitWaiter.
+// Keep implements store.CommitWaiter. It polls Kept, and returns store.ErrMaybe after a timeout, or when the store is
+// closing or changing its role.
 func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
 	for over := time.Now().Add(d.scale.Of(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
-		if time.Now().After(over) || d.store.Awaited() { // by the next leader state perhaps, without which nothing is confirmed
+		// A role change waits for this transaction, and the entry may not be committed before that change.
+		if time.Now().After(over) || d.store.Awaited() {
 			return store.ErrMaybe
 		}
 	}

@@ -7,21 +7,24 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A former primary that lives.
+// This file lets a demoted primary roll back its uncommitted writes without a full sync.
 //
-// A primary shows its clients what it has executed, before the group keeps that. When another node leads, the last entries may be in no other log, and a store
-// takes nothing back: a full sync would have to replace all rows for a few. But the last entries are mostly in write buffers, and Pebble has none of them. So the
-// store is closed without a flush and opened again, as after the end of the process. An open shows what the group is known to keep, and the rest of the log can be
-// cut. Where Pebble has got some of it already, the node finds itself where it was, and takes the full sync.
+// A primary applies writes to its store before the group commits them. After a failover, its last entries may be in no
+// other log. A store can't undo an entry, so a full sync would have to replace all rows to remove a few. But those
+// entries are usually still in write buffers and not yet in Pebble. The store is therefore closed without a flush and
+// reopened, as after a crash. Opening replays only the entries that are known to be committed, and the rest of the log
+// can then be truncated. If Pebble already has some of the uncommitted rows, reopening doesn't help, and the node takes
+// the full sync.
 
-// reopens reports whether a store may get behind the fork by that. On a full disk it might not open again.
+// reopens reports whether reopening s might roll it back to before the point where its log diverges from the primary's.
+// It is false on a full disk, where the store might not open again.
 func (f *follower) reopens(s *store.Store, d *atollpb.FollowDecision) bool {
 	g := f.m.placement().Group
 	return d.GetDiverged() && s != nil && s != f.reopened && !s.DiskFull() && s == f.m.current.Load() && g.GetRecord() != nil &&
 		s.Applied().History == g.GetHistoryId() && s.Applied().Index > s.Log().Committed()
 }
 
-// reopen opens the store again. The node answers LOADING for that long.
+// reopen closes the store without a flush and opens it again. The node answers LOADING meanwhile.
 func (f *follower) reopen(s *store.Store) error {
 	m, shown := f.m, s.Applied().Index
 	why := "the last writes of this former primary are taken back"
@@ -31,7 +34,7 @@ func (f *follower) reopen(s *store.Store) error {
 	}
 	now, err := store.Open(m.cfg.Options(m.disk.Generation(m.number)))
 	if err != nil {
-		return spaceOrLocal(err) // without room the next stream comes here again
+		return spaceOrLocal(err) // If the disk was full, the next stream retries the reopen.
 	}
 	now.KeptBy(demotedWaiter{now, m.cfg.TimeoutScale})
 	f.reopened = now

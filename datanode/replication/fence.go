@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// drainMax is how long a primary that is about to promise lets what it has executed be acknowledged.
+	// drainMax is how long a primary that is about to be fenced waits for its executed writes to be acknowledged.
 	drainMax = 500 * time.Millisecond
 )
 
@@ -29,8 +29,9 @@ func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
 	return nil
 }
 
-// Promise has this node take nothing more of an epoch, and tells the end of its log. If it leads that epoch, it acknowledges what it has executed first, and
-// nothing from then on; it still hands on its log.
+// Promise fences an epoch: this node durably refuses all further entries of the epoch, and returns the end of its log.
+// If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no write after that.
+// It continues to stream its log to the replicas.
 func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return nil, err
@@ -50,11 +51,11 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	if err := m.votes.fence(r.GetEpoch()); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	m.stopAcknowledging(r.GetEpoch()) // a leader state that has begun meanwhile
-	if m.current.Load() != s {        // a full sync has ended meanwhile, with another log
+	m.stopAcknowledging(r.GetEpoch()) // This node may have become the primary since the first call.
+	if m.current.Load() != s {        // A full sync has replaced the store and its log meanwhile.
 		return &atollpb.PromiseResponse{Refused: "this node has just taken a full sync"}, nil
 	}
-	if err := s.SyncLog(); err != nil { // the next primary counts on what this one has as if it were fsynced
+	if err := s.SyncLog(); err != nil { // The next primary treats the reported entries as fsynced.
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	self, vote, _, _ := m.votes.state()
@@ -66,7 +67,7 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	}, nil
 }
 
-// waitForEntry waits until a log has an entry.
+// waitForEntry waits until the log of s reaches a position. It fails if the log then ends in another history or epoch.
 func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) error {
 	if err := s.Log().Wait(ctx, at.GetIndex()); err != nil {
 		return err
@@ -77,16 +78,16 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 	return nil
 }
 
-// stopAcknowledging ends acknowledging in an epoch, if this node leads it.
+// stopAcknowledging stops acknowledging writes if this node is the primary of the given epoch or an earlier one.
 func (m *Member) stopAcknowledging(epoch uint64) {
-	m.roleMu.Lock() // else the store may be another leader state's by the time that it stops
+	m.roleMu.Lock() // Keeps the store from passing to a new leaderState before it is stopped.
 	defer m.roleMu.Unlock()
 	r := m.leader.Load()
 	if r == nil || r.epoch > epoch || r.hasEnded() {
 		return
 	}
-	late := time.AfterFunc(m.cfg.TimeoutScale.Of(drainMax), r.end) // who still waits then learns that nobody knows
-	r.store.Stop(store.Quiesced)                                   // which waits for them
+	late := time.AfterFunc(m.cfg.TimeoutScale.Of(drainMax), r.end) // Writes that still wait by then fail with store.ErrMaybe.
+	r.store.Stop(store.Quiesced)                                   // Stop waits for the pending writes.
 	late.Stop()
 	r.end()
 	r.store.KeptBy(demotedWaiter{r.store, m.cfg.TimeoutScale})

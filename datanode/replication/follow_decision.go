@@ -8,27 +8,31 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// sourceState is what a source's decision rests on.
+// sourceState is the primary's state from which decide answers a follower.
 type sourceState struct {
 	log   group.Log
 	epoch uint64
-	first uint64 // oldest entry that the log holds
-	// The checksums of the source's entries of the follower's last written and last shown index; nil: not known.
+	first uint64 // Index of the oldest entry in the primary's log.
+	// The checksums of the primary's entries at the follower's last written and last applied index; nil if unknown.
 	written, applied *uint32
-	acked            uint64 // the last entry that the follower has taken from this process
+	acked            uint64 // The last index that the follower has acknowledged to this process.
 }
 
-// same compares the checksums that two logs have for an entry.
+// same reports whether two entry checksums are both known and equal.
 func same(a, b *uint32) bool { return a != nil && b != nil && *a == *b }
 
-// differ is not the contrary of same: without one of the two checksums neither is known.
+// differ reports whether two entry checksums are both known and unequal. If either is nil, same and differ are both
+// false.
 func differ(a, b *uint32) bool {
 	return a != nil && b != nil && *a != *b
 }
 
-// decide answers a follower's position: the log continues it, or continues what remains after a cut, or it
-// takes a snapshot. A follower is diverged if it has shown entries that this history doesn't contain. A disk that has lost written pages makes two
-// logs differ within an epoch, so the last common entry is compared by its checksum too, wherever both nodes know that.
+// decide tells a follower how to catch up: continue from its position, truncate its log and continue, or take a full
+// sync. It refuses a follower that has seen a higher epoch. A follower is diverged if it has applied entries that the
+// primary's history doesn't contain.
+//
+// Epoch and index alone don't identify an entry, because a primary whose disk lost written pages reuses indexes within
+// its epoch. The last common entry is therefore also compared by checksum, if both nodes know the checksum.
 func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	d := &atollpb.FollowDecision{Epoch: s.epoch, LastIndex: s.log.Last, Action: atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT}
 	at := h.GetWritten()
@@ -74,7 +78,9 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	return d
 }
 
-// cutOf returns where the follower has to cut its log, which is this one up to end by their epochs; nil: nowhere. Why a cut isn't enough is said in diverged.
+// cutOf returns the index after which the follower must truncate its log, or nil if it need not. end is the last index
+// that the two logs share according to their epochs. If truncating can't repair the follower, diverged gives the
+// reason.
 func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverged string) {
 	at, applied := h.GetWritten(), h.GetAppliedIndex()
 	beyond := at.GetIndex() > end
@@ -83,9 +89,9 @@ func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverg
 		return nil, ""
 	case beyond && (applied > end || h.GetWasPrimaryBeyond()):
 		return nil, fmt.Sprintf("the follower shows entries beyond %d, where its epoch %d ended", end, at.GetEpoch())
-	case same(s.applied, h.AppliedSum): // what follows was never shown
+	case same(s.applied, h.AppliedSum): // The follower never applied the entries after this index.
 		return &applied, ""
-	case beyond && !differ(s.applied, h.AppliedSum): // an earlier version's follower, or source, doesn't know
+	case beyond && !differ(s.applied, h.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.
 		return &end, ""
 	case beyond:
 		return nil, fmt.Sprintf("entry %d, which the follower shows, is another one here", applied)
@@ -93,7 +99,7 @@ func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverg
 	return nil, fmt.Sprintf("entry %d of epoch %d is another one here", at.GetIndex(), at.GetEpoch())
 }
 
-// logOf returns the log of a follower. An earlier version's tells its last epoch alone.
+// logOf returns the summary of a follower's log. A follower of an earlier release reports only its last epoch.
 func logOf(h *atollpb.SinkHello) group.Log {
 	at := h.GetWritten()
 	l := group.Log{History: at.GetHistoryId(), Epochs: group.StartsOf(h.GetEpochs()), Last: at.GetIndex()}
@@ -103,7 +109,7 @@ func logOf(h *atollpb.SinkHello) group.Log {
 	return l
 }
 
-// knownLog adds to what a log tells of its epochs what the group's record has of those before.
+// knownLog extends a log's list of epochs with the older epochs that the group's metadata records.
 func knownLog(l group.Log, g *atollpb.Group) group.Log {
 	if g.GetHistoryId() != l.History || len(l.Epochs) == 0 {
 		return l

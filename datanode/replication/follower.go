@@ -18,33 +18,35 @@ import (
 
 type sourceStream = grpc.BidiStreamingClient[atollpb.SinkMessage, atollpb.SourceMessage]
 
-// ViewBeforeData is promise P1: a node whose view is at revision have shows nothing that needs more.
+// ViewBeforeData reports whether a node whose metadata view is at revision have may expose data that needs revision
+// need. Never exposing data before its view is guarantee P1.
 func ViewBeforeData(have, need uint64) bool {
 	return have >= need
 }
 
-// follower keeps this node's store equal to one primary's.
+// follower replicates one primary's store to this node.
 type follower struct {
 	m       *Member
 	primary string
 	cancel  context.CancelFunc
-	done    chan error // the follower's end; nil unless the node's own disk is the trouble
+	done    chan error // Receives the result of run, which is nil unless this node's own files have failed.
 
-	staged *staging // a snapshot that is taken but not current yet
+	staged *staging // The full sync in progress, or nil.
 
-	epoch  uint64       // of the source that is followed
-	source group.Member // the zero Member: it counts nothing that this node acknowledges
+	epoch  uint64       // The epoch of the primary.
+	source group.Member // The primary's identity. It is zero if the primary doesn't track an in-sync set.
 
-	forked    *store.Store // shows what the primary hasn't, by its word
-	installed *store.Store // what its last full sync has brought
-	// reopened is what reopen has opened.
+	forked    *store.Store // The store that the primary has reported as diverged, if any.
+	installed *store.Store // The store that the last full sync installed.
+	// reopened is the store that reopen returned last. A store is not reopened twice.
 	reopened *store.Store
 	// damageBackoff delays a full sync that replaces the damaged result of the previous one.
 	damageBackoff retry.Backoff
 }
 
 const (
-	// What a full sync has brought may be damaged as the primary's is: then all of it would be copied again and again.
+	// If the primary's data is damaged, each full sync copies the damage and triggers another full sync. This backoff
+	// slows that loop down.
 	damageBackoffMin = 100 * time.Millisecond
 	damageBackoffMax = 10 * time.Minute
 )
@@ -58,7 +60,7 @@ func (m *Member) startFollowing(ctx context.Context, primary string) {
 	f := &follower{m: m, primary: primary, cancel: cancel, done: make(chan error, 1)}
 	f.damageBackoff = retry.Backoff{Min: damageBackoffMin, Max: damageBackoffMax}
 	m.follow = f
-	go func() { f.done <- f.run(ctx) }() // stopFollowing, or Run, waits for it
+	go func() { f.done <- f.run(ctx) }() // stopFollowing or Run waits for this goroutine.
 }
 
 func (m *Member) stopFollowing() {
@@ -80,7 +82,7 @@ func (m *Member) followerDone() <-chan error {
 	return m.follow.done
 }
 
-// run follows until ctx ends, over any number of streams.
+// run follows the primary, and reconnects whenever the stream ends. It returns nil when ctx ends, or a fatal error.
 func (f *follower) run(ctx context.Context) error {
 	defer f.closeStaged()
 	var backoff streamBackoff
@@ -113,7 +115,7 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// pause waits before the next stream, but not for an address that has become another one.
+// pause waits for d before the next stream. It returns early if the primary's address changes.
 func (f *follower) pause(ctx context.Context, d time.Duration, address string) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -132,11 +134,11 @@ func (f *follower) pause(ctx context.Context, d time.Duration, address string) {
 	}
 }
 
-// address is the primary's, empty if it isn't known.
+// address returns the primary's address, or "" if it isn't known.
 func (f *follower) address() string { return f.m.placement().address(f.primary) }
 
-// serveWithoutPrimary is what a replica does that can't reach its primary: it serves what it has, as Redis does, unless
-// that is known to be another history than the group's.
+// serveWithoutPrimary sets the state of a replica that can't reach its primary. Like a Redis replica, it serves the
+// data that it has, unless that data is known to have diverged from the group's history.
 func (f *follower) serveWithoutPrimary(err error) {
 	s := f.m.current.Load()
 	if s != nil && f.m.blocked.CompareAndSwap(&f.m.starting, nil) {
@@ -147,8 +149,8 @@ func (f *follower) serveWithoutPrimary(err error) {
 	}
 }
 
-// checkHistory blocks a node that shows what the group's history doesn't contain, as far as the group's own
-// record tells: a restart forgets what a source has said.
+// checkHistory calls block if the group's metadata shows that this node has applied entries outside the group's
+// history. The check is needed because a restart forgets that a primary reported the node as diverged.
 func (f *follower) checkHistory() {
 	s, g := f.m.current.Load(), f.m.placement().Group
 	if s == nil || g.GetHistoryId() == "" {
@@ -169,9 +171,11 @@ func (f *follower) checkHistory() {
 	}
 }
 
-// block ends serving until a stream or a full sync has put the data right.
+// block marks this node's data as diverged. In a legacy group, which has no record, the node stops serving until a log
+// stream or a full sync has repaired the data.
 //
-// Where the group has a record, the node goes on showing what it has, until a full sync is complete: an old state, as replicas show it anyway.
+// In a group with a record, the node serves its data until the full sync is complete, because replicas may return stale
+// data anyway.
 func (f *follower) block(why string) {
 	reason := "this node's data is of another history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
@@ -183,10 +187,10 @@ func (f *follower) block(why string) {
 	f.m.setState(atollpb.NodeState_NODE_STATE_SYNCING, reason)
 }
 
-// errAgain asks for another stream at once: the last one did its work.
+// errAgain ends a stream that has finished its task. The follower opens the next stream without a backoff.
 var errAgain = errors.New("the stream has done its work")
 
-// dial returns a client of a primary.
+// dial returns a replication client for the node with the given id.
 func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
 	addr := m.placement().address(primary)
 	if addr == "" {
@@ -199,7 +203,8 @@ func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
 	return atollpb.NewReplicationClient(conn), nil
 }
 
-// runStream runs one stream: the staged store's if a snapshot is under way, else the current one's.
+// runStream runs one stream from the primary. The stream downloads a snapshot if one is needed or incomplete. Otherwise
+// it delivers log entries, to the staged store during a full sync and else to the current store.
 func (f *follower) runStream(ctx context.Context) error {
 	f.checkHistory()
 	client, err := f.m.dial(f.primary)
@@ -238,7 +243,7 @@ func (f *follower) runStream(ctx context.Context) error {
 		return fmt.Errorf("follow: %w", err)
 	}
 	msg, err := stream.Recv()
-	f.m.silent.Store(nil) // it answers, or whoever asks it learns that it doesn't
+	f.m.silent.Store(nil) // The primary has either answered or failed outright, so calls to it won't hang.
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
@@ -270,8 +275,8 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 	return h
 }
 
-// recordSource notes whom the node follows, if the source is one that counts what the node acknowledges. What is staged isn't the node's log yet: until then the
-// node has nothing that it took from that source.
+// recordSource persists which primary this node follows, if that primary tracks an in-sync set. It does nothing during
+// a full sync, because the node's current log has no entries from that primary until the staged store is installed.
 func (f *follower) recordSource() error {
 	if f.source == (group.Member{}) || f.staged != nil {
 		return nil
@@ -282,7 +287,8 @@ func (f *follower) recordSource() error {
 	return nil
 }
 
-// cut cuts the log's tail, unless the node has promised to take nothing more of the epoch, and has told where its log ends.
+// cut truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch, because the
+// node has then reported the end of its log as final.
 func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	cut := func() error {
 		if err := s.Log().Cut(d.GetCutIndex()); err != nil {
@@ -296,7 +302,7 @@ func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	return f.m.votes.unlessFenced(d.GetEpoch(), cut)
 }
 
-// applyDecision carries out the source's decision.
+// applyDecision carries out the primary's answer to the follower's hello: continue, truncate, or take a full sync.
 func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
@@ -313,7 +319,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
 		f.m.cfg.Logger.Info("follows the primary", "primary", f.primary, "after", s.Log().State().Last)
 	case atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT:
-		if f.staged != nil { // the decision is about that; the next stream tells about what is current
+		if f.staged != nil { // The decision is about the staged store. The next stream asks about the current store.
 			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
 			if err := f.m.lost.Preserve(ctx, f.staged.store, d); err != nil {
 				return err

@@ -13,14 +13,15 @@ import (
 const (
 	followBackoffMin = 20 * time.Millisecond
 	followBackoffMax = time.Second
-	// A follower whose disk is full would be refused the same entry again by itself, and both nodes log each stream.
+	// A follower with a full disk would fail on the same entry again, and both nodes log every attempt, so it backs off
+	// longer.
 	fullBackoffMax = 10 * time.Second
-	roomBackoffMax = 32 // times as long as a checkpoint waits for its follower
+	roomBackoffMax = 32 // Longest backoff when a snapshot doesn't fit, as a multiple of Config.SnapshotIdle.
 	roomEvery      = time.Second
 )
 
-// roomError says that this node's disk has too little room for a snapshot.
-type roomError struct{ free, need uint64 } // bytes; need includes the reserve
+// roomError reports that this node's disk has too little free space for a snapshot.
+type roomError struct{ free, need uint64 } // In bytes. need includes the disk reserve.
 
 func (e roomError) Error() string {
 	return fmt.Sprintf("the disk has %d bytes free, the snapshot needs %d with the reserve", e.free, e.need)
@@ -35,7 +36,7 @@ func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Durati
 	b.Min, b.Max = followBackoffMin, followBackoffMax
 	_, small := errors.AsType[roomError](err)
 	switch {
-	case small: // Each request would keep the checkpoint alive, which fills the primary's disk.
+	case small: // Frequent requests would keep the checkpoint alive, which fills the primary's disk.
 		b.Min, b.Max = 2*idle, roomBackoffMax*idle
 	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrLost):
 		b.Max = fullBackoffMax
@@ -46,7 +47,8 @@ func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Durati
 	return b.Next()
 }
 
-// awaitRoom is pause, but for room that comes meanwhile. It doesn't wait for that alone: the next snapshot may be smaller.
+// awaitRoom is like pause, but also returns as soon as the disk has need bytes free. It still returns after d, because
+// the next snapshot may be smaller.
 func (f *follower) awaitRoom(ctx context.Context, d time.Duration, address string, need uint64) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -14,35 +14,35 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// receiver is one stream's way into the store: a receiver writes entries to the log, an applier shows
-// them once they are committed and the view has come.
+// receiver is the replica's end of one log stream. One goroutine appends the entries to the log. Another, the applier,
+// applies them once they are committed and this node has the metadata view that they need.
 type receiver struct {
 	f      *follower
 	stream sourceStream
 	store  *store.Store
 
 	mu           sync.Mutex
-	changed      chan struct{}       // closed and replaced when the commit index or needs change
-	needs        []viewNeed          // ascending; entries that need a newer view than those before them
-	highest      uint64              // revision of the last need
-	epoch        uint64              // of a source that counts what this node acknowledges; 0: it doesn't
-	leaseGranted atomic.Int64        // the source's last question for a lease that was answered with yes
-	syncs        chan struct{}       // somebody waits for an fsync
-	sourceCommit uint64              // the source's commit index
-	comparison   *atollpb.Comparison // nothing behind its entry is shown before the rows were looked at
+	changed      chan struct{}       // Closed and replaced after each log chunk and heartbeat, to wake the applier.
+	needs        []viewNeed          // The entries that need a newer view than all entries before them, in log order.
+	highest      uint64              // The highest view revision that a received entry needs.
+	epoch        uint64              // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
+	leaseGranted atomic.Int64        // The timestamp of the primary's last lease request that this node granted.
+	syncs        chan struct{}       // Signals that the primary waits for an fsync of this node's log.
+	sourceCommit uint64              // The highest commit index that the primary has sent.
+	comparison   *atollpb.Comparison // The pending comparison request. The applier stops at its index until a snapshot is taken.
 
 	comparer *followerComparer
 }
 
 type viewNeed struct{ index, revision uint64 }
 
-// receive runs the receiver until the stream breaks.
+// receive runs a receiver and its goroutines until the stream ends.
 func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	in := &receiver{f: f, stream: stream, store: s, changed: make(chan struct{}), syncs: make(chan struct{}, 1)}
 	if d.GetSource() != nil {
 		in.epoch = d.GetEpoch()
 		in.grantLease(d.GetAsked())
-		notify(in.syncs) // the source waits for that before the node is in sync
+		notify(in.syncs) // The primary adds this node to the in-sync set only after an fsync.
 	}
 	in.comparer = newFollowerComparer(in)
 	if err := s.Log().Follow(); err != nil {
@@ -60,7 +60,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		errAck = in.acknowledge(ctx, acks)
 	})
 	wg.Go(func() { in.sync(ctx, acks) })
-	var comparing sync.WaitGroup // ends when nobody hands over a look any more
+	var comparing sync.WaitGroup // The comparer outlives the applier, so that it closes every snapshot.
 	compareCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	comparing.Go(func() { in.comparer.run(compareCtx) })
 	defer func() {
@@ -78,7 +78,8 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	return errRecv
 }
 
-// receiveMessages receives messages; it never waits for the applier, so that a view that an entry needs gets in.
+// receiveMessages handles the primary's messages until the stream ends. It never waits for the applier, because the
+// applier may be waiting for a view that comes later in the stream.
 func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struct{}) error {
 	var u recordDecoder
 	var views tenant.Assembler
@@ -113,7 +114,7 @@ func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struc
 			in.grantLease(k.Heartbeat.GetAsked())
 			in.advanceCommit(k.Heartbeat.GetCommitIndex())
 			if in.store.Damaged() != nil && in.store == in.f.m.current.Load() {
-				return errAgain // the next stream is a full sync
+				return errAgain // The next stream replaces the damaged store by a full sync.
 			}
 		case *atollpb.SourceMessage_View:
 			err = in.f.m.installView(&views, k.View)
@@ -134,7 +135,8 @@ func notify(c chan<- struct{}) {
 	}
 }
 
-// installView takes a frame of the source's view; the view is stored before it is current.
+// installView adds a frame of the view that the primary sends. Once the view is complete, it is persisted and then made
+// current.
 func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) error {
 	change, err := a.Add(frame)
 	if err != nil || change == nil {
@@ -142,7 +144,7 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 	}
 	_, err = m.cfg.Views.Install(change)
 	if errors.Is(err, tenant.ErrGap) {
-		return nil // the watch has brought a newer one meanwhile
+		return nil // The metadata service has delivered a newer view meanwhile.
 	}
 	if m.cfg.Views.Broken() != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
@@ -150,7 +152,7 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 	return err
 }
 
-// write appends one record to the log.
+// write appends one record to the log, and records which view revision the entry needs.
 func (in *receiver) write(rec []byte) error {
 	body := rec[replog.RecordHeader:]
 	if !replog.BodyWhole(body) {
@@ -182,7 +184,7 @@ func (in *receiver) write(rec []byte) error {
 	return nil
 }
 
-// append adds a record to the log, unless the node has promised to take nothing more of the source's epoch.
+// append adds a record to the log. It returns errFenced if this node has fenced the primary's epoch.
 func (in *receiver) append(rec []byte) error {
 	if in.epoch == 0 {
 		return in.store.Append(rec)
@@ -190,14 +192,16 @@ func (in *receiver) append(rec []byte) error {
 	return in.f.m.votes.unlessFenced(in.epoch, func() error { return in.store.Append(rec) })
 }
 
-// grantLease answers a question for a lease: the next acknowledgement has it.
+// grantLease grants the lease request with the timestamp asked, unless the epoch is fenced. The next acknowledgement
+// carries the grant to the primary.
 func (in *receiver) grantLease(asked int64) {
 	if asked > in.leaseGranted.Load() && in.f.m.votes.grantLease(in.epoch) {
 		in.leaseGranted.Store(asked)
 	}
 }
 
-// sync fsyncs the log whenever somebody waits for that, and acknowledges it. What comes meanwhile shares the next fsync.
+// sync fsyncs the log whenever the primary asks for it, and then triggers an acknowledgement. Requests that arrive
+// during an fsync share the next one.
 func (in *receiver) sync(ctx context.Context, acks chan<- struct{}) {
 	for {
 		select {
@@ -206,13 +210,13 @@ func (in *receiver) sync(ctx context.Context, acks chan<- struct{}) {
 		case <-in.syncs:
 		}
 		if err := in.store.SyncLog(); err != nil {
-			return // the store has ended, or the process is about to
+			return // The store is closed, or the process is about to exit.
 		}
 		notify(acks)
 	}
 }
 
-// handleComparison takes what a heartbeat says of comparisons.
+// handleComparison processes the comparison request or result in a heartbeat, if there is one.
 func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 	if h.GetCompare() != nil {
 		in.mu.Lock()
@@ -223,7 +227,7 @@ func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 	if request, result := in.comparer.lastRequest, h.GetCompared(); result != nil && result.GetId() == request.GetId() {
 		select {
 		case in.comparer.primaryResults <- rangeDigest{request, result}:
-		default: // one that wasn't looked at in time
+		default: // The comparer has not consumed the previous result yet, so drop this one.
 		}
 	}
 }
@@ -240,14 +244,16 @@ func (in *receiver) advanceCommit(commit uint64) {
 	in.changed = make(chan struct{})
 }
 
-// limit returns how far entries may be shown: committed, written here, and with their view. wait is
-// the revision that holds the rest up, 0 if nothing does.
+// limit returns the highest index that may be applied: the entries up to it are committed, are in this node's log, and
+// need no newer view than this node has. wait is the view revision that blocks the next entry, or 0.
 func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	st := in.store.Log().State()
 	index = st.Committed
-	if staged := in.f.staged; staged != nil && staged.store == in.store { // nobody reads it yet, and its files hold parts of what comes up to there
+	// The checkpoint may contain rows of all entries up to ToIndex, so apply those even if uncommitted. No client reads
+	// the staged store.
+	if staged := in.f.staged; staged != nil && staged.store == in.store {
 		index = max(index, staged.header.GetToIndex())
 	}
 	index = min(index, st.Last)
@@ -267,7 +273,8 @@ func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 	return index, 0, in.changed
 }
 
-// apply shows entries in order, each only when the node's view has reached its min_revision (P1).
+// apply applies the entries in order, each only after this node's view has reached the entry's minimum revision
+// (guarantee P1). It also installs the staged store of a full sync once that store has caught up.
 func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	r, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
 	if err != nil {
@@ -279,7 +286,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 		index, wait, changed := in.limit()
 		if index > in.store.Applied().Index {
 			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {
-				return err // the next stream tries again
+				return err // Not fatal: the next stream retries.
 			} else if err != nil {
 				return fmt.Errorf("%w: %w", errLocal, err)
 			}
@@ -304,7 +311,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	}
 }
 
-// acknowledge tells the source how far this node is, whenever something has changed.
+// acknowledge sends this node's progress to the primary, after every change and at least every heartbeatEvery.
 func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error {
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
@@ -312,7 +319,8 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 		changed := in.f.m.cfg.Views.Changed()
 		st := in.store.Log().State()
 		a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
-		if in.store == in.f.m.current.Load() { // what is staged would be taken anew after a restart
+		// A staged store's entries don't count for commits, because a restart may discard them.
+		if in.store == in.f.m.current.Load() {
 			a.Epoch = in.epoch
 		}
 		a.Loading = in.f.m.Store() == nil || in.f.m.Blocked() != nil
@@ -326,7 +334,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-acks:
-		case <-changed: // or the source would send its view
+		case <-changed: // Report a new view at once, so that the primary doesn't send it too.
 		case <-beat.C:
 		}
 	}

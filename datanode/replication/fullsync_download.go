@@ -26,12 +26,12 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// staging is a snapshot that is being taken: the next generation's directory, not yet current.
+// staging is a full sync in progress. Its files are in the directory of the next generation, which is not current yet.
 type staging struct {
 	number   uint64
-	header   *atollpb.SnapshotHeader // nil until the first frame
-	complete bool                    // every file is whole and fsynced
-	store    *store.Store            // open once it is complete
+	header   *atollpb.SnapshotHeader // Nil until the first frame has arrived.
+	complete bool                    // Whether all files are downloaded and fsynced.
+	store    *store.Store            // Opened once the download is complete.
 }
 
 const (
@@ -40,12 +40,12 @@ const (
 	manifestFormat = 1
 )
 
-// manifest is what a restarted follower knows of a snapshot that it was taking.
+// manifest is the content of snapshot.json, which lets a restarted follower resume a full sync.
 type manifest struct {
 	Format   int             `json:"format"`
 	Header   json.RawMessage `json:"header"`
 	Complete bool            `json:"complete"`
-	Checksum string          `json:"checksum"` // CRC-32C in hex of the two before
+	Checksum string          `json:"checksum"` // CRC-32C of Complete and Header, in hex.
 }
 
 func (m *manifest) sum() string {
@@ -58,7 +58,7 @@ func (f *follower) pebbleDir() string {
 	return store.PebbleDir(f.stagedDir(), f.m.cfg.FS.PathJoin)
 }
 
-// closeStaged closes a staged store; its files stay, so that the sync goes on later.
+// closeStaged closes the staged store. Its files stay, so that the full sync can resume later.
 func (f *follower) closeStaged() {
 	if f.staged != nil && f.staged.store != nil {
 		if err := f.staged.store.Close(); err != nil {
@@ -80,7 +80,7 @@ func (f *follower) removeStaged() error {
 	return nil
 }
 
-// resumeStaging picks up a snapshot that an earlier process, or an earlier stream, has not finished.
+// resumeStaging resumes a full sync that an earlier process or an earlier stream left unfinished.
 func (f *follower) resumeStaging() error {
 	if f.staged != nil {
 		return f.openStaged()
@@ -106,22 +106,22 @@ func (f *follower) resumeStaging() error {
 	return nil
 }
 
-// openStaged opens the store of a complete snapshot.
+// openStaged opens the staged store, if its download is complete and it isn't open yet.
 func (f *follower) openStaged() error {
 	if !f.staged.complete || f.staged.store != nil {
 		return nil
 	}
 	s, err := store.OpenSnapshot(f.m.cfg.Options(f.stagedDir()), f.staged.header.GetToIndex(), f.staged.header.ToSum)
 	if err != nil && diskfile.IsNoSpace(err) {
-		return fmt.Errorf("open the snapshot: %w", err) // its files are good, and wait for room
+		return fmt.Errorf("open the snapshot: %w", err) // The files are intact. Keep them until there is free space.
 	}
 	if err != nil {
-		// A snapshot can be had again: what is wrong with this one ends with it.
+		// The snapshot can be downloaded again, so discard this copy.
 		f.m.cfg.Logger.Error("the snapshot can't be opened; taking another", "err", err)
 		if gone := f.removeStaged(); gone != nil {
 			return gone
 		}
-		return fmt.Errorf("open the snapshot: %s", err.Error()) // not wrapped: this damage doesn't end the process
+		return fmt.Errorf("open the snapshot: %s", err.Error()) // Not wrapped, because store.ErrDamage would end the process.
 	}
 	f.staged.store = s
 	f.m.update(func(s *Status) { s.Syncing = true })
@@ -160,7 +160,7 @@ func (f *follower) writeManifest() error {
 	if err != nil {
 		return err
 	}
-	var compact bytes.Buffer // as it will be in the file
+	var compact bytes.Buffer // The checksum must cover the compact form that json.Marshal writes.
 	if err := json.Compact(&compact, raw); err != nil {
 		return err
 	}
@@ -176,8 +176,8 @@ func (f *follower) writeManifest() error {
 	return nil
 }
 
-// fetch takes a snapshot, or the rest of one, into the staged directory. It returns errAgain when the
-// files are whole, for the stream of entries that follows.
+// fetch downloads a snapshot, or the missing part of one, into the staged directory. On success it returns errAgain, so
+// that the log stream starts at once.
 func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -213,7 +213,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 	}
 	f.staged.complete = true
 	if err := f.writeManifest(); err != nil {
-		f.staged.complete = false // it is opened only when a restart will know that it may have been
+		f.staged.complete = false // Opening changes the files, so the manifest must durably say "complete" first.
 		return err
 	}
 	f.m.cfg.Logger.Info("took the files of a snapshot", "snapshot_id", f.staged.header.GetSnapshotId(),
@@ -229,18 +229,18 @@ func (f *follower) haveBytes(file *atollpb.SnapshotFile) uint64 {
 	return min(uint64(info.Size()), file.GetSize())
 }
 
-// download is one stream of files.
+// download is the state of one stream of snapshot files.
 type download struct {
 	f        *follower
 	have     []uint64
 	views    tenant.Assembler
 	crcs     []uint32
 	file     vfs.File
-	index    int    // of file
-	offset   uint64 // bytes of file that are there
+	index    int    // The position of file in the header's list.
+	offset   uint64 // The number of bytes that file has so far.
 	received uint64
 	resumed  uint64
-	silence  *time.Timer // ends the stream
+	silence  *time.Timer // Cancels the stream if no frame arrives for fetchSilence.
 
 	syncs   sync.WaitGroup
 	syncMu  sync.Mutex
@@ -273,7 +273,8 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 	}
 }
 
-// begin takes the header. Another snapshot than the one that was being taken starts anew.
+// begin handles the snapshot's header. If it describes another snapshot than the partly downloaded one, the download
+// starts from scratch.
 func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	f := t.f
 	total, err := checkHeader(h)
@@ -311,7 +312,7 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	return nil
 }
 
-// sameSnapshot reports whether two headers are of one snapshot. One of the same id, but of other files, is another.
+// sameSnapshot reports whether two headers have the same snapshot id, file names and file sizes.
 func sameSnapshot(a, b *atollpb.SnapshotHeader) bool {
 	return a != nil && a.GetSnapshotId() == b.GetSnapshotId() &&
 		slices.EqualFunc(a.GetFiles(), b.GetFiles(), func(a, b *atollpb.SnapshotFile) bool {
@@ -319,7 +320,7 @@ func sameSnapshot(a, b *atollpb.SnapshotHeader) bool {
 		})
 }
 
-// checkHeader refuses what is no header of a snapshot, and returns the size of all its files.
+// checkHeader validates a snapshot's header, and returns the total size of its files in bytes.
 func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 	if h.GetFormat() != snapshotFormat {
 		return 0, fmt.Errorf("%w: the snapshot has format %d, this program reads format %d", errWire, h.GetFormat(), snapshotFormat)
@@ -365,7 +366,7 @@ func (t *download) chunk(c *atollpb.FileChunk) error {
 	return nil
 }
 
-// checkWhole refuses to leave a file that has not all its bytes.
+// checkWhole returns an error if the current file is shorter than the header says.
 func (t *download) checkWhole() error {
 	if t.index < 0 {
 		return nil
@@ -376,7 +377,8 @@ func (t *download) checkWhole() error {
 	return nil
 }
 
-// next closes the file being written, and opens the one after it, with what it has already.
+// next closes the current file and opens the next one. If part of that file was downloaded earlier, next reads the part
+// back to compute its checksum.
 func (t *download) next() error {
 	if err := t.checkWhole(); err != nil {
 		return err
@@ -411,7 +413,7 @@ func (t *download) next() error {
 	return nil
 }
 
-// closeFile fsyncs the file behind, while the stream goes on.
+// closeFile fsyncs and closes the current file in the background, while the download continues.
 func (t *download) closeFile() {
 	if t.file == nil {
 		return
@@ -427,7 +429,8 @@ func (t *download) closeFile() {
 	})
 }
 
-// end checks every file against the source's checksum.
+// end checks every file against the primary's checksum. It removes the first file that differs, so that a retry
+// downloads it again.
 func (t *download) end(e *atollpb.SnapshotEnd) error {
 	if t.crcs == nil || len(e.GetFileCrcs()) != len(t.crcs) {
 		return fmt.Errorf("%w: an end for %d files", errWire, len(e.GetFileCrcs()))

@@ -10,22 +10,26 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// errForked refuses a staged store whose files and log are of two histories: the source has lost written pages between the two.
+// errForked rejects a staged store whose checkpoint and log don't belong together. This happens if the primary's disk
+// lost written pages between sending the checkpoint and sending the log.
 var errForked = errors.New("the primary's log is not the one that the staged snapshot was made of")
 
-// errOlder refuses a staged store that shows less than the node has shown: one of an earlier life. Where what the node shows is not the primary's,
-// or is damaged, the primary's is taken whatever its length.
+// errOlder rejects a staged store that is older than the data that this node already serves, such as a store left by an
+// earlier process. The check is skipped if the served data is diverged or damaged.
 var errOlder = errors.New("the staged snapshot is older than what this node shows")
 
-// older says that a comes before b in one history. A lower index of a later epoch doesn't: the primary may
-// have lost entries that b shows.
+// older reports whether a comes before b in the same history. A lower index in a later epoch is not older, because the
+// new primary may have lost entries that b includes.
 func older(a, b store.Applied) bool {
 	return a.History == b.History && (a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Index < b.Index)
 }
 
-// installStaged makes the staged store current once it shows everything that the checkpoint may hold, and the
-// node has the view that the data needs: in one step, for readers and after a crash alike.
-// committed is how far the group is sure to keep the log: what lies behind is taken, so that the node is a member to count on, and not shown yet.
+// installStaged makes the staged store current, atomically both for readers and across a crash. It does nothing until
+// the store has applied every entry whose rows the checkpoint may contain, and it waits for the view that the data
+// needs.
+//
+// committed is the primary's commit index. A store that has applied more is still installed, so that the node's
+// acknowledgements count towards committing those entries. The node then serves nothing until they are committed.
 func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if f.staged == nil || f.staged.store == nil || f.staged.store.Applied().Index < f.staged.header.GetToIndex() {
 		return nil
@@ -44,7 +48,8 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 			return err
 		}
 	}
-	// The tables may hold a part of each entry up to the checkpoint's end: the next process has to show all of these.
+	// The sstables may hold rows of any entry up to the checkpoint's end, so a restart must be able to apply all of
+	// those entries.
 	if err := errors.Join(s.Log().Sync(), s.Log().SyncShown()); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
@@ -71,7 +76,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	return f.recordSource()
 }
 
-// retire closes a generation when its last run has ended, and gives its space back.
+// retire closes the store of a replaced generation after its last transaction has ended, and deletes its files.
 func (m *Member) retire(old *store.Store, number uint64) {
 	err := old.Close()
 	if err = errors.Join(err, m.disk.Remove(number)); err != nil {

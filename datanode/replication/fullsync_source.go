@@ -25,11 +25,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// checkpoint is a frozen copy of the store that followers are taking. Several share one; it goes when none
-// has read it for a while, and with it the pin on the log.
+// checkpoint is a frozen copy of the store that followers download in a full sync. Several followers can share it. When
+// none has read it for Config.SnapshotIdle, it is deleted and its pin on the log is released.
 type checkpoint struct {
 	header  *atollpb.SnapshotHeader
-	history string // of its last entry
+	history string // The history id of the checkpoint's last entry.
 	dir     string
 	pin     *replog.Pin
 	store   *store.Store
@@ -38,13 +38,14 @@ type checkpoint struct {
 
 	// Guarded by source.mu.
 	readers int
-	idle    time.Time // since when nobody reads
+	idle    time.Time // When the last reader finished.
 }
 
 const (
-	shareFor         = 5 * time.Second // a follower that comes so soon takes the same checkpoint
-	checkpointMaxAge = 24 * time.Hour  // then the pin on the log ends, whoever reads; its size is bounded always
-	quietMax         = 64 << 20        // bytes of what the follower has that are read between two frames
+	shareFor = 5 * time.Second // A follower that arrives within this time of a checkpoint's creation shares it.
+	// An older checkpoint is dropped even if it has readers. The size of the pinned log is bounded separately.
+	checkpointMaxAge = 24 * time.Hour
+	quietMax         = 64 << 20 // Bytes that a resumed upload may skip before it sends a keepalive frame.
 	snapshotFormat   = 1
 )
 
@@ -57,8 +58,8 @@ func (c *checkpoint) drop(m *Member) {
 	})
 }
 
-// janitor drops checkpoints that nobody comes back for, and all of them where the disk is short of room: they keep files that compactions
-// have replaced.
+// janitor drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
+// on to sstables that compactions have replaced. It also drives the periodic cleanup of lost writes.
 func (o *source) janitor(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -90,12 +91,13 @@ func (o *source) janitor(ctx context.Context) {
 	}
 }
 
-// open returns the checkpoint of that id, or one that may be shared, or a new one.
+// open returns the checkpoint with the given id, or else a recent checkpoint that can be shared, or else a new one. The
+// caller must release it.
 func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoint, error) {
 	if c := o.share(s, id); c != nil {
 		return c, nil
 	}
-	select { // one is made at a time, for all that wait for it
+	select { // Make one checkpoint at a time. The callers that wait here can then share it.
 	case o.making <- struct{}{}:
 		defer func() { <-o.making }()
 	case <-ctx.Done():
@@ -194,8 +196,8 @@ func (m *Member) makeCheckpoint(ctx context.Context, s *store.Store) (*checkpoin
 
 type snapshotStream = grpc.ServerStreamingServer[atollpb.SnapshotFrame]
 
-// Snapshot streams a checkpoint: header, this node's view where the follower's is older, the files from
-// where the follower left off, and the checksum of each whole file.
+// Snapshot streams a checkpoint to a follower for a full sync. It sends the header, this node's view if the follower's
+// is older, the parts of the files that the follower lacks, and finally the checksum of each complete file.
 func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
@@ -204,12 +206,12 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	if err != nil {
 		return err
 	}
-	if err := s.Damaged(); err != nil { // it would be copied as it is
+	if err := s.Damaged(); err != nil { // A checkpoint would copy the damage to the follower.
 		return status.Errorf(codes.FailedPrecondition, "this node's data is damaged: %v", err)
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
-	go func() { // ends with this call at the latest
+	go func() { // The deferred cancel ends this goroutine.
 		select {
 		case <-demoted:
 			cancel(errDemoted)
@@ -271,7 +273,7 @@ func newLimiter(perSecond int64) *rate.Limiter {
 	return l
 }
 
-// sendFile reads the whole of a file, for its checksum, and sends it from an offset on.
+// sendFile sends file i, starting at offset from. It reads the whole file, in order to return its checksum.
 func (u *upload) sendFile(ctx context.Context, i uint32, from uint64) (crc uint32, err error) {
 	c, stream := u.checkpoint, u.stream
 	file, err := u.fs.Open(u.fs.PathJoin(c.dir, c.header.GetFiles()[i].GetName()), vfs.SequentialReadsOption)
@@ -300,7 +302,7 @@ func (u *upload) sendFile(ctx context.Context, i uint32, from uint64) (crc uint3
 			}
 			u.quiet = 0
 		} else if u.quiet += n; u.quiet > quietMax {
-			if err := stream.Send(&atollpb.SnapshotFrame{}); err != nil { // it only shows that this node is at work
+			if err := stream.Send(&atollpb.SnapshotFrame{}); err != nil { // An empty frame keeps the follower from timing out.
 				return 0, err
 			}
 			u.quiet = 0

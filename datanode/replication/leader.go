@@ -14,18 +14,21 @@ import (
 )
 
 const (
-	// commitWaitMax is how long a reply waits for the members before it says that nobody knows.
+	// commitWaitMax is how long a reply waits for the replicas before it fails with store.ErrMaybe (outcome unknown).
 	commitWaitMax = 10 * time.Second
-	// silentAfter is how long a member may acknowledge nothing before the primary asks to go on without it.
-	silentAfter = time.Second // and a replica passes nothing on to a primary that has said nothing for so long
-	// connectWaitMax is how long the members may take to come to a new primary before it refuses writes that need them.
+	// silentAfter is how long a replica may send no acknowledgement before the primary asks to remove it from the
+	// in-sync set. A replica likewise stops forwarding writes to a primary that has been silent for this long.
+	silentAfter = time.Second
+	// connectWaitMax is how long a new primary waits for its replicas to connect before it refuses writes that need
+	// them.
 	connectWaitMax  = 2 * time.Second
 	leaderTick      = 50 * time.Millisecond
-	metadataTimeout = 2 * time.Second // of the metadata service
+	metadataTimeout = 2 * time.Second // Timeout of a call to the metadata service.
 )
 
-// leaderState is this node's time as the primary of one epoch, in a group with a record. It asks rpc/group what may be answered, and tells it what happens. It is
-// the store's CommitWaiter.
+// leaderState is the state of this node as the primary of one epoch, in a group with a record. It feeds
+// acknowledgements and lease grants into group.Primary, the protocol's state machine, and derives from it which replies
+// may be sent. It is the store's CommitWaiter.
 type leaderState struct {
 	m     *Member
 	store *store.Store
@@ -35,18 +38,20 @@ type leaderState struct {
 	began time.Duration
 	stop  context.CancelFunc
 
-	mu             sync.Mutex
-	p              group.Primary
-	lastAck        map[group.Member]time.Duration // when each member has acknowledged last, or the leader state began
-	pendingDurable []uint64                       // entries that members have yet to fsync, ascending
+	mu sync.Mutex
+	p  group.Primary
+	// The time of each member's last acknowledgement, or of the first check if there was none.
+	lastAck        map[group.Member]time.Duration
+	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
 	ended          bool
-	changed        chan struct{} // closed when members have more, or the leader state ends; nil while nobody waits
+	changed        chan struct{} // Closed by recompute and by end; nil while nothing waits.
 
-	// What Kept reads without the lock. Times are of clock.
+	// Copies of the state in p, which Kept and Takes read without the lock. Times are readings of clock.
 	opensAt, leaseEnd atomic.Int64
-	written, synced   atomic.Uint64 // that all others have
-	tooFew            atomic.Bool   // members in the set: a guaranteed write isn't acknowledged
-	acceptsWrites     atomic.Bool
+	written, synced   atomic.Uint64 // The highest indexes that all awaited replicas have written and fsynced.
+	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
+	tooFew        atomic.Bool
+	acceptsWrites atomic.Bool
 }
 
 func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
@@ -57,7 +62,8 @@ func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
 	return r
 }
 
-// recompute has everybody know what follows from what is known. The lock is held.
+// recompute derives the commit index and the atomic fields from r.p, and wakes the waiting replies. The caller holds
+// r.mu.
 func (r *leaderState) recompute() {
 	log := r.store.Log().State()
 	r.p = r.p.Wrote(log.Last, log.SyncedIndex)
@@ -66,7 +72,7 @@ func (r *leaderState) recompute() {
 	r.pendingDurable = append(r.pendingDurable[:0], r.pendingDurable[i:]...)
 	first := uint64(0)
 	switch {
-	case synced < r.p.Began: // nobody knows which of the entries of before are `durable`
+	case synced < r.p.Began: // Any entry from before this leaderState began may be `durable`.
 		first = synced + 1
 	case len(r.pendingDurable) > 0:
 		first = r.pendingDurable[0]
@@ -86,19 +92,23 @@ func (r *leaderState) recompute() {
 	}
 }
 
-// Takes is store.CommitWaiter. The others learn of a new primary from their own views, and have to connect first.
+// Takes implements store.CommitWaiter. now reports whether enough replicas respond to acknowledge a replicated write.
+// soon reports whether this primary is so new that its replicas may still be about to connect.
 func (r *leaderState) Takes() (now, soon bool) {
 	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Of(connectWaitMax)
 }
 
-// Appending is store.CommitWaiter.
+// Appending implements store.CommitWaiter. It records that the entry at index is `durable`, so the replicas must fsync
+// it.
 func (r *leaderState) Appending(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pendingDurable = append(r.pendingDurable, index)
 }
 
-// Kept is store.CommitWaiter. A guaranteed write needs no lease: the next primary is among those who must have the entry, and has promised to take nothing more.
+// Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry at index may be sent now.
+// Reads and asynchronous writes need a valid lease. A `replicated` or `durable` write doesn't, because the next primary
+// is one of the members that must acknowledge the entry, and it fences this epoch before it takes over.
 func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	now, level, seen := int64(r.clock()), d&^store.Seen, d&store.Seen != 0
 	switch {
@@ -120,7 +130,8 @@ func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	return index <= r.written.Load()
 }
 
-// Keep is store.CommitWaiter.
+// Keep implements store.CommitWaiter. It waits until Kept is true, and returns store.ErrMaybe if commitWaitMax passes
+// or the leaderState ends first.
 func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
@@ -148,7 +159,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	}
 }
 
-// acknowledged notes what a follower has.
+// acknowledged records a follower's acknowledgement, unless it belongs to another epoch.
 func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
 	if a.GetEpoch() != r.epoch || m == (group.Member{}) {
 		return
@@ -160,7 +171,7 @@ func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
 	r.recompute()
 }
 
-// updateRecord takes a newer record of the epoch.
+// updateRecord installs a newer revision of the group's record for this epoch.
 func (r *leaderState) updateRecord(record group.Record) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -176,7 +187,7 @@ func (r *leaderState) updateRecord(record group.Record) error {
 	return nil
 }
 
-// end has whoever waits give up, unless the group has what they wait for.
+// end stops run and wakes the waiting replies. Replies whose entries aren't committed fail with store.ErrMaybe.
 func (r *leaderState) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,14 +201,14 @@ func (r *leaderState) end() {
 	}
 }
 
-// hasEnded reports whether the leader state has ended.
+// hasEnded reports whether end has been called.
 func (r *leaderState) hasEnded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ended
 }
 
-// run asks for the lease and for changes of the in-sync set, until the leader state ends.
+// run renews the lease and requests changes of the in-sync set from the metadata service, until ctx ends.
 func (r *leaderState) run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
@@ -222,7 +233,7 @@ func (r *leaderState) run(ctx context.Context) {
 					defer func() { <-leasing }()
 					r.renewLease(ctx, known)
 				})
-			default: // the last question is on its way
+			default: // The previous lease request is still in flight.
 			}
 		}
 		select {
@@ -245,7 +256,8 @@ func (r *leaderState) run(ctx context.Context) {
 	}
 }
 
-// checkMembers notes whom the primary no longer hears, and that it has opened.
+// checkMembers marks the members that have been silent for silentAfter. It also persists the fact that the previous
+// primary's lease has expired, so that a restart need not wait for that again.
 func (r *leaderState) checkMembers() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -277,7 +289,8 @@ func (r *leaderState) checkMembers() error {
 	return nil
 }
 
-// nextChange returns the change of the in-sync set that the primary asks for, once its note of that is written.
+// nextChange returns the next change of the in-sync set to request, if there is one. It first persists the pending
+// additions, so that a restarted primary still waits for those members.
 func (r *leaderState) nextChange() (group.Change, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -299,7 +312,7 @@ func (r *leaderState) renewLease(ctx context.Context, known uint64) {
 	asked := r.clock()
 	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.cfg.GroupID, Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
 	if err != nil || !confirmed {
-		return // the other members may confirm the epoch, too
+		return // The replicas can also grant the lease, so this is no failure.
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -324,7 +337,8 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 		r.m.cfg.Logger.Debug("the in-sync set stays as it is", "node_id", c.Member.Node, "change", kind.String(), "reason", reply.GetRefused())
 	default:
 		r.m.cfg.Logger.Info("changed the in-sync set", "node_id", c.Member.Node, "change", kind.String(), "revision", reply.GetRevision())
-		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision()) // else the same would be asked again
+		// Without the new record, the next tick would request the same change.
+		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision())
 		if err == nil && v != nil {
 			if record, ok := group.RecordOf(v.Group(r.m.cfg.GroupID)); ok {
 				if err := r.updateRecord(record); err != nil {
@@ -335,7 +349,9 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 	}
 }
 
-// beginLeaseRequest begins a question for a lease, if this node leads, and says whether somebody waits for what a member fsyncs. The log's commit index is the newest then.
+// beginLeaseRequest returns the timestamp for a lease request to a follower, or 0 if this node doesn't lead. awaited
+// reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up to
+// date.
 func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	r := m.leader.Load()
 	if r == nil {
@@ -350,7 +366,7 @@ func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	return int64(r.clock()), len(r.pendingDurable) > 0 || len(r.p.Asked) > 0
 }
 
-// hasOpened reports whether this node has led an epoch and begun to answer in it.
+// hasOpened reports whether this node is the primary of the epoch and may have begun to answer clients in it.
 func (m *Member) hasOpened(epoch uint64) bool {
 	r := m.leader.Load()
 	if r == nil || r.epoch != epoch {

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// leaderFile has what a primary's next process on the same boot has to know: group.Note. It is beside primary.json, which is of groups without a record.
+// leaderFile stores the group.Note that a primary needs to continue its epoch after a process restart without a reboot.
+// Legacy groups, which have no record, use primary.json instead.
 const (
 	leaderFile   = "lead.json"
 	leaderFormat = 1
@@ -19,7 +20,7 @@ const (
 type sealedLeaderNote struct {
 	Format   int             `json:"format"`
 	Note     json.RawMessage `json:"note"`
-	Checksum string          `json:"checksum"` // CRC-32C of the note in hex
+	Checksum string          `json:"checksum"` // CRC-32C of Note, in hex.
 }
 
 func (m *Member) writeLeaderNote(n group.Note) error {
@@ -31,13 +32,15 @@ func (m *Member) writeLeaderNote(n group.Note) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.Path(leaderFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
+	// Not fatal: the caller doesn't act on the new state, and retries.
+	if err := diskfile.Write(m.cfg.FS, m.disk.Path(leaderFile), b); err != nil {
 		return fmt.Errorf("note whom the primary waits for: %w", err)
 	}
 	return nil
 }
 
-// readLeaderNote returns no note where there is none, or a broken one: then the primary waits for whom it knows, and opens as late as a new one.
+// readLeaderNote returns the zero Note if the file is missing or damaged. The primary then waits only for the recorded
+// in-sync set, and delays serving as a new primary does.
 func (m *Member) readLeaderNote() (n group.Note, err error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(leaderFile))
 	if err != nil {

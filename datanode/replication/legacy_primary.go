@@ -15,7 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// legacyFile says in which epoch, and on which boot, the node was last a primary.
+// legacyFile records the epoch and the machine's boot id with which this node was last the primary of a legacy group. A
+// legacy group has no record with an in-sync set, and no automatic failover.
 const (
 	legacyFile   = "primary.json"
 	legacyFormat = 1
@@ -28,10 +29,10 @@ type legacyNote struct {
 	Incarnation string `json:"incarnation"`
 }
 
-// sealedLegacyNote is what the file holds: the checksum tells a note of another format from one in which a bit has flipped.
+// sealedLegacyNote is the content of legacyFile. The checksum distinguishes a newer format from a flipped bit.
 type sealedLegacyNote struct {
 	legacyNote
-	Checksum string `json:"checksum"` // CRC-32C in hex of the fields before
+	Checksum string `json:"checksum"` // CRC-32C of the fields of legacyNote, in hex.
 }
 
 func (n legacyNote) sum() string {
@@ -40,13 +41,14 @@ func (n legacyNote) sum() string {
 
 func (n legacyNote) seal() ([]byte, error) { return json.Marshal(sealedLegacyNote{n, n.sum()}) }
 
-// reasonNewerData is why a node waits that can't tell whether it has the newest data.
+// reasonNewerData is the status of a node whose data is newer than the restored metadata, and which can't tell whether
+// another node has still newer data.
 const reasonNewerData = "the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote 1 NODE --accept-loss)"
 
-// legacyLead makes this node the primary of the epoch that the group is in, or takes one step towards it.
+// legacyLead makes this node the primary of a legacy group's current epoch, or takes one step towards that.
 func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.View) error {
 	if g.GetPrimaryIncarnation() != m.cfg.Incarnation {
-		m.stepDown() // another disk has this node's place
+		m.stepDown() // Another data directory has joined under this node's id.
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is another incarnation of this node")
 		return nil
 	}
@@ -63,12 +65,12 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	if applied.Epoch == g.GetEpoch() && applied.History == g.GetHistoryId() {
 		return m.legacyStayPrimary(ctx, s, g, v)
 	}
-	if ahead { // the metadata service was restored from an older backup
+	if ahead { // The metadata service was restored from an older backup.
 		had, err := m.readLegacyNote()
 		if err != nil {
 			return err
 		}
-		if had.Epoch != applied.Epoch || had.Incarnation != m.cfg.Incarnation { // another node was the last primary
+		if had.Epoch != applied.Epoch || had.Incarnation != m.cfg.Incarnation { // Another node was the last primary.
 			m.setState(atollpb.NodeState_NODE_STATE_LOADING, reasonNewerData)
 			return nil
 		}
@@ -76,7 +78,8 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	if s.Role() != store.Replica {
 		s.Stop(store.Replica)
 	}
-	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr { // the epoch is that process's, if there is one
+	// The epoch may belong to another process at the registered address.
+	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr {
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at "+n.GetClusterAddr()+", and joins again")
 		return nil
 	}
@@ -84,8 +87,8 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		return err
 	}
 	applied = s.Applied()
-	// Where the history goes on, the epoch was given for one place in the log. Another end means that
-	// the end has moved since, so the epoch is asked for again.
+	// Within one history, an epoch is granted for a specific start index. If the log's end has moved since then, the
+	// node must request a new epoch.
 	if start := epochStart(g); ahead || applied.History == g.GetHistoryId() && start != applied.Index+1 {
 		return m.legacyRequestEpoch(ctx, s, g)
 	}
@@ -99,7 +102,8 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	return m.legacyStayPrimary(ctx, s, g, v)
 }
 
-// legacyStayPrimary is the steady state of a primary: serving, or quiesced for a promotion.
+// legacyStayPrimary maintains a legacy primary's steady state: it accepts writes, or is quiesced while another node is
+// being promoted.
 func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atollpb.Group, v *tenant.View) error {
 	m.blocked.Store(nil)
 	p := g.GetPromotion()
@@ -115,10 +119,10 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		if err := m.applyRemaining(ctx, s); err != nil {
 			return err
 		}
-		if err := m.dropStaged(ctx); err != nil { // the last process may not have come to it
+		if err := m.dropStaged(ctx); err != nil { // The previous process may have exited before this step.
 			return err
 		}
-		if p == nil { // else its log's end may have been reported as final
+		if p == nil { // During a promotion, the log's end may already have been reported as final.
 			s.Resume()
 		}
 		m.cfg.Logger.Info("goes on as the primary", "epoch", g.GetEpoch(), "index", s.Applied().Index)
@@ -146,8 +150,8 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 	return nil
 }
 
-// legacyRequestEpoch asks the metadata service for an epoch that starts at this log's end: a power cut, or a disk that failed,
-// may have taken entries that a replica holds, so the old one can't go on.
+// legacyRequestEpoch asks the metadata service for a new epoch that starts at the end of this node's log. The old epoch
+// can't continue, because a power cut or a disk failure may have lost entries that a replica has.
 func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atollpb.Group) error {
 	st := s.Log().State()
 	if err := s.Log().Sync(); err != nil {
@@ -161,18 +165,18 @@ func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atol
 	if err != nil {
 		return fmt.Errorf("ask for an epoch after entry %d: %w", st.Last, err)
 	}
-	return nil // the view brings it
+	return nil // The new epoch arrives with the next view.
 }
 
-// legacyNoteOf is what has to be the same for a restarted process to go on in its epoch. A restored metadata service may not know who was
-// the primary since, so the history of that is a part of it.
+// legacyNoteOf returns the note that must match the stored one for a restarted process to continue its epoch. It
+// includes the metadata's history id, because metadata that was restored from a backup may not know of later primaries.
 func (m *Member) legacyNoteOf(epoch uint64, v *tenant.View) legacyNote {
 	boot := m.cfg.BootID + " " + v.Cluster().GetMetadataHistoryId()
 	return legacyNote{Format: legacyFormat, Epoch: epoch, BootID: boot, Incarnation: m.cfg.Incarnation}
 }
 
-// readLegacyNote returns no note where there is none, or a broken one: then a new epoch is asked for, which is
-// always right.
+// readLegacyNote returns the zero note if the file is missing or damaged. The node then requests a new epoch, which is
+// always safe.
 func (m *Member) readLegacyNote() (legacyNote, error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(legacyFile))
 	if err != nil {
@@ -192,7 +196,8 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	if err != nil {
 		return legacyNote{}, err
 	}
-	// Another format may keep its checksum elsewhere. One that matches but for the format is of this format.
+	// A newer format may compute its checksum differently. If the checksum matches once the format number is reset, the
+	// file has this format and the number is damaged.
 	if format > legacyFormat && n.sum() != n.Checksum {
 		return legacyNote{}, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, legacyFile, format, legacyFormat)
 	}
@@ -202,8 +207,8 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	return n.legacyNote, nil
 }
 
-// legacyForgetBoot takes the boot out of the note where the log has lost its end: in the same epoch numbers that a replica may hold would be
-// given again.
+// legacyForgetBoot removes the boot id from the note if the log has lost its tail, which forces a new epoch. Continuing
+// the old epoch would reuse indexes that a replica may have.
 func (m *Member) legacyForgetBoot(s *store.Store) error {
 	if !s.Log().State().Torn {
 		return nil
@@ -220,7 +225,8 @@ func (m *Member) legacyForgetBoot(s *store.Store) error {
 	if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err == nil {
 		return nil
 	}
-	if err := m.cfg.FS.Remove(m.disk.Path(legacyFile)); err != nil && !errors.Is(err, os.ErrNotExist) { // which a full disk takes
+	// Removing the file works even on a full disk.
+	if err := m.cfg.FS.Remove(m.disk.Path(legacyFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("forget the boot: %w", err)
 	}
 	return nil

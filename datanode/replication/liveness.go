@@ -10,7 +10,9 @@ import (
 // livenessEvery is the longest pause between two messages of the liveness stream.
 const livenessEvery = time.Second
 
-// Attend tells the metadata leader how this node is, at once and whenever that changes. The stream ends with the process.
+// Attend serves the liveness stream. It sends this node's state to the metadata leader at once, when the node's vote
+// changes or it begins to shut down, and every livenessEvery. The stream breaks when the process dies, which lets the
+// metadata leader detect that quickly.
 func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return err
@@ -38,7 +40,7 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	}
 }
 
-// unfitToLead says why this node had better not lead, empty if it may.
+// unfitToLead returns the reason why this node should not be the primary, or "" if there is none.
 func (m *Member) unfitToLead() string {
 	s := m.current.Load()
 	switch {

@@ -53,7 +53,7 @@ func (m *Member) dialPrimary() (string, atollpb.ReplicationClient, error) {
 // those entries.
 func (m *Member) preserveStaged(ctx context.Context, number uint64) {
 	f, current := &follower{m: m, staged: &staging{number: number}}, m.current.Load()
-	if f.readManifest() != nil || !f.staged.complete { // It can't be opened.
+	if f.readManifest() != nil || !f.staged.complete { // An incomplete download can't be opened.
 		return
 	}
 	err := f.openStaged()

@@ -23,85 +23,92 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config is what a Member is made of; every field but Lost and TimeoutScale must be set.
+// Config configures a Member. Every field except Lost and TimeoutScale must be set.
 type Config struct {
 	FS          vfs.FS
-	Dir         string // holds generations/, checkpoints/, saves/, CURRENT
-	GroupID     uint32 // of the group that the node is in
+	Dir         string // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
+	GroupID     uint32 // The id of this node's replication group.
 	NodeID      string
 	Incarnation string
-	ClusterAddr string        // that the node registers
-	ClusterID   func() string // empty before the node has joined
-	BootID      string        // of the machine, and the directory's on it; with the same one, what a process left in the kernel is whole
-	HadData     bool          // NoteData has been called: a missing store is damage, not a first start
-	Views       *tenant.Views
-	Options     func(dir string) store.Options
-	// Peers is the placement that the node was told when it joined; it serves until there is a view.
+	ClusterAddr string        // The address that this node registers with the metadata service.
+	ClusterID   func() string // Returns "" until the node has joined a cluster.
+	// Identifies the machine's boot and the directory. While it is unchanged, writes that were not fsynced are intact.
+	BootID  string
+	HadData bool // Whether NoteData was ever called. If so, a missing store is damage and not a first start.
+	Views   *tenant.Views
+	Options func(dir string) store.Options
+	// Peers returns the placement that the node received when it joined. It is used until the node has a view that is
+	// at least as new.
 	Peers func() Placement
-	// NoteData is called when the node has a store, before it serves that; it must be durable on return.
+	// NoteData durably records that the node has a store. It is called before the store is served.
 	NoteData func() error
 	// BeginEpoch asks the metadata service for a new epoch.
 	BeginEpoch func(ctx context.Context, r *atollpb.BeginEpochRequest) error
-	// Lease asks the metadata service to confirm an epoch, and ChangeGroup to change the in-sync set. They fill in the cluster's id.
+	// Lease asks the metadata service to renew the primary's lease, and ChangeGroup asks it to change the in-sync set.
+	// Both fill in the request's cluster id.
 	Lease       func(ctx context.Context, r *atollpb.LeaseRequest) (confirmed bool, err error)
 	ChangeGroup func(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error)
-	// Conn returns a shared connection to a cluster address; the callee keeps it open.
+	// Conn returns a shared connection to a cluster address. The Member doesn't close it.
 	Conn func(address string) (grpc.ClientConnInterface, error)
-	// SentinelAddr is where clients reach this node's Sentinel port; empty: it has none.
+	// SentinelAddr is the address of this node's Sentinel port for clients, or "" if it has none.
 	SentinelAddr string
-	// BytesPerSecond bounds what one snapshot sends; 0 is no bound.
+	// BytesPerSecond limits the rate at which each snapshot is sent; 0 means no limit.
 	BytesPerSecond int64
-	// SnapshotIdle is how long a checkpoint waits for its follower to come back.
+	// SnapshotIdle is how long an unused checkpoint is kept, so that a follower can resume its download.
 	SnapshotIdle time.Duration
-	// ComparePerSecond is how many bytes of rows a primary and its replicas compare; 0: none.
+	// ComparePerSecond is how many bytes of rows the primary and its replicas compare per second; 0 turns comparison
+	// off.
 	ComparePerSecond int64
-	// SavesKept is how many saves stay: the oldest goes once a new one is whole.
+	// SavesKept is the number of requested saves to retain. The oldest is removed once a new one is complete.
 	SavesKept int
-	// AutoSavesEvery is how often the node makes a save by itself, 0: never; AutoSavesKept is how many of these stay.
+	// AutoSavesEvery is the interval between scheduled saves; 0 turns them off. AutoSavesKept is the number to retain.
 	AutoSavesEvery time.Duration
 	AutoSavesKept  int
-	Lost           *lost.Values // nil: what only this node has is kept as saves alone
+	Lost           *lost.Values // If nil, lost writes are preserved only as saves, and not as lists of keys.
 	// TimeoutScale multiplies the timeouts after which the member gives up on a slow peer.
 	TimeoutScale rpc.TimeoutScale
 	Now          func() time.Time
 	Logger       *slog.Logger
 }
 
-// Placement is a group with the nodes in it.
+// Placement describes a replication group and its nodes.
 type Placement struct {
 	Group *atollpb.Group
 	Nodes []*atollpb.Node
-	// Revision is that of the node's last registration: a view at or above it contains the node.
+	// Revision is the metadata revision of this node's last registration. A view at or above it contains the node,
+	// unless the node was removed.
 	Revision uint64
 }
 
-// Member is this node's part in its group.
+// Member runs this node's role in its replication group, as the primary or as a replica. It owns the node's store.
 type Member struct {
 	cfg  Config
 	disk generation.Dir
 
 	current atomic.Pointer[store.Store]
-	number  uint64 // of the current generation; only Run's goroutine and the follower use it
+	number  uint64 // The number of the current generation. Only Run's goroutine and the follower use it.
 	blocked atomic.Pointer[string]
-	// starting is why a node serves nothing until its source, or the view, has said what it is.
+	// starting and uncommitted are reasons that blocked can point to; they are recognized by their address. starting
+	// applies until the primary or the view has settled this node's role.
 	starting      string
-	uncommitted   string     // why it shows nothing though a full sync is complete
-	expelledBlock *string    // what leave has put into blocked; only Run's goroutine uses it
-	legacyNoted   legacyNote // what legacyFile is known to hold; only Run's goroutine uses it
-	purged        purgedView // only Run's goroutine uses it
-	unpurged      bool       // a deleted namespace waits for its purge entry; only Run's goroutine uses it
+	uncommitted   string     // Applies after a full sync, until its last entries are committed.
+	expelledBlock *string    // The reason that stopServing stored in blocked. Only Run's goroutine uses it.
+	legacyNoted   legacyNote // The known content of legacyFile. Only Run's goroutine uses it.
+	purged        purgedView // Only Run's goroutine uses it.
+	unpurged      bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
 	votes         voteStore
-	leader        atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
-	roleMu        sync.Mutex                  // held while a leader state ends
+	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with a record.
+	roleMu        sync.Mutex                  // Held while a leaderState is being ended.
 	stopping      stopNotice
 	source        *source
 	follow        *follower
-	silent        atomic.Pointer[string]                 // the primary that has said nothing for a while, though a stream to it is open
-	roster        atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
-	background    sync.WaitGroup                         // generations being closed behind
-	fullSyncs     syncCounts
-	saves         *save.Manager
-	lost          *lost.Manager
+	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
+	silent     atomic.Pointer[string]
+	roster     atomic.Pointer[[]*atollpb.RosterEntry] // The last roster that a heartbeat from the primary contained.
+	background sync.WaitGroup                         // The goroutines that Run waits for before it returns.
+	fullSyncs  syncCounts
+	saves      *save.Manager
+	lost       *lost.Manager
 
 	differences differences
 
@@ -109,22 +116,23 @@ type Member struct {
 	status Status
 }
 
-// Status is what INFO and the reports say about a member.
+// Status is a member's state, as shown in INFO and in reports to the metadata service.
 type Status struct {
 	State    atollpb.NodeState
 	Note     string
 	Syncing  bool
 	SourceUp bool
-	Heard    time.Time // when the source was last heard
-	CaughtUp time.Time // when this replica last had all of the source's log
-	Quiesced uint64    // revision of the promotion that the node has quiesced for
+	Heard    time.Time // When the last message from the primary arrived.
+	CaughtUp time.Time // When this replica last had the primary's entire log.
+	Quiesced uint64    // The revision of the promotion for which this primary has stopped writes, or 0.
 }
 
-// NewMember returns a member; Open and Run start it.
+// NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
 	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has yet to keep the last entries that the full sync has brought"}
 	began := time.Now()
-	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 } // 0 is never
+	// The clock starts at 1, because 0 means "never".
+	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
 	m.source = newSource(m)
 	m.saves = save.NewManager(save.Config{
@@ -142,20 +150,22 @@ func NewMember(c Config) *Member {
 // GroupID returns the id of the member's group.
 func (m *Member) GroupID() uint32 { return m.cfg.GroupID }
 
-// Store returns the generation being served, nil before there is one. It may be closed already: Enter
-// tells.
+// Store returns the store of the current generation, or nil if there is none yet. A full sync may close the store at
+// any time, so callers must check the result of its Enter method.
 func (m *Member) Store() *store.Store { return m.current.Load() }
 
-// Blocked returns why the node must not serve what it holds, or nil.
+// Blocked returns the reason why the node must not serve its data, or nil if it may.
 func (m *Member) Blocked() *string { return m.blocked.Load() }
 
-// Silent reports whether a node that leads this one has said nothing for a while, as one does that stands still or is cut off.
+// Silent reports whether the given primary has sent nothing on its open stream for a while, as happens when it hangs or
+// is partitioned away.
 func (m *Member) Silent(primary string) bool {
 	silent := m.silent.Load()
 	return silent != nil && *silent == primary
 }
 
-// Status returns the member's state. A node that answers LOADING to every command doesn't say that it serves.
+// Status returns the member's state. A blocked node reports LOADING and not SERVING, since that is how it answers
+// commands.
 func (m *Member) Status() Status {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -194,7 +204,7 @@ func (m *Member) Open() error {
 		}
 		return m.votes.open(&m.cfg, false)
 	}
-	if !m.cfg.HadData { // the last process ended between the two
+	if !m.cfg.HadData { // The previous process exited between writing CURRENT and calling NoteData.
 		if err := m.cfg.NoteData(); err != nil {
 			return err
 		}
@@ -209,13 +219,15 @@ func (m *Member) Open() error {
 	if err := errors.Join(m.legacyForgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	if m.votes.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
+	// This node was the primary last, so its store may have applied uncommitted entries.
+	if m.votes.vote.Source.Node == m.cfg.NodeID {
 		s.KeptBy(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()
 }
 
-// sweepGenerations removes what is neither current nor a sync that can go on.
+// sweepGenerations removes the generations that are older than the current one. Newer generations are full syncs that
+// can be resumed.
 func (m *Member) sweepGenerations() error {
 	list, err := m.disk.List()
 	for _, n := range list {
@@ -226,8 +238,8 @@ func (m *Member) sweepGenerations() error {
 	return err
 }
 
-// makeCurrent points CURRENT at a generation, and then notes that the node has data: in this order, so
-// that a process killed between the two finds its store.
+// makeCurrent points CURRENT at a generation, and then records that the node has data. In the opposite order, a crash
+// between the two steps would look like a missing store.
 func (m *Member) makeCurrent(n uint64) error {
 	if err := m.disk.SetCurrent(n); err != nil {
 		return spaceOrLocal(err)
@@ -238,18 +250,18 @@ func (m *Member) makeCurrent(n uint64) error {
 	return nil
 }
 
-// The pause after a step towards a role that failed; it doubles.
+// The bounds of the exponential backoff after reconcileRole fails.
 const (
 	retryMin = 50 * time.Millisecond
 	retryMax = 2 * time.Second
 )
 
-// Run makes the node what the view says it is, until ctx ends. It returns an error when the node's
-// data can't be used.
+// Run keeps the node in the role that the metadata view assigns to it, until ctx ends. It returns an error if the
+// node's data can't be used.
 func (m *Member) Run(ctx context.Context) error {
 	defer m.shutdown()
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // before shutdown, which waits for what lives as long as ctx
+	defer cancel() // Runs before shutdown, which waits for goroutines that only end with ctx.
 	m.background.Go(func() { m.source.janitor(ctx) })
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
@@ -287,16 +299,17 @@ func (m *Member) Run(ctx context.Context) error {
 	}
 }
 
-// fatal says that the node's own disk is the trouble: going on would make it worse.
+// fatal reports whether err comes from this node's own files. The process must then exit, because continuing could do
+// more damage.
 func fatal(err error) bool {
 	return errors.Is(err, store.ErrDamage) || errors.Is(err, store.ErrFormat) || errors.Is(err, errLocal)
 }
 
-// errLocal marks errors of the node's own files.
+// errLocal marks an error of this node's own files. Such errors are fatal.
 var errLocal = errors.New("this node's data directory can't be used")
 
-// spaceOrLocal marks an error of the node's own files, unless the disk is only full: a sync goes on when
-// there is room again, and the node serves what it has meanwhile.
+// spaceOrLocal wraps an error of this node's own files in errLocal, unless the disk is merely full. In that case the
+// node continues to serve its data, and the operation is retried.
 func spaceOrLocal(err error) error {
 	if diskfile.IsNoSpace(err) {
 		return err
@@ -304,8 +317,8 @@ func spaceOrLocal(err error) error {
 	return fmt.Errorf("%w: %w", errLocal, err)
 }
 
-// placement returns the newest that the node knows of its group: the view's, unless the metadata service
-// has told it of a later change when it joined.
+// placement returns the newest known state of this node's group. That is the view's, unless the reply to the node's
+// join request was newer.
 func (m *Member) placement() Placement {
 	v, p := m.cfg.Views.Current(), m.cfg.Peers()
 	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
@@ -336,7 +349,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	case why != "":
 		m.stopServing(why)
 		return nil
-	case m.expelledBlock != nil: // and is counted on again
+	case m.expelledBlock != nil: // The node was expelled, and is part of the cluster again.
 		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
 		m.expelledBlock = nil
 	}
@@ -362,9 +375,9 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	return nil
 }
 
-// expulsionReason says why the cluster no longer counts on this node, empty if it does: it was removed, or its
-// place was given to another disk. Changes of the namespaces don't wait for it any more, so it must not
-// serve (P3).
+// expulsionReason returns why this node no longer belongs to the cluster, or "" if it does. Either the node was
+// removed, or another data directory has joined under its id. Namespace changes such as token revocations no longer
+// wait for an expelled node, so it must not serve (guarantee P3).
 func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	if p.Revision == 0 || v == nil || v.Revision() < p.Revision {
 		return ""
@@ -378,14 +391,14 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	return ""
 }
 
-// stopServing ends serving and following.
+// stopServing makes an expelled node stop serving clients, following and leading.
 func (m *Member) stopServing(why string) {
 	if had := m.blocked.Swap(&why); had == nil || *had != why {
 		m.cfg.Logger.Error("serving nothing any more", "reason", why)
 	}
 	m.stopFollowing()
 	m.stepDown()
-	m.blocked.Store(&why) // the follower may have cleared it
+	m.blocked.Store(&why) // The follower may have cleared blocked before it stopped.
 	m.expelledBlock = &why
 	m.update(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
 }
@@ -396,14 +409,14 @@ func (m *Member) shutdown() {
 	m.stopFollowing()
 	m.source.close()
 	if r := m.leader.Load(); r != nil {
-		r.end() // no member answers any more
+		r.end() // The streams are closed, so waiting replies can't be acknowledged any more.
 	}
 	m.background.Wait()
 }
 
-// Close closes the generation. Run has returned before.
+// Close closes the current store. If Run was called, it must have returned.
 func (m *Member) Close() error {
-	m.saves.Close() // Run may never have been called
+	m.saves.Close() // Run may never have been called.
 	if s := m.current.Load(); s != nil {
 		return s.Close()
 	}

@@ -10,12 +10,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// syncCounts counts the full syncs that this node took since its start.
+// syncCounts counts the full syncs that this node has received since the process started.
 type syncCounts struct {
 	started, ended, failed atomic.Uint64
 }
 
-// metricSample is what the metrics are made of.
+// metricSample is the member's state at one scrape.
 type metricSample struct {
 	status    Status
 	log       replog.State
@@ -29,7 +29,7 @@ type metricSample struct {
 	now       time.Time
 }
 
-// silence is since when the source is silent, in seconds; 0 on the primary.
+// silence returns the seconds since the last message from the primary. It is 0 on the primary itself.
 func (r *metricSample) silence() float64 {
 	if r.primary || r.status.Heard.IsZero() {
 		return 0
@@ -37,17 +37,17 @@ func (r *metricSample) silence() float64 {
 	return r.now.Sub(r.status.Heard).Seconds()
 }
 
-// followerSample is one follower, and the end of the log that it follows.
+// followerSample is one follower's state at a scrape, with the last index of the primary's log.
 type followerSample struct {
 	FollowerStatus
 	last uint64
 	now  time.Time
 }
 
-// behind is how many entries there are beyond index.
+// behind returns the number of entries in the primary's log after index.
 func (l followerSample) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
 
-// saveMetrics tells of the node's saves. Where there is none, there is no age.
+// saveMetrics returns the collector of the newest save's age. The metric is absent if there is no save.
 func saveMetrics(member func() *Member) prometheus.Collector {
 	of := metric.Of[time.Duration]
 	return metric.New(nil, func(emit func(time.Duration, ...string)) {
@@ -57,7 +57,7 @@ func saveMetrics(member func() *Member) prometheus.Collector {
 	}, of("atoll_save_age_seconds", "Time since the node's newest save was made; missing where there is none.", time.Duration.Seconds))
 }
 
-// Metrics returns the collectors of the member that member returns at a scrape.
+// Metrics returns the replication and log collectors. They call member at each scrape.
 func Metrics(member func() *Member) []prometheus.Collector {
 	type row = metric.Row[*metricSample]
 	of := metric.Of[*metricSample]
@@ -111,7 +111,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 			if s == nil {
 				return
 			}
-			newest := map[string]FollowerStatus{} // a node that reconnects has two streams for a moment
+			newest := map[string]FollowerStatus{} // A node that reconnects has two streams for a moment.
 			for _, k := range m.Followers() {
 				if old, ok := newest[k.NodeID]; !ok || old.Heard.Before(k.Heard) {
 					newest[k.NodeID] = k

@@ -5,14 +5,14 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// purgedView is a view all of whose deleted namespaces a store has purged.
+// purgedView records that store has purged all namespaces that are deleted in view.
 type purgedView struct {
 	store *store.Store
 	view  *tenant.View
 }
 
-// purge writes a purge entry for every namespace that the view shows as deleted. A damaged store takes none. What fails is tried again, and
-// logged once: the node leads all the same.
+// purge writes a purge entry to the log for each deleted namespace in the view that isn't purged yet. It skips a
+// damaged store. A failure doesn't keep the node from leading: it is logged once, and Run retries.
 func (m *Member) purge(s *store.Store, v *tenant.View) {
 	failed := m.unpurged
 	m.unpurged = false

@@ -15,7 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// applyRecord takes one step towards the role that the group's record gives this node.
+// applyRecord takes one step towards the role that the group's record gives this node. The record is the metadata
+// service's entry with the group's epoch, primary and in-sync set.
 func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
 	self, vote, _, _ := m.votes.state()
 	if r.Primary != self {
@@ -24,13 +25,13 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 			m.startFollowing(ctx, r.Primary.Node)
 			return nil
 		}
-		m.stopFollowing() // it led before its machine's last boot, or with another disk
+		m.stopFollowing() // The record names this node, but with an earlier boot or another data directory.
 		m.serveAsReplica("the group is about to choose a primary")
 		return nil
 	}
 	m.stopFollowing()
 	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
-		if !vote.Obeys(r.Epoch) { // it hands on what it has
+		if !vote.Obeys(r.Epoch) { // The epoch is fenced. The node only streams its remaining log.
 			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
 			return nil
 		}
@@ -44,7 +45,7 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 	return m.becomePrimary(ctx, p.Group, r, v)
 }
 
-// serveAsReplica shows what the node has, as a replica without a primary.
+// serveAsReplica serves the node's data, if it has any, as a replica that has no primary.
 func (m *Member) serveAsReplica(why string) {
 	if m.current.Load() == nil {
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
@@ -54,10 +55,11 @@ func (m *Member) serveAsReplica(why string) {
 	m.setState(atollpb.NodeState_NODE_STATE_SERVING, why)
 }
 
-// becomePrimary makes this node the primary of the record's epoch, or has it go on in it.
+// becomePrimary makes this node the primary of the record's epoch. It begins the epoch, or resumes it if the log
+// already has it.
 func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
 	if s := m.current.Load(); s != nil && m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
-		s.Stop(store.Quiesced) // the group has just got its record: writes wait for a moment, and followers come again
+		s.Stop(store.Quiesced) // A legacy group has just got its record. Writes pause briefly, and the followers reconnect.
 		m.source.demote()
 	} else {
 		m.stepDown()
@@ -81,7 +83,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
 		m.cfg.Logger.Error("this node's log has another end than it had when the group chose it", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
 		ok = false
-		if err := m.votes.fence(r.Epoch); err != nil { // by which the group notices that it has to choose again
+		if err := m.votes.fence(r.Epoch); err != nil { // The fence tells the metadata service to choose a primary again.
 			return err
 		}
 	}
@@ -97,7 +99,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.applyRemaining(ctx, s); err != nil {
 		return err
 	}
-	if err := m.writeLeaderNote(p.Note()); err != nil { // before the vote, which forgets whom the node has followed
+	// Write the note first, because the new vote overwrites which primary this node followed.
+	if err := m.writeLeaderNote(p.Note()); err != nil {
 		return err
 	}
 	if err := m.votes.follow(r.Epoch, self); err != nil {
@@ -106,7 +109,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
-	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the leader state and ends it.
+	// Hold the vote lock, so that a concurrent Promise either comes first and keeps this node from leading, or comes
+	// later and finds the leaderState to end.
 	if err := m.votes.unlessFenced(r.Epoch, func() error {
 		if !first {
 			s.Resume()
@@ -128,7 +132,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	return nil
 }
 
-// announcePrimary has others see that this node leads.
+// announcePrimary opens a new primary to followers and clients, and starts renewing its lease.
 func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
 	m.differences.reset()
@@ -137,7 +141,8 @@ func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.background.Go(func() { r.run(ctx) })
 }
 
-// stopLeading ends the node's time as a primary, if it is one. Who waits for members gives up first: the store's role changes once nobody is in it.
+// stopLeading ends the leaderState, if there is one. It fails the replies that wait for replicas first, because the
+// store can only change its role once all transactions have ended.
 func (m *Member) stopLeading() {
 	m.roleMu.Lock()
 	defer m.roleMu.Unlock()
@@ -152,15 +157,17 @@ func (m *Member) stopLeading() {
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
 }
 
-// recordOf returns the record of the node's group, as far as the node knows it.
+// recordOf returns the record of this node's group. It returns false if the group has none, or this node needs a newer
+// view first.
 func (m *Member) recordOf(p Placement, v *tenant.View) (group.Record, bool) {
 	if v == nil || v.Revision() < p.Group.GetModifiedRevision() && p.Group.GetPrimary() == m.cfg.NodeID {
-		return group.Record{}, false // it waits for the view
+		return group.Record{}, false
 	}
 	return group.RecordOf(p.Group)
 }
 
-// Enlisted reports whether the group's record, if there is to be one, has this node with the boot that it has now. Else the node has to register again.
+// Enlisted reports whether the group's record lists this node with its current boot id. If not, the node must register
+// again. Without a record the result is true, except on the primary of a group that is due to get one.
 func (m *Member) Enlisted(v *tenant.View) bool {
 	if v.Cluster().GetFormatVersion() < 2 {
 		return true
@@ -174,14 +181,15 @@ func (m *Member) Enlisted(v *tenant.View) bool {
 	return slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == self })
 }
 
-// Boot is what the node says of its boot when it registers.
+// Boot returns the boot id with which this node registers.
 func (m *Member) Boot() string {
 	self, _, _, _ := m.votes.state()
 	return self.Boot
 }
 
-// applyRemaining shows what a new primary's log holds beyond the last entry shown: a stream that ends may leave such entries, and
-// so may an open. Where the group has no record they are committed by the rule for a primary's log; else readers wait for the members.
+// applyRemaining applies the entries in a new primary's log that aren't applied yet. A broken stream or a restart can
+// leave such entries. In a group without a record, all entries in the primary's log count as committed. In a group with
+// a record, reads wait until the replicas have acknowledged the entries.
 func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
 		return fmt.Errorf("note that this node leads: %w", err)
@@ -205,7 +213,7 @@ func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	return nil
 }
 
-// dropStaged removes snapshots that the node was taking as a replica.
+// dropStaged removes the unfinished full syncs that this node began as a replica.
 func (m *Member) dropStaged(ctx context.Context) error {
 	list, err := m.disk.List()
 	for _, n := range list {
@@ -220,9 +228,10 @@ func (m *Member) dropStaged(ctx context.Context) error {
 	return nil
 }
 
-// stepDown ends acknowledging writes and serving followers. It says whether the node did that.
+// stepDown stops accepting writes and serving followers. It reports whether it demoted a legacy primary; stopLeading
+// handles and logs the other case.
 func (m *Member) stepDown() bool {
-	m.unpurged = false // it is the next primary's
+	m.unpurged = false // Pending purges are left to the next primary.
 	m.stopLeading()
 	s := m.current.Load()
 	if s == nil || s.Role() == store.Replica {
@@ -233,7 +242,7 @@ func (m *Member) stepDown() bool {
 	return true
 }
 
-// createFirst makes the store of a group's first primary.
+// createFirst creates the empty store of a group's first primary.
 func (m *Member) createFirst(g *atollpb.Group) (*store.Store, error) {
 	start := epochStart(g)
 	if start == 0 {

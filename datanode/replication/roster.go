@@ -9,8 +9,9 @@ import (
 // downAfter is how long a follower may be silent before clients are no longer sent to it.
 const downAfter = 3 * time.Second
 
-// Roster lists the primary, and then the replicas that are connected to it. A replica returns what a primary has told it last, which may be out of
-// date, and is empty if that primary runs an earlier release. The caller must not change the result.
+// Roster lists the primary, followed by the replicas that are connected to it. A replica returns the last list that a
+// primary sent, which may be out of date, and is empty if that primary runs an earlier release. The caller must not
+// change the result.
 func (m *Member) Roster() []*atollpb.RosterEntry {
 	m.source.mu.Lock()
 	defer m.source.mu.Unlock()
@@ -37,7 +38,8 @@ func (m *Member) noteRoster(roster []*atollpb.RosterEntry) {
 	}
 }
 
-// leaseExpired reports whether this node leads by a lease that has ended. A new primary that has yet to get its first lease doesn't count.
+// leaseExpired reports whether this node is the primary and its lease has expired. It is false for a new primary that
+// has yet to get its first lease.
 func (m *Member) leaseExpired() bool {
 	r := m.leader.Load()
 	if r == nil {

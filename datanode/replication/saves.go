@@ -18,7 +18,7 @@ func (m *Member) SaveAside(ctx context.Context) (*save.Temporary, error) {
 	return m.saves.MakeTemporary(ctx)
 }
 
-// ShortOfRoom reports whether the disk is too full for scheduled and temporary saves.
+// ShortOfRoom reports whether the disk has too little free space for scheduled and temporary saves.
 func (m *Member) ShortOfRoom() bool { return m.saves.LowOnSpace() }
 
 // RestoreWindow returns the earliest point in time that this node can restore, or the zero time if there is none.
@@ -29,7 +29,7 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*save.PointInTime, err
 	return m.saves.At(ctx, at)
 }
 
-// FetchDir makes an empty directory for the save of a backup, which PastOf reads.
+// FetchDir creates an empty directory into which the caller downloads a backup's save for PastOf.
 func (m *Member) FetchDir() (string, error) { return m.saves.FetchDir() }
 
 // PastOf prepares a point-in-time restore from the save in FetchDir and the log that read provides.

@@ -24,45 +24,46 @@ import (
 
 const (
 	heartbeatEvery = 250 * time.Millisecond
-	silenceMax     = 5 * time.Second // a peer that says nothing for so long is given up
+	silenceMax     = 5 * time.Second // A stream is closed after its peer has been silent for this long.
 	commitLate     = time.Millisecond
 )
 
-// source is the primary's side: it streams its log to followers, and checkpoints to those that need one.
+// source is the primary's side of replication. It streams the log to followers, and sends checkpoints to followers that
+// need a full sync.
 type source struct {
 	m *Member
 
 	mu          sync.Mutex
-	store       *store.Store  // set while this node is the primary
-	demoted     chan struct{} // closed when it ends being one
+	store       *store.Store  // Nil unless this node is the primary.
+	demoted     chan struct{} // Closed when this node stops being the primary.
 	followers   map[*followerState]struct{}
 	checkpoints map[string]*checkpoint
-	making      chan struct{} // holds an element while a checkpoint is made
+	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	closed      bool
-	acked       chan struct{} // closed at the next acknowledgement; nil while nobody waits for one
-	// ackedByDisk is the last entry that a disk has acknowledged to this process, by node id and incarnation.
+	acked       chan struct{} // Closed at the next acknowledgement; nil while nothing waits.
+	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key is from diskOf.
 	ackedByDisk map[string]uint64
-	// logLimiters keep the log short where a disk follows again and again.
+	// logLimiters rate-limit the log messages about followers that reconnect repeatedly. The key is from diskOf.
 	logLimiters map[string]*outage.Teller
-	// comparing is the last range that was compared with the followers.
+	// comparing is the latest comparison of a key range with the followers.
 	comparing   atomic.Pointer[comparison]
-	comparisons atomic.Uint64 // so many
+	comparisons atomic.Uint64 // The id of the last comparison request.
 }
 
-// followerState is what a source knows of one follower.
+// followerState is the primary's state for one connected follower.
 type followerState struct {
 	nodeID string
-	disk   string // node id and incarnation
+	disk   string // The follower's node id and incarnation, which identify its data directory.
 	member group.Member
-	// sentinelAddr is where clients reach the follower's Sentinel port; empty: it has none.
+	// sentinelAddr is the address of the follower's Sentinel port for clients, or "" if it has none.
 	sentinelAddr string
-	// demoted is closed once the node is no longer the primary that the follower follows.
+	// demoted is closed when this node stops being the primary that accepted the stream.
 	demoted  <-chan struct{}
 	mu       sync.Mutex
 	ack      atollpb.SinkAck
 	heard    time.Time
-	staged   bool                       // ack is about a full sync that isn't installed yet
-	compared atomic.Pointer[comparison] // the last one that it is done with
+	staged   bool                       // Whether ack describes a full sync that isn't installed yet.
+	compared atomic.Pointer[comparison] // The last comparison that is finished or skipped for this follower.
 }
 
 // FollowerStatus describes one follower.
@@ -79,7 +80,7 @@ func newSource(m *Member) *source {
 
 var errDemoted = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
 
-// promote lets the source serve s.
+// promote makes the source accept followers, and serve them from s.
 func (o *source) promote(s *store.Store) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -89,14 +90,14 @@ func (o *source) promote(s *store.Store) {
 	o.store, o.demoted = s, make(chan struct{})
 }
 
-// demote ends every stream.
+// demote ends all streams to followers, and refuses new ones.
 func (o *source) demote() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.store != nil {
 		close(o.demoted)
 		o.store = nil
-		clear(o.ackedByDisk) // what follows in this log may be another primary's
+		clear(o.ackedByDisk) // Another primary may replace the entries at these indexes.
 		o.wakeAckWaiters()
 	}
 }
@@ -116,7 +117,8 @@ func (o *source) close() {
 	}
 }
 
-// serving returns the store of a primary, and what ends its time as one.
+// serving returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call is
+// meant for another cluster or node, or this node is not the primary.
 func (o *source) serving(clusterID, nodeID string) (*store.Store, <-chan struct{}, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -131,7 +133,8 @@ func (o *source) serving(clusterID, nodeID string) (*store.Store, <-chan struct{
 	return o.store, o.demoted, nil
 }
 
-// Serving returns the store of a primary for a call of another node.
+// Serving returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
+// cluster id or node id doesn't match, or this node is not the primary.
 func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
 	if err := rpc.CheckWire(wireVersion); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -140,7 +143,7 @@ func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store
 	return s, err
 }
 
-// Followers describes the followers.
+// Followers returns the status of each connected follower.
 func (m *Member) Followers() []FollowerStatus {
 	m.source.mu.Lock()
 	defer m.source.mu.Unlock()
@@ -155,7 +158,8 @@ func (m *Member) Followers() []FollowerStatus {
 
 type followStream = grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]
 
-// Follow serves one follower: the decision on its position, then entries, views and heartbeats.
+// Follow serves one follower's log stream. It answers the follower's hello with a decision, and then sends entries,
+// views and heartbeats, unless the follower is refused or needs a full sync.
 func (m *Member) Follow(stream followStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -196,19 +200,20 @@ func (m *Member) Follow(stream followStream) error {
 	}
 	k := &followerState{nodeID: hello.GetNodeId(), disk: diskOf(hello), member: group.MemberOf(hello.GetMember()), demoted: demoted, heard: m.cfg.Now()}
 	k.ack.AppliedIndex, k.ack.ViewRevision = hello.GetAppliedIndex(), hello.GetViewRevision()
-	k.sentinelAddr, k.ack.Loading = hello.GetSentinelAddr(), true // until its first acknowledgement
+	// The follower counts as loading until its first acknowledgement.
+	k.sentinelAddr, k.ack.Loading = hello.GetSentinelAddr(), true
 	m.source.add(k)
 	defer m.source.remove(k)
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	go func() { // gRPC ends it: Recv fails once this handler has returned
+	go func() { // This goroutine ends because Recv fails once the handler has returned.
 		defer cancel()
 		k.receive(m, stream)
 	}()
 	return m.stream(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: next, demoted: demoted})
 }
 
-// logFollower logs that a follower has come.
+// logFollower logs that a follower has connected, with a rate limit per follower.
 func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 	o.mu.Lock()
 	t := o.logLimiters[diskOf(h)]
@@ -231,13 +236,15 @@ func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 
 func diskOf(h *atollpb.SinkHello) string { return h.GetNodeId() + "/" + h.GetIncarnation() }
 
-// decideFor answers a follower's position, and pins the log that it will need.
+// decideFor decides how a follower catches up. If the follower can do so from the log, decideFor also pins the entries
+// that it needs.
 func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.SinkHello) (*replog.Pin, *atollpb.FollowDecision, error) {
 	m.source.mu.Lock()
 	taken := m.source.ackedByDisk[diskOf(hello)]
 	m.source.mu.Unlock()
 	for {
-		// The log's end comes before the checksums: an entry that is appended meanwhile would else count as common, and have none.
+		// Read the log's end before the checksums. Otherwise an entry that is appended in between would count as common
+		// to both logs without its checksum being compared.
 		st, applied := s.Log().State(), s.Applied()
 		state := sourceState{log: knownLog(s.Log().Summary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
 		state.written = lost.EntryChecksum(ctx, s, hello.GetWritten().GetIndex())
@@ -255,7 +262,7 @@ func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.S
 		}
 		pin, err := s.Log().Pin(from)
 		if errors.Is(err, replog.ErrGone) {
-			continue // retention came between: decide again
+			continue // Retention removed the entries meanwhile, so decide again.
 		}
 		return pin, d, err
 	}
@@ -273,7 +280,7 @@ func (o *source) remove(k *followerState) {
 	defer o.mu.Unlock()
 	delete(o.followers, k)
 	select {
-	case <-k.demoted: // which has cleared them
+	case <-k.demoted: // demote has cleared ackedByDisk, and it must stay clear.
 	default:
 		k.mu.Lock()
 		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
@@ -282,7 +289,7 @@ func (o *source) remove(k *followerState) {
 	o.wakeAckWaiters()
 }
 
-// receive takes the follower's acknowledgements until the stream ends.
+// receive records the follower's acknowledgements until the stream ends.
 func (k *followerState) receive(m *Member, stream followStream) {
 	for {
 		msg, err := stream.Recv()
@@ -317,18 +324,18 @@ func (k *followerState) silence(now time.Time) time.Duration {
 	return now.Sub(k.heard)
 }
 
-// sender is one stream of entries.
+// sender is the primary's end of one log stream.
 type sender struct {
 	stream     followStream
 	store      *store.Store
 	follower   *followerState
 	pin        *replog.Pin
 	next       uint64
-	view       uint64 // revision of the view that was sent
+	view       uint64 // The revision of the last view that was sent.
 	demoted    <-chan struct{}
 	buf        []byte
-	comparison *comparison // the last one that the follower was asked for
-	sentCommit uint64      // the commit index that the follower has heard
+	comparison *comparison // The last comparison whose request was sent.
+	sentCommit uint64      // The last commit index that was sent.
 }
 
 func (m *Member) stream(ctx context.Context, f *sender) error {
@@ -343,7 +350,8 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 			return err
 		}
 		grown := f.store.Log().Grown(f.next - 1)
-		var late <-chan time.Time // entries mostly bring the commit index along; the last ones don't
+		// Log chunks carry the commit index. If no chunk follows within commitLate, a heartbeat carries it.
+		var late <-chan time.Time
 		committed := f.store.Log().CommitGrown(f.sentCommit)
 		select {
 		case <-committed:
@@ -372,7 +380,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 	}
 }
 
-// drain sends what the log holds beyond next.
+// drain sends all entries from f.next to the end of the log.
 func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 	for {
 		select {
@@ -384,7 +392,7 @@ func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 		for len(f.buf) < chunkMax {
 			body, err := r.Next()
 			if err == nil || errors.Is(err, io.EOF) {
-				if err := f.sendComparison(m); err != nil { // after Next: see comparer.look
+				if err := f.sendComparison(m); err != nil { // This must come after Next; see comparer.snapshot.
 					return err
 				}
 			}
@@ -433,21 +441,21 @@ func (f *sender) sendLog(m *Member) error {
 		}
 		data = data[n:]
 	}
-	f.buf = f.buf[:0] // nothing is sent twice
+	f.buf = f.buf[:0]
 	if cap(f.buf) > 4*chunkMax {
 		f.buf = nil
 	}
 	return nil
 }
 
-// sendView sends this node's view if an entry needs one newer than the follower's: a follower that has lost the
-// metadata service neither stalls nor shows data before its view.
+// sendView sends this node's view if the follower's is older than revision need. A follower that can't reach the
+// metadata service can thus still apply the entries that need the view.
 func (f *sender) sendView(m *Member, need uint64) error {
 	have := max(f.view, f.follower.viewRevision())
 	if need <= have {
 		return nil
 	}
-	if err := f.sendLog(m); err != nil { // what came before it first
+	if err := f.sendLog(m); err != nil { // Send the buffered entries first, to keep the stream in order.
 		return err
 	}
 	for _, c := range m.cfg.Views.Since(have) {
@@ -464,7 +472,8 @@ func (f *sender) sendView(m *Member, need uint64) error {
 	return nil
 }
 
-// heartbeat also brings a view that the follower still lacks: it may have lost the metadata service.
+// heartbeat sends a heartbeat with the roster. It first sends the current view if the follower lacks it, because the
+// follower may be cut off from the metadata service.
 func (f *sender) heartbeat(m *Member) error {
 	if v := m.cfg.Views.Current(); v != nil {
 		if err := f.sendView(m, v.Revision()); err != nil {

@@ -8,11 +8,11 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// stopNotice says whether the process is about to end.
+// stopNotice signals that the process is about to shut down.
 type stopNotice struct {
 	mu       sync.Mutex
 	stopping bool
-	done     chan struct{} // closed once it is; nil while nobody waits
+	done     chan struct{} // Closed when stopping becomes true; nil while nothing waits.
 }
 
 func (l *stopNotice) begun() bool {
@@ -25,7 +25,7 @@ func (l *stopNotice) changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.stopping {
-		return nil // it has been told
+		return nil // The state can't change again.
 	}
 	if l.done == nil {
 		l.done = make(chan struct{})
@@ -42,8 +42,9 @@ func (l *stopNotice) begin() {
 	}
 }
 
-// Leave has another node lead before this one stops: the metadata leader attends this process, and sees to it. It returns once that is so, at once where
-// this node doesn't lead or is alone, and with the context's error where nobody takes over.
+// Leave requests a switchover before this node shuts down. The metadata leader sees the request on the liveness stream,
+// and appoints another primary. Leave returns once this node no longer leads. It returns at once if failover is off or
+// no replica is in sync, and with the context's error if no replica takes over in time.
 func (m *Member) Leave(ctx context.Context) error {
 	m.stopping.begin()
 	for {
@@ -56,7 +57,7 @@ func (m *Member) Leave(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
-		case <-time.After(leaderTick): // the role follows the view a moment later
+		case <-time.After(leaderTick): // Poll as well, because the role changes a moment after the view.
 		}
 	}
 }

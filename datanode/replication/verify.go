@@ -16,18 +16,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// VerifyConfig is what Verify needs; every field must be set.
+// VerifyConfig configures Verify. Every field must be set.
 type VerifyConfig struct {
 	FS      vfs.FS
 	Dir     string
-	HadData bool // the node has noted that it has a store
+	HadData bool // Whether the node has recorded that it has a store.
 	Options func(dir string) store.Options
 	Check   store.Check
 }
 
-// Verify checks what a stopped node's Member would open, and changes nothing: CURRENT, primary.json and the
-// store that is current. Later generations are syncs under way, whose damage ends with them. An error is one of
-// the check itself.
+// Verify checks CURRENT, primary.json and the current store of a stopped node, without changing them. It skips later
+// generations: those are unfinished full syncs, which the node discards if they are damaged. Findings go to c.Check; an
+// error means that the check itself failed.
 func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	d := generation.Dir{FS: c.FS, Root: c.Dir}
 	say := func(path, what string, all bool) {
@@ -76,7 +76,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	return store.Verify(ctx, c.Options(dir), c.Check)
 }
 
-// Owns says whether a name in a data node's directory is this package's.
+// Owns reports whether a name in a data node's directory belongs to this package, including generations and saves.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
 	case generation.StoresDir, generation.CheckpointsDir, generation.CurrentFile, legacyFile, voteFile, leaderFile:
@@ -85,5 +85,5 @@ func Owns(name string) bool {
 	return save.Owns(strings.TrimSuffix(name, ".tmp"))
 }
 
-// IsSaves says whether a name in a data node's directory is that of its saves.
+// IsSaves reports whether a name in a data node's directory is the directory of the requested saves.
 func IsSaves(name string) bool { return name == save.RequestedDir }

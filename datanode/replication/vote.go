@@ -16,10 +16,11 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// voteStore is what this node has promised to its group, and by which disk and boot it counts there.
+// voteStore holds this node's persisted vote: the epochs that it has fenced, and the primary that it follows. It also
+// holds the node's identity in the group, which consists of its node id, incarnation and boot id.
 //
-// An entry of an epoch is taken, and a question for a lease answered, under its lock. So once a promise to take nothing more of that epoch is told, along with
-// the log's end, the log has that end.
+// A replica appends entries and grants leases only while it holds mu. So once fence has returned, the log gets no more
+// entries from the fenced epoch's primary, and the end of the log can be reported as final.
 type voteStore struct {
 	disk  generation.Dir
 	clock func() time.Duration
@@ -29,10 +30,11 @@ type voteStore struct {
 	vote    group.Vote
 	granted group.Given
 	losses  int
-	changed chan struct{} // closed with the next promise; nil while nobody waits
+	changed chan struct{} // Closed when the vote changes; nil while nothing waits.
 }
 
-// voteFile holds the last promise. The node counts as another member once its disk may have lost written bytes without another boot: so often in losses.
+// voteFile stores the vote. It also counts, as Losses, how often the disk may have lost written data during the current
+// boot. The count is appended to the boot id, so that the group treats the node as a new member after each loss.
 const (
 	voteFile   = "vote.json"
 	voteFormat = 1
@@ -40,18 +42,18 @@ const (
 
 type voteNote struct {
 	Format   int    `json:"format"`
-	Machine  string `json:"machine"` // its boot
+	Machine  string `json:"machine"` // The machine's boot id.
 	Losses   int    `json:"losses"`
 	Promised uint64 `json:"promised"`
 	Followed uint64 `json:"followed"`
-	Node     string `json:"node"` // the primary that was followed
+	Node     string `json:"node"` // Node, Disk and Boot identify the primary that was followed.
 	Disk     string `json:"disk"`
 	Boot     string `json:"boot"`
 }
 
 type sealedVote struct {
 	voteNote
-	Checksum string `json:"checksum"` // CRC-32C in hex of the fields before, as JSON
+	Checksum string `json:"checksum"` // CRC-32C of the JSON encoding of voteNote, in hex.
 }
 
 func (n voteNote) seal() ([]byte, error) {
@@ -62,7 +64,7 @@ func (n voteNote) seal() ([]byte, error) {
 	return json.Marshal(sealedVote{n, fmt.Sprintf("%08x", replog.Checksum(b))})
 }
 
-// parseVote returns false for a file that is damaged: what was promised is unknown then.
+// parseVote parses the content of voteFile. whole is false if the file is damaged, and the vote is then unknown.
 func parseVote(b []byte) (n voteNote, whole bool, err error) {
 	var sealed sealedVote
 	if json.Unmarshal(b, &sealed) != nil {
@@ -75,12 +77,12 @@ func parseVote(b []byte) (n voteNote, whole bool, err error) {
 	return sealed.voteNote, err == nil && string(want) == string(b), err
 }
 
-// open reads the last promise. lost says that the disk may have lost written bytes since the machine's boot: then, and where the promise can't be read, the
-// node is another member, of which nobody waits for anything yet.
+// open loads the vote. lost means that the disk may have lost written data since the machine booted. In that case, or
+// if the vote is damaged, the node gets a new boot id, so that the group doesn't rely on its earlier acknowledgements.
 func (b *voteStore) open(c *Config, lost bool) error {
 	b.granted = group.Began(b.clock())
 	machine := c.BootID
-	if machine == "" { // nobody can tell whether it is the same
+	if machine == "" { // Without a boot id, every start must count as a reboot.
 		machine = rand.Text()
 	}
 	raw, err := diskfile.Read(b.disk.FS, b.disk.Path(voteFile))
@@ -114,7 +116,7 @@ func (b *voteStore) open(c *Config, lost bool) error {
 	return b.write(b.vote)
 }
 
-// write makes a promise durable, and then the node's. The lock is held, or nobody else has the voteStore yet.
+// write persists a vote, and then makes it the current one. The caller holds b.mu, or is open.
 func (b *voteStore) write(v group.Vote) error {
 	machine := b.self.Boot
 	if b.losses > 0 {
@@ -128,7 +130,7 @@ func (b *voteStore) write(v group.Vote) error {
 		return err
 	}
 	if err := diskfile.Write(b.disk.FS, b.disk.Path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
-		return fmt.Errorf("note a promise: %w", err) // it isn't made
+		return fmt.Errorf("note a promise: %w", err) // Not fatal: the vote stays unchanged.
 	} else if err != nil {
 		return fmt.Errorf("%w: note a promise: %w", errLocal, err)
 	}
@@ -140,7 +142,7 @@ func (b *voteStore) write(v group.Vote) error {
 	return nil
 }
 
-// fence has the node take nothing more of an epoch.
+// fence durably makes this node refuse all further entries of the given epoch and earlier ones.
 func (b *voteStore) fence(epoch uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -150,10 +152,10 @@ func (b *voteStore) fence(epoch uint64) error {
 	return nil
 }
 
-// errFenced refuses the primary of an epoch that the node has promised to end.
+// errFenced rejects the primary of an epoch that this node has fenced.
 var errFenced = errors.New("this node has promised to take nothing more of the primary's epoch")
 
-// follow has the node follow the primary of an epoch.
+// follow persists that this node follows source in the given epoch. It returns errFenced if the epoch is fenced.
 func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -166,7 +168,8 @@ func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	return nil
 }
 
-// unlessFenced calls f unless the node has promised to take nothing more of the epoch, and makes no promise meanwhile.
+// unlessFenced calls f, and keeps the epoch from being fenced until f returns. If the epoch is already fenced, it
+// returns errFenced instead.
 func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -176,7 +179,7 @@ func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
 	return f()
 }
 
-// grantLease confirms an epoch to its primary.
+// grantLease records a lease for the primary of an epoch. It returns false if the epoch is fenced.
 func (b *voteStore) grantLease(epoch uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -187,7 +190,8 @@ func (b *voteStore) grantLease(epoch uint64) bool {
 	return true
 }
 
-// state returns what the node has promised, and a channel that is closed once that is more.
+// state returns this node's identity, its vote, the leases that it has granted, and a channel that is closed when the
+// vote changes.
 func (b *voteStore) state() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// On the wire a log record is its body's length (4, little endian), the CRC-32C of the body (4), and
-// the body. Records cross chunks, so that frames stay bounded whatever an entry's size.
+// On the wire, a log record consists of the body's length and the body's CRC-32C (4 bytes each, little endian),
+// followed by the body. A record may span several chunks, so that messages stay small however large an entry is.
 const (
 	wireHeader = 8
 	chunkMax   = 512 << 10
@@ -23,14 +23,14 @@ func appendWire(buf, body []byte) []byte {
 	return append(buf, body...)
 }
 
-// recordDecoder puts the records of a stream together. It keeps at most one unfinished record.
+// recordDecoder reassembles log records from the chunks of a stream. It buffers at most one incomplete record.
 type recordDecoder struct {
 	rest []byte
 	rec  []byte
 }
 
-// feed takes a chunk and calls take for every record that it completes. The record has the log's room
-// in front of its body, and is valid during the call.
+// feed adds a chunk, and calls take for every record that the chunk completes. rec has replog.RecordHeader spare bytes
+// before the body, for the log to fill in. It is only valid during the call.
 func (u *recordDecoder) feed(data []byte, take func(rec []byte) error) error {
 	joined := len(u.rest) > 0
 	if joined {
@@ -60,7 +60,8 @@ func (u *recordDecoder) feed(data []byte, take func(rec []byte) error) error {
 		u.rec = nil
 	}
 	switch {
-	case joined && len(data) == size: // a long record goes on: it is not copied for every chunk
+	// The record is still incomplete and already in u.rest, so avoid copying it for every chunk.
+	case joined && len(data) == size:
 	case len(data) <= chunkMax && cap(u.rest) > 4*chunkMax:
 		u.rest = append([]byte(nil), data...)
 	default:

@@ -45,7 +45,7 @@ func (d Dir) NumberOf(s *store.Store) uint64 {
 // Generation returns the path of a generation's store.
 func (d Dir) Generation(n uint64) string { return d.Path(StoresDir, strconv.FormatUint(n, 10)) }
 
-// Prepare makes the directories, and removes what an earlier process left for its followers.
+// Prepare creates the directories, and removes the checkpoints that an earlier process left behind.
 func (d Dir) Prepare() error {
 	if err := d.FS.RemoveAll(d.Path(CheckpointsDir)); err != nil {
 		return err
@@ -70,8 +70,8 @@ func (d Dir) Current() (uint64, error) {
 	return parseCurrent(b)
 }
 
-// CURRENT is one line: a name, the format, the generation's number, and the CRC-32C of the line up to there
-// in hex. A bit that flips in a number would name another generation.
+// CURRENT is one line with a fixed name, the format, the generation's number, and the CRC-32C of the preceding text in
+// hex. Without the checksum, a flipped bit in the number could select another generation.
 const (
 	currentName   = "atoll-current"
 	currentFormat = 1
@@ -87,7 +87,7 @@ func parseCurrent(b []byte) (uint64, error) {
 	if len(fields) < 2 || fields[0] != currentName {
 		return 0, fmt.Errorf("%w: %s holds %q", store.ErrDamage, CurrentFile, b)
 	}
-	// Before the checksum, which another format may keep elsewhere.
+	// Check the format first, because another format may store its checksum elsewhere.
 	if format := fields[1]; format != strconv.Itoa(currentFormat) {
 		return 0, fmt.Errorf("%w: %s has format %s, this program reads format %d", store.ErrFormat, CurrentFile, format, currentFormat)
 	}

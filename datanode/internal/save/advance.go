@@ -17,11 +17,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// LogReader hands over the entries of a log behind an index, as replog.Files does.
+// LogReader calls take with the body of each log entry after the given index, like replog.Files.Read.
 type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
-// checkContinues returns ErrForked if the log has another entry at the index where a save ends. The epochs are compared, and the checksums where
-// the save has one: a data directory that was put back uses epochs and indexes a second time.
+// checkContinues returns ErrForked if the log's entry at the save's last index differs from the save's entry. It
+// compares the epochs, and also the checksums if the save has one, because a node whose data directory was restored
+// from a copy reuses epochs and indexes.
 func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 	man := save.man
 	epoch, sum := man.Epoch, uint32(0)
@@ -30,7 +31,7 @@ func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 		return errAfterTarget
 	})
 	if !errors.Is(err, errAfterTarget) {
-		if errors.Is(err, replog.ErrGone) { // the log may begin after the save
+		if errors.Is(err, replog.ErrGone) { // The log may begin just after the save, which leaves nothing to compare.
 			return nil
 		}
 		return err
@@ -46,13 +47,13 @@ func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 	return err
 }
 
-// FetchDir makes an empty directory for the save of a backup, which FetchedAt takes.
+// FetchDir creates an empty directory into which the caller downloads a backup's save for FetchedAt.
 func (m *Manager) FetchDir() (string, error) {
 	dir := m.restorePath(restoreFetchedDir)
 	return dir, errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 }
 
-// FetchedAt is like At, for a save that was fetched into FetchDir, and the entries that are stored beside it.
+// FetchedAt is like At, but uses the save that was downloaded into FetchDir, and the backup's log, which read provides.
 func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
 	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
@@ -64,26 +65,28 @@ func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (
 	return &PointInTime{m: m, targetMS: at.UnixMilli(), save: save, read: read}, nil
 }
 
-// advancingFile is a save's manifest while Advance changes the other files. The directory is no save then.
+// advancingFile is the name of the manifest while Advance or Discard changes the other files. The rename keeps the
+// directory from being opened as a save.
 const advancingFile = manifestFile + ".advancing"
 
 // Replayed is the state of a save after Advance has applied entries to it.
 type Replayed struct {
 	store.Applied
-	View       *tenant.View // of the save
-	Made       time.Time    // of the save
-	Last       time.Time    // of the last entry; zero: there was none
-	Beyond     bool         // the log continues past the moment
-	Namespaces []uint64     // ids of the namespaces that have data, ascending
-	Purged     []uint64     // ids of the namespaces in View whose data was deleted for good
+	View       *tenant.View // The save's original view.
+	Made       time.Time    // When the save was originally made.
+	Last       time.Time    // The time of the last applied entry; zero if none was applied.
+	Beyond     bool         // Whether the log continues past the target time.
+	Namespaces []uint64     // The ids of the namespaces that have data, ascending.
+	Purged     []uint64     // The ids of the namespaces in View whose data was permanently deleted.
 }
 
-// ErrForked says that the stored log has another entry where a save ends: a failover has lost the save's last entries, or a data directory was put back.
+// ErrForked means that the stored log has a different entry at the save's last index. Either a failover lost the save's
+// last entries, or a data directory was restored from a copy.
 var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNotRestorable)
 
-// Advance turns the save in dir into one of a later moment, by applying the entries up to toMS, in Unix milliseconds. finish is told how far that
-// got, and returns the view and the time that the save is to have. After ErrForked the save is unchanged. After another error or a crash the
-// directory is no save, and DiscardUnfinished empties it.
+// Advance rolls the save in dir forward by applying the log entries up to toMS, in Unix milliseconds. finish receives
+// the resulting state, and returns the view and the time to store in the save. After ErrForked the save is unchanged.
+// After a crash or another error the directory may no longer be a valid save, and DiscardUnfinished empties it.
 func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read LogReader, toMS int64, finish func(Replayed) (*tenant.View, time.Time, error)) error {
 	saved, err := Open(fs, dir)
 	if err != nil {
@@ -94,7 +97,8 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	if toMS < man.MadeMs {
 		return fmt.Errorf("%w: the save was made after it, at %s", ErrNotRestorable, r.Made.UTC().Format(time.RFC3339))
 	}
-	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil { // before the first read, which may fail or be interrupted
+	// Rename before the first read of the log, so that DiscardUnfinished cleans up if that read fails.
+	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil {
 		return err
 	}
 	if err := read.checkContinues(ctx, saved); errors.Is(err, ErrForked) {
@@ -114,7 +118,8 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	}
 	man.Floor = max(saved.Floor(), r.MinRevision, r.Epoch)
 	man.MadeMs, man.History, man.Epoch, man.From, man.To = made.UnixMilli(), r.History, r.Epoch, r.Index, r.Index
-	// A view older than the data is all that a place of an earlier release has. The new cluster begins above Floor, so it serves the data.
+	// A backup from an earlier release may only have a view that is older than the data. Lowering MinRevision is safe,
+	// because the new cluster's revisions start above Floor.
 	man.View, man.MinRevision = view.Revision(), min(r.MinRevision, view.Revision())
 	if man.Files, err = listSave(fs, dir); err != nil {
 		return err
@@ -164,7 +169,7 @@ func DiscardUnfinished(fs vfs.FS, dir string) error {
 	return fs.Remove(fs.PathJoin(dir, advancingFile))
 }
 
-// apply opens a save's store, applies the entries up to a moment, and closes it.
+// apply opens the save's store, applies the entries up to toMS, records the result in r, and closes the store.
 func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, man *manifest, toMS int64) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -204,7 +209,7 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, m
 	return nil
 }
 
-// removeUnsaved removes what an open store has beside the files that a save has.
+// removeUnsaved removes the files that opening the store created and that don't belong in a save.
 func removeUnsaved(fs vfs.FS, dir string) error {
 	names, err := fs.List(dir)
 	if err != nil {

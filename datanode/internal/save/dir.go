@@ -14,8 +14,9 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/generation"
 )
 
-// A node's saves are in saves/, each a directory of its own that a new cluster can begin from. One is made under a
-// name that ends in temporary, and renamed once it is whole and fsynced; one that goes is renamed back first.
+// Each save is a directory from which a new cluster can start. A save is built under a name that ends in .tmp, and
+// renamed once it is complete and fsynced. To remove a save, it is first renamed to a .tmp name, so a directory with a
+// final name is always complete.
 const (
 	// RequestedDir is the directory of the requested saves, in a data node's directory.
 	RequestedDir = "saves"
@@ -24,14 +25,15 @@ const (
 	removedDir   = "removed" + tmpSuffix
 
 	saveTime = "20060102T150405.000Z"
-	// saveMax bounds a save. What it may wait for is a flush, which a full disk holds up, and the copy of few entries.
+	// saveMax is the timeout of a save. A save only waits for a flush, which a full disk can block, and for a short
+	// copy of the log.
 	saveMax = 10 * time.Minute
 )
 
 // disk is a data node's directory, with methods for the saves in it.
 type disk struct{ generation.Dir }
 
-// saves returns the names of the saves, oldest first.
+// saves returns the names of the requested saves, oldest first.
 func (d disk) saves() ([]string, error) { return d.savesIn(d.Path(RequestedDir)) }
 
 func (d disk) savesIn(dir string) ([]string, error) {
@@ -48,7 +50,8 @@ func (d disk) savesIn(dir string) ([]string, error) {
 	return names, nil
 }
 
-// pruneSaves removes the oldest beyond so many, but never the one that was just made, whatever the clock says.
+// pruneSaves removes the oldest requested saves until kept remain. It never removes the new save named made, even if
+// the clock was set back.
 func (d disk) pruneSaves(kept int, made string) error {
 	names, err := d.saves()
 	if err != nil {
@@ -64,7 +67,7 @@ func (d disk) pruneSaves(kept int, made string) error {
 	return nil
 }
 
-// removeSave takes the name first: what has it is whole.
+// removeSave removes a save. It renames the directory first, so that a crash leaves no partial save under a valid name.
 func (d disk) removeSave(name string) error { return d.removeFrom(d.Path(RequestedDir), name) }
 
 func (d disk) removeFrom(dir, name string) error {
@@ -81,7 +84,8 @@ func (d disk) removeFrom(dir, name string) error {
 	return d.FS.RemoveAll(gone)
 }
 
-// openSaves removes what an earlier process has left half made, and returns when the newest one was made, and up to which entry.
+// openSaves removes the temporary directories of an earlier process. It returns the time and the last log index of the
+// newest requested save.
 func (d disk) openSaves() (last time.Time, index uint64, err error) {
 	for _, name := range [...]string{savingDir, removedDir} {
 		if err := d.FS.RemoveAll(d.Path(RequestedDir, name)); err != nil {
@@ -95,7 +99,7 @@ func (d disk) openSaves() (last time.Time, index uint64, err error) {
 	return parseSaveName(names[len(names)-1])
 }
 
-// parseSaveName returns when a save was made, and its last entry.
+// parseSaveName returns the time and the last log index that a save's name encodes.
 func parseSaveName(name string) (made time.Time, index uint64, err error) {
 	at, to, _ := strings.Cut(name, "-")
 	if index, err = strconv.ParseUint(to, 10, 64); err != nil {

@@ -239,7 +239,8 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 	return result, nil
 }
 
-// storeToSave returns the store that a save is made of. Damage would be copied as it is.
+// storeToSave returns the current store, or the reason why it can't be saved. It refuses a damaged store, because the
+// save would contain the damage.
 func (m *Manager) storeToSave() (*store.Store, error) {
 	s := m.cfg.Store()
 	if s == nil || m.cfg.Blocked() {

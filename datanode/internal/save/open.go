@@ -22,44 +22,46 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A save has pebble/ and log/, which are a store, view.base of package tenant, and save.json, which lists them.
+// A save consists of a store (pebble/ and log/), the metadata view (view.base, written by package tenant), and the
+// manifest save.json, which lists the other files.
 const (
 	manifestFile = "save.json"
-	saveFormat   = 2 // as the log's segments: it holds some
+	saveFormat   = 2 // Follows the format of the log segments, since a save contains some.
 )
 
 var (
-	// ErrNotASave says that a directory is no save, or one of another format.
+	// ErrNotASave means that a directory is not a save, or is a save in another format.
 	ErrNotASave = errors.New("not a save that can be used")
-	// ErrDamage says that a save is not what was saved.
+	// ErrDamage means that a save's files are missing or corrupt.
 	ErrDamage = errors.New("the save is damaged")
 )
 
-// saveDirs are the directories that a save's files are in.
+// saveDirs returns the subdirectories that hold a save's files; "" is the save's own directory.
 func saveDirs() []string { return []string{"", "log", "pebble"} }
 
-// manifest says what a save holds.
+// manifest is the content of save.json.
 type manifest struct {
-	Format      int         `json:"format"`
-	NodeID      string      `json:"node_id"`
-	ClusterID   string      `json:"cluster_id"`
-	MadeMs      int64       `json:"made_ms"` // Unix milliseconds
-	History     string      `json:"history_id"`
-	Epoch       uint64      `json:"epoch"`
-	From        uint64      `json:"from_index"` // what the tables hold at least
-	To          uint64      `json:"to_index"`   // what the log goes up to
-	MinRevision uint64      `json:"min_revision"`
-	View        uint64      `json:"view_revision"`
-	Floor       uint64      `json:"floor,omitempty"` // of a save that was brought up to a later moment: the highest revision that its entries name
-	Files       []savedFile `json:"files"`
-	Checksum    string      `json:"checksum"` // CRC-32C in hex of the record with an empty checksum
+	Format      int    `json:"format"`
+	NodeID      string `json:"node_id"`
+	ClusterID   string `json:"cluster_id"`
+	MadeMs      int64  `json:"made_ms"` // When the save was made, in Unix milliseconds.
+	History     string `json:"history_id"`
+	Epoch       uint64 `json:"epoch"`
+	From        uint64 `json:"from_index"` // The sstables contain at least the entries up to this index.
+	To          uint64 `json:"to_index"`   // The last index in the save's log.
+	MinRevision uint64 `json:"min_revision"`
+	View        uint64 `json:"view_revision"`
+	// Set by Advance: the highest revision that the save or its replayed entries refer to.
+	Floor    uint64      `json:"floor,omitempty"`
+	Files    []savedFile `json:"files"`
+	Checksum string      `json:"checksum"` // CRC-32C in hex of the manifest with this field empty.
 }
 
 type savedFile struct {
 	Dir  string `json:"dir,omitempty"`
 	Name string `json:"name"`
 	Size int64  `json:"size"`
-	CRC  string `json:"crc,omitempty"` // CRC-32C in hex; of all but tables
+	CRC  string `json:"crc,omitempty"` // CRC-32C in hex. Empty for sstables, which have block checksums.
 }
 
 func (f savedFile) path(fs vfs.FS, dir string) string { return fs.PathJoin(dir, f.Dir, f.Name) }
@@ -77,7 +79,7 @@ func parseManifest(b []byte) (*manifest, error) {
 	if err := json.Unmarshal(b, m); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamage, err)
 	}
-	if m.Format != saveFormat { // before the checksum, which another format may make otherwise
+	if m.Format != saveFormat { // Check the format first, because another format may compute its checksum differently.
 		return nil, fmt.Errorf("%w: it has format %d, and this program reads format %d: use the version that made it", ErrNotASave, m.Format, saveFormat)
 	}
 	if want, err := m.seal(); err != nil || !bytes.Equal(b, want) {
@@ -106,18 +108,19 @@ func fileChecksum(fs vfs.FS, path string) (string, error) {
 	return fmt.Sprintf("%08x", sum.Sum32()), errors.Join(err, f.Close())
 }
 
-// Saved is a save that somebody may begin from. It is only read.
+// Saved is an opened save. Its methods never modify the save's files.
 type Saved struct {
 	fs   vfs.FS
 	dir  string
 	man  *manifest
 	view *tenant.View
 
-	unknown *[]uint64 // set by Verify; a pointer keeps Saved comparable
+	unknown *[]uint64 // Set by Verify. It is a pointer so that Saved stays comparable.
 }
 
-// Open reads a save, but for its tables and entries, which Verify does. Errors are ErrNotASave and
-// ErrDamage, which name the file, and the filesystem's.
+// Open opens the save in dir. It checks the manifest, the view, all file sizes, and the checksums of all files except
+// the sstables; Verify checks the contents of sstables and log entries. Errors are ErrNotASave or ErrDamage with the
+// file's name, or come from the file system.
 func Open(fs vfs.FS, dir string) (*Saved, error) {
 	path := fs.PathJoin(dir, manifestFile)
 	b, err := diskfile.Read(fs, path)
@@ -171,14 +174,14 @@ func (s *Saved) check(f savedFile) error {
 // View returns the view that was saved.
 func (s *Saved) View() *tenant.View { return s.view }
 
-// History is that of the save's rows.
+// History returns the history id of the save's data.
 func (s *Saved) History() string { return s.man.History }
 
-// Floor is at or above every revision in the save.
+// Floor returns an upper bound of the metadata revisions and epochs that occur in the save.
 func (s *Saved) Floor() uint64 { return max(s.man.View, s.man.MinRevision, s.man.Epoch, s.man.Floor) }
 
-// Verify reads every block of the tables, every entry and every row, and recounts, as the check of a stopped node does. An
-// error names the first file that isn't what was saved.
+// Verify reads every sstable block, log entry and row, and recomputes the counters, like the check of a stopped node.
+// It returns ErrDamage with the name of the first damaged file.
 func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Options, row func(store.Row) error) error {
 	var found []replog.Finding
 	check := store.Check{Row: row, Say: func(f replog.Finding) { found = append(found, f) }}
@@ -191,7 +194,8 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	}
 	if len(found) > 0 {
 		f := found[0]
-		if i := slices.IndexFunc(found, s.concernsFile); i >= 0 { // says more than what follows from it
+		// Prefer a finding about a file, since the others are usually its consequences.
+		if i := slices.IndexFunc(found, s.concernsFile); i >= 0 {
 			f = found[i]
 		}
 		return fmt.Errorf("%s: %w: %s (and %d more findings)", f.File, ErrDamage, f.What, len(found)-1)
@@ -203,7 +207,8 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	return nil
 }
 
-// Unknown returns the ids of the namespaces whose rows Verify has found, and which the view doesn't have, ascending.
+// Unknown returns the ids of the namespaces that have rows in the save but are missing from its view, ascending. It
+// returns nil before Verify has succeeded.
 func (s *Saved) Unknown() []uint64 {
 	if s.unknown == nil {
 		return nil
@@ -211,13 +216,13 @@ func (s *Saved) Unknown() []uint64 {
 	return *s.unknown
 }
 
-// concernsFile says whether a finding is of one of the save's files.
+// concernsFile reports whether a finding is about one of the files in the manifest.
 func (s *Saved) concernsFile(found replog.Finding) bool {
 	return slices.ContainsFunc(s.man.Files, func(f savedFile) bool { return f.path(s.fs, s.dir) == found.File })
 }
 
-// linkOrCopy links a file, and copies it where that can't be: into another filesystem, or from another user's files. The
-// save may have been copied here by a program that doesn't fsync.
+// linkOrCopy hard-links a file, or copies it if linking fails, as it does across file systems or for another user's
+// files. It fsyncs a linked file too, because the program that copied the save here may not have.
 func linkOrCopy(fs vfs.FS, from, to string) error {
 	if err := fs.Link(from, to); oserror.IsExist(err) {
 		return err
@@ -231,8 +236,8 @@ func linkOrCopy(fs vfs.FS, from, to string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Install makes the save's rows those of a node whose directory is dir, which exists and is empty. Tables never change,
-// so they are linked where that can be; the rest is copied.
+// Install makes the save the first generation of the data directory dir, which must exist and be empty. Sstables are
+// immutable, so they are hard-linked if possible. The other files are copied.
 func (s *Saved) Install(ctx context.Context, dir string) error {
 	d := generation.Dir{FS: s.fs, Root: dir}
 	const first = 1
@@ -249,7 +254,7 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 			continue
 		}
 		from, to := f.path(s.fs, s.dir), f.path(s.fs, d.Generation(first))
-		copied := vfs.Copy // which fsyncs
+		copied := vfs.Copy // vfs.Copy fsyncs the copy.
 		if isTable(f.Name) {
 			copied = linkOrCopy
 		}

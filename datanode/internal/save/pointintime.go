@@ -17,45 +17,50 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The rows of an earlier moment are those of the newest save before it, with the log from there on up to the moment. They are made in a directory of their
-// own, from links to the save's tables and to the log, and opened as a store that nobody else sees. A start removes what a crash has left of it.
-// LogReader.replay decides which entry is the last one before a moment.
+// A point-in-time restore rebuilds the data of a target time from the newest save before that time and the log after
+// the save. It works in a separate directory, with hard links to the save's sstables and to the log segments, and opens
+// the result as a second store that clients don't see. After a crash, the next start removes the directory.
+// LogReader.replay decides which entry is the last one before the target time.
 const (
-	restoreDir        = "past"    // in checkpoints/
-	restoreLogDir     = "entries" // in that: links to the log's segments
-	restoreStoreDir   = "rows"    // the store
-	restoreFetchedDir = "fetched" // the save of a backup
-	applyBatchBytes   = 1 << 20   // bytes of entries that are shown together
+	restoreDir        = "past"    // The working directory, inside checkpoints/.
+	restoreLogDir     = "entries" // Inside restoreDir: hard links to the log segments.
+	restoreStoreDir   = "rows"    // Inside restoreDir: the second store.
+	restoreFetchedDir = "fetched" // Inside restoreDir: a save that was downloaded from a backup.
+	applyBatchBytes   = 1 << 20   // Bytes of entries that are applied together.
 	restoreRowCache   = 1 << 20
 	restoreSegment    = 64 << 20
-	restoreSyncEvery  = time.Hour // a crash is the end of the directory
-	progressEvery     = 256       // entries
+	restoreSyncEvery  = time.Hour // Fsyncs are useless, because the directory is discarded after a crash.
+	progressEvery     = 256       // Number of entries between two progress reports.
 
-	// The second store's write buffers are a part of the node's own in size, and so follow its memory. It shares the node's block cache.
+	// The second store's write buffers are a fraction of the size of the node's own, so that they scale with its
+	// memory. The two stores share the block cache.
 	restoreBufferShare = 4
 	restoreBufferMin   = 1 << 20
 	restoreBufferMax   = 16 << 20
 
-	// restoreSpaceFactor is how many times the bytes of what is restored are on the disk for a while: in the log, and in tables.
+	// restoreSpaceFactor is the disk space that a restore needs per restored byte. For a while the data is both in the
+	// log and in sstables.
 	restoreSpaceFactor = 2
 )
 
-// ErrNotRestorable says that this node can't go back to a moment.
+// ErrNotRestorable means that the data of the requested point in time can't be restored.
 var ErrNotRestorable = errors.New("this moment can't be had back")
 
-// PointInTime is an earlier moment that this node can go back to. Close ends it. There is one at a time.
+// PointInTime is a prepared restore of the data at a target time. The caller must call Close. Only one may exist at a
+// time, because all use the same directory.
 type PointInTime struct {
 	m        *Manager
-	save     *Saved       // nil: the present
-	targetMS int64        // the moment in Unix milliseconds
-	read     LogReader    // the log that continues the save
-	end      *logEnd      // of the node's log; nil: Open takes it
-	store    *store.Store // once it is open
+	save     *Saved       // The save to start from; nil to copy the current data.
+	targetMS int64        // The target time, in Unix milliseconds.
+	read     LogReader    // Reads the log that continues the save.
+	end      *logEnd      // The end of the node's own log. If nil, Open sets it.
+	store    *store.Store // Nil until Open.
 
-	reachedMS int64 // time of the last entry that Open has replayed
+	reachedMS int64 // The time of the last entry that Open has replayed, in Unix milliseconds.
 }
 
-// logEnd is the last entry that a node had applied some time after the moment. A log that ends before the moment is complete only if it has this entry.
+// logEnd is the node's last applied entry, read at some time after the target time. A log whose entries all precede the
+// target time is complete only if it reaches this entry.
 type logEnd struct {
 	epoch, index uint64
 }
@@ -69,8 +74,8 @@ func (m *Manager) restorePath(elem ...string) string {
 	return m.disk.Path(append([]string{generation.CheckpointsDir, restoreDir}, elem...)...)
 }
 
-// At finds what the state at a moment can be made of; the zero time is now. Errors are ErrNotRestorable, which says how far back this node can go, and
-// ErrDamage.
+// At finds a save and a log from which the data at the given time can be rebuilt. The zero time means now. It returns
+// ErrNotRestorable, whose text says how far back this node can restore, or ErrDamage if the suitable saves are damaged.
 func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 	s, err := m.storeToSave()
 	if err != nil {
@@ -94,9 +99,9 @@ func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 			continue
 		}
 		switch ok, err := p.useCandidate(ctx, c); {
-		case errors.Is(err, ErrDamage): // an older one may do
+		case errors.Is(err, ErrDamage): // An older save may still work.
 			damaged = errors.Join(damaged, err)
-		case err != nil && !errors.Is(err, os.ErrNotExist): // else it was removed just now
+		case err != nil && !errors.Is(err, os.ErrNotExist): // ErrNotExist means that the save was pruned just now.
 			return nil, errors.Join(err, p.Close())
 		case ok:
 			return p, nil
@@ -107,22 +112,24 @@ func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 	}
 	for _, c := range slices.Backward(list) {
 		if ok, err := p.useCandidate(ctx, &c); ok && err == nil {
-			begins := c.made.Add(time.Second - 1).Truncate(time.Second) // rounded up, so that the printed moment is in the window
+			// Round up, so that the printed time is inside the window.
+			begins := c.made.Add(time.Second - 1).Truncate(time.Second)
 			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
 	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNotRestorable), p.Close())
 }
 
-// candidate is a save with a log that may go on from it.
+// candidate pairs a save with a generation whose log may continue the save.
 type candidate struct {
 	dir        string
 	made       time.Time
 	generation uint64
-	current    bool // the generation is the one that is being served: its log has all there is
+	current    bool // Whether the generation is the current one, whose log reaches the present.
 }
 
-// candidates lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
+// candidates lists the possible starting points, newest first. A scheduled save is paired with its own generation. A
+// requested save doesn't record its generation, so it is paired with each of them.
 func (m *Manager) candidates(current uint64) ([]candidate, error) {
 	auto, err := m.disk.scheduledSaves()
 	if err != nil {
@@ -154,7 +161,7 @@ func (m *Manager) candidates(current uint64) ([]candidate, error) {
 	return list, nil
 }
 
-// useCandidate reports whether a save, and the log of its generation, lead up to the moment.
+// useCandidate makes c the starting point of p, and reports whether its save and log reach the target time.
 func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, err error) {
 	if p.save, err = Open(p.m.cfg.FS, c.dir); err != nil {
 		return false, err
@@ -170,21 +177,22 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 	if err != nil {
 		return false, err
 	}
-	if epochOf(turns, p.save.man.To) != p.save.man.Epoch { // an epoch has one primary, so that it is the same entry
+	// An epoch has one primary, so equal epochs at an index mean the same entry.
+	if epochOf(turns, p.save.man.To) != p.save.man.Epoch {
 		return false, nil
 	}
 	p.read = log.Read
 	if c.current {
 		return true, nil
 	}
-	// The node had another log since. Where this one ends before the moment, nobody knows what is missing.
+	// A full sync has replaced this generation's log. If the log ends before the target time, entries may be missing.
 	err = p.read.replay(ctx, p.save.man, p.targetMS, func(*replog.Entry) error { return nil })
 	return errors.Is(err, errAfterTarget), ignoreAfterTarget(err)
 }
 
-// linkLog links the segments of a generation's log, so that they stay. The newest ones may be only in the store's own
-// directory. That directory is read first: retention links a segment beside the saves before it removes the segment
-// there, so this order misses none.
+// linkLog hard-links the segments of a generation's log into the working directory, so that retention can't delete
+// them. The newest segments may exist only in the store's own directory, which is read first. Retention links a segment
+// into autosaves/ before it removes the segment from the store's directory, so this order misses none.
 func (p *PointInTime) linkLog(c *candidate) error {
 	fs, to := p.m.cfg.FS, p.m.restorePath(restoreLogDir)
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
@@ -207,7 +215,8 @@ func (p *PointInTime) linkLog(c *candidate) error {
 			if !missing(fs, link) {
 				continue
 			}
-			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !errors.Is(err, os.ErrNotExist) { // else retention was faster, and it is in the other one
+			// ErrNotExist means that retention removed the segment after linking it into autosaves/.
+			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return err
 			}
 		}
@@ -215,7 +224,7 @@ func (p *PointInTime) linkLog(c *candidate) error {
 	return nil
 }
 
-// epochOf returns the epoch of an entry, 0 if that isn't known.
+// epochOf returns the epoch of the entry at index, or 0 if it isn't known. turns lists the first entry of each epoch.
 func epochOf(turns []replog.Turn, index uint64) uint64 {
 	for _, t := range slices.Backward(turns) {
 		if t.Index <= index {
@@ -225,7 +234,7 @@ func epochOf(turns []replog.Turn, index uint64) uint64 {
 	return 0
 }
 
-// View returns the view of the save, or the present one.
+// View returns the save's metadata view, or the current view if the target time is now.
 func (p *PointInTime) View() *tenant.View {
 	if p.save == nil {
 		return p.m.cfg.Views.Current()
@@ -233,7 +242,8 @@ func (p *PointInTime) View() *tenant.View {
 	return p.save.view
 }
 
-// Open makes the rows of a namespace as they were, or of all: then namespace is 0. progress is told how many entries are done.
+// Open builds and returns a store with the data at the target time. It replays only the entries of the given namespace,
+// or of all namespaces if that is 0. It calls progress periodically with the number of replayed entries.
 func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(done uint64)) (*store.Store, error) {
 	fs, dir := p.m.cfg.FS, p.m.restorePath(restoreStoreDir)
 	if err := errors.Join(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700)); err != nil {
@@ -267,19 +277,20 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	return p.store, nil
 }
 
-// Replayed returns how many of the milliseconds from the save to the moment Open has replayed. It is for the progress function of Open to call.
+// Replayed returns the progress of Open, in milliseconds of log time between the save and the target time. Only the
+// progress callback of Open may call it.
 func (p *PointInTime) Replayed() (done, total uint64) {
 	from := p.save.man.MadeMs
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
 }
 
-// copyCurrent makes a store's files of the rows that this node has now.
+// copyCurrent writes a checkpoint of the node's current store to dir, with the log entries needed to open it.
 func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
 	s, err := m.storeToSave()
 	if err != nil {
 		return err
 	}
-	m.preempt() // which would hold the moment for itself
+	m.preempt() // A store can be frozen only once at a time, so cancel any background save.
 	at, err := s.Freeze()
 	if errors.Is(err, store.ErrFrozen) {
 		return ErrBusy
@@ -296,7 +307,7 @@ func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
 	return s.CopyLog(ctx, dir, c.From, at.At.Index)
 }
 
-// linkInto makes a store's files of the save's, in a directory that needn't outlive the process.
+// linkInto links or copies the save's store files into dir. The result need not survive a crash.
 func (s *Saved) linkInto(ctx context.Context, dir string) error {
 	for _, sub := range saveDirs() {
 		if err := s.fs.MkdirAll(s.fs.PathJoin(dir, sub), 0o700); err != nil {
@@ -321,7 +332,7 @@ func (s *Saved) linkInto(ctx context.Context, dir string) error {
 	return nil
 }
 
-// advance applies the entries from the save up to the moment.
+// advance applies the entries between the save and the target time to p.store.
 func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
@@ -360,14 +371,14 @@ func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress fu
 	return p.store.ApplyTo(ctx, shown, a.last)
 }
 
-// applier gives a store the entries of another log, as a replica gets them.
+// applier appends the entries of another log to a store and applies them in batches, as a replica does.
 type applier struct {
 	store     *store.Store
-	reader    *replog.Reader // of the store's own log
-	namespace uint64         // whose entries they are; 0: all
-	last      uint64         // index of the last one
+	reader    *replog.Reader // Reads the store's own log.
+	namespace uint64         // The only namespace whose changes are applied, or 0 for all.
+	last      uint64         // The index of the last appended entry.
 	rec       []byte
-	size      int // of those that aren't shown yet
+	size      int // Bytes of entries that are appended but not applied yet.
 }
 
 func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
@@ -385,16 +396,16 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 	return a.store.ApplyTo(ctx, a.reader, a.last)
 }
 
-// Room returns an error where the disk has no room for a copy of so many bytes.
+// Room returns store.ErrDiskFull if the disk has too little free space to restore the given number of bytes.
 func (p *PointInTime) Room(bytes uint64) error {
 	u, err := p.m.cfg.FS.GetDiskUsage(p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
 		return fmt.Errorf("%w: a copy of %d bytes wants %d free, and %d are", store.ErrDiskFull, bytes, need, u.AvailBytes)
 	}
-	return nil // a filesystem in memory can't tell
+	return nil // An error is ignored, because an in-memory file system can't report its usage.
 }
 
-// Close removes the rows.
+// Close closes the restored store and removes the working directory.
 func (p *PointInTime) Close() error {
 	var err error
 	if p.store != nil {

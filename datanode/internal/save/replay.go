@@ -11,7 +11,7 @@ import (
 // clockSkewMax is how far the clocks of two healthy primaries may differ.
 const clockSkewMax = time.Minute
 
-// errAfterTarget ends a read of the log at an entry that is later than the moment.
+// errAfterTarget stops a read of the log at an entry that is later than the target time.
 var errAfterTarget = errors.New("the entry is later")
 
 func ignoreAfterTarget(err error) error {
@@ -21,20 +21,24 @@ func ignoreAfterTarget(err error) error {
 	return err
 }
 
-// replay calls take for the entries that follow a save, up to a moment in Unix milliseconds. Every point-in-time restore uses it, from the node's own
-// log and from a stored one. It returns errAfterTarget if the log continues past the moment. It returns nil if the log ends first: the caller must then
-// know from elsewhere that no entry is missing, or report the time of the last entry in place of the moment.
+// replay calls take for the entries after a save, up to the target time ms in Unix milliseconds. Every point-in-time
+// restore uses it, whether from the node's own log or from a backup. It returns errAfterTarget if the log continues
+// past the target time. It returns nil if the log ends first: the caller must then know from elsewhere that no entry is
+// missing, or report the time of the last entry in place of the target time.
 //
-// The simple rule is to stop at the first entry that is later than the moment. But entries carry the time of their primary's clock, and time can
-// step back at a failover. Writes that the new primary acknowledged before the moment would then be left out. So the replay goes on if a later epoch
-// began at or before the moment. Two limits keep a clock that is far off from spoiling the moments of other epochs:
+// The simple rule is to stop at the first entry that is later than the target time. But entries carry the time of their
+// primary's clock, and time can step back at a failover. Writes that the new primary acknowledged before the target
+// time would then be left out. So the replay continues if a later epoch began at or before the target time. Two limits
+// keep a badly wrong clock from affecting restores into other epochs:
 //
-//   - An epoch is ignored if it claims to have begun more than clockSkewMax before the save or the last replayed entry. Its clock was behind, as after
-//     a boot without a time source, and it would otherwise pull in the entries that the restore is meant to undo.
-//   - The search ends once the epoch of the moment has run clockSkewMax past it, so it normally reads one more minute of log. An epoch that begins
-//     later than the moment doesn't end the search, because its clock may have been ahead.
+//   - An epoch is ignored if it claims to have begun more than clockSkewMax before the save or the last replayed entry.
+//     Its clock was behind, as after a boot without a time source, and it would otherwise pull in the entries that the
+//     restore is meant to undo.
+//   - The search ends once the epoch that contains the target time has run clockSkewMax past it, so it normally reads
+//     one more minute of log. An epoch that begins after the target time doesn't end the search, because its clock may
+//     have been ahead.
 //
-// Where one clock showed the moment twice, the first time counts.
+// If one primary's clock passed the target time twice, the replay stops at the first occurrence.
 func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take func(e *replog.Entry) error) error {
 	var e replog.Entry
 	after, afterMS := save.To, save.MadeMs
@@ -61,10 +65,11 @@ func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take fu
 	}
 }
 
-// epochBegunBetween returns the index of the next entry after an index that begins an epoch between two times, or 0. See replay for where it stops.
+// epochBegunBetween searches the entries after the given index for the first epoch start with a time between fromMS and
+// toMS. It returns that entry's index, or 0 if there is none. The comment on replay says where the search stops.
 func (r LogReader) epochBegunBetween(ctx context.Context, after uint64, fromMS, toMS int64) (index uint64, err error) {
 	var e replog.Entry
-	beganLater := false // the epoch being read began after toMS
+	beganLater := false // Whether the epoch being read began after toMS.
 	err = r(ctx, after, func(body []byte) error {
 		if err := e.Decode(body); err != nil {
 			return err
@@ -81,7 +86,7 @@ func (r LogReader) epochBegunBetween(ctx context.Context, after uint64, fromMS, 
 		}
 		return nil
 	})
-	if errors.Is(err, replog.ErrGone) { // a gap after the moment doesn't affect it
+	if errors.Is(err, replog.ErrGone) { // A gap in the log after the target time doesn't affect the restore.
 		return 0, nil
 	}
 	return index, ignoreAfterTarget(err)

@@ -17,45 +17,48 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A node makes saves by itself, apart from those that somebody asked for: they have a directory, a count and a status of their own. Beside
-// them are hard links of the log's segments, so that a save and the log give the data of any moment since the save. Each generation has its own
-// log, and so its own directory:
+// Scheduled saves have their own directory and retention count, and don't affect the status of requested saves. Hard
+// links to the log segments are stored beside them, so that a save plus the log can restore any later point in time.
+// Each generation has its own log, and therefore its own directory:
 //
-//	autosaves/GENERATION/TIME-INDEX/     a save like any other
-//	autosaves/GENERATION/log/NUMBER.log  the log since the oldest of them
+//	autosaves/GENERATION/TIME-INDEX/     a save in the usual format
+//	autosaves/GENERATION/log/NUMBER.log  the log since the oldest save
 //
-// A new generation gets a save at once. All of it goes, the oldest first, as soon as the disk is short of room, before the log is kept
-// for fewer replicas and long before a write is refused.
+// A new generation gets a save at once. When the disk runs low on space, the saves and their log are removed, oldest
+// first. This happens before the store shortens the log that it retains for replicas, and long before it refuses
+// writes.
 const (
 	scheduledDir    = "autosaves"
 	scheduledLogDir = "log"
 
 	scheduleTick  = time.Second
 	scheduleRetry = 10 * time.Second
-	lowSpaceWait  = 10 * time.Minute // before another attempt once the disk was short: it would be so again
+	// Delay of the next save after the disk was low on space, which a new save would likely cause again.
+	lowSpaceWait = 10 * time.Minute
 
-	// The disk is short for these saves below this many times its reserve, and below this part of it.
+	// The disk is low on space if it has less free than lowSpaceReserves times its reserve, or less than
+	// 1/lowSpaceShare of its size.
 	lowSpaceReserves = 3
 	lowSpaceShare    = 20
 )
 
-// Scheduled is a save that a node has made by itself.
+// Scheduled describes one scheduled save.
 type Scheduled struct {
-	Dir   string // for Open
+	Dir   string // The path to pass to Open.
 	Made  time.Time
-	Index uint64 // of the last entry in it
+	Index uint64 // The index of the last log entry in the save.
 }
 
-// ScheduledSet are those of one generation, with the log since the oldest.
+// ScheduledSet describes the scheduled saves of one generation, and the log since the oldest of them.
 type ScheduledSet struct {
 	Generation uint64
-	Saves      []Scheduled // oldest first
-	LogDir     string      // for replog.OpenFiles
+	Saves      []Scheduled // Oldest first.
+	LogDir     string      // The path to pass to replog.OpenFiles.
 	Log        []replog.Span
 }
 
-// ListScheduled returns what a data node's directory has of saves that were made by themselves, the present generation last. The node may be
-// running: what is listed may go, and the log grow.
+// ListScheduled lists the scheduled saves in a data node's directory, by ascending generation. The node may be running,
+// in which case listed saves may disappear and the log may grow.
 func ListScheduled(ctx context.Context, fs vfs.FS, dir string) ([]ScheduledSet, error) {
 	d := disk{generation.Dir{FS: fs, Root: dir}}
 	list, err := d.scheduledSaves()
@@ -77,7 +80,7 @@ func ListScheduled(ctx context.Context, fs vfs.FS, dir string) ([]ScheduledSet, 
 	return list, nil
 }
 
-// scheduledSaves lists them without the log.
+// scheduledSaves is like ListScheduled, but leaves ScheduledSet.Log empty.
 func (d disk) scheduledSaves() ([]ScheduledSet, error) {
 	names, err := d.FS.List(d.Path(scheduledDir))
 	if errors.Is(err, os.ErrNotExist) {
@@ -110,17 +113,17 @@ func (d disk) scheduledSaves() ([]ScheduledSet, error) {
 	return list, nil
 }
 
-// scheduler makes a member's automatic saves. It is for one goroutine.
+// scheduler makes and prunes the scheduled saves. Only the goroutine in RunSchedule uses it.
 type scheduler struct {
 	m         *Manager
-	linked    *store.Store // whose log is being linked
-	running   <-chan error // nil: no save is being made
-	notBefore time.Time    // no new save before
+	linked    *store.Store // The store whose log segments are being hard-linked, or nil.
+	running   <-chan error // Receives the result of the running save; nil if none is running.
+	notBefore time.Time    // No new save starts before this time.
 	failing   bool
 
-	sizeChecked time.Time // when limitSize last measured the saves
-	belowHalf   bool      // they took at most half of their limit then
-	early       bool      // limitSize has asked for a save ahead of the schedule
+	sizeChecked time.Time // When limitSize last measured the saves.
+	belowHalf   bool      // Whether the saves then used at most half of their size limit.
+	early       bool      // Whether limitSize has asked for a save ahead of the schedule.
 }
 
 // RunSchedule makes and prunes the scheduled saves until ctx ends.
@@ -143,11 +146,11 @@ func (m *Manager) RunSchedule(ctx context.Context) {
 	}
 }
 
-// removeLeftovers removes what a process that was killed has left half made.
+// removeLeftovers removes the temporary directories that a killed process left behind.
 func (a *scheduler) removeLeftovers() {
 	fs, d := a.m.cfg.FS, a.m.disk
 	_ = fs.RemoveAll(d.Path(scheduledDir, temporaryDir))
-	names, _ := fs.List(d.Path(scheduledDir)) // none, or it is said by step
+	names, _ := fs.List(d.Path(scheduledDir)) // step reports any error of listing this directory.
 	for _, name := range append(names, "") {
 		for _, left := range [...]string{savingDir, removedDir} {
 			_ = fs.RemoveAll(d.Path(scheduledDir, name, left))
@@ -155,7 +158,7 @@ func (a *scheduler) removeLeftovers() {
 	}
 }
 
-// step does what is due: it ends a save, makes room, or begins a save.
+// step runs once per tick. It collects the result of a finished save, frees disk space, or starts a save that is due.
 func (a *scheduler) step() error {
 	defer a.updateWindow()
 	now := a.m.cfg.Now()
@@ -172,7 +175,7 @@ func (a *scheduler) step() error {
 			}
 			return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.ScheduleRetain))
 		default:
-			if a.m.LowOnSpace() { // it may wait for room, and stand in the way of that
+			if a.m.LowOnSpace() { // The save may be waiting for disk space while it keeps that space from being freed.
 				a.m.preempt()
 			}
 			return a.link()
@@ -197,12 +200,13 @@ func (a *scheduler) step() error {
 		return a.begin(s, now)
 	}
 	if slices.ContainsFunc(list, func(g ScheduledSet) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
-		a.linked = s // whatever the next save waits for, the log goes on from those that are there
+		a.linked = s // Keep linking the log for the existing saves, even while the next save is delayed.
 	}
 	return a.link()
 }
 
-// ignorePreempted drops the errors of a save that gave way to one that was asked for, or to the end of the process.
+// ignorePreempted returns nil for errors that only mean that the save had to yield: to a requested save, to shutdown,
+// or because the node isn't serving.
 func ignorePreempted(err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, ErrBusy) || errors.Is(err, store.ErrClosed) || errors.Is(err, errNotServing) || errors.Is(err, store.ErrFrozen) {
 		return nil
@@ -210,19 +214,21 @@ func ignorePreempted(err error) error {
 	return err
 }
 
-// due says whether it is time for a save of a generation whose last entry is index. Data that nobody has changed needs no other one.
+// due reports whether a generation, whose last applied entry is at index, needs a new save. It doesn't if no entry was
+// applied since its last save.
 func (a *scheduler) due(list []ScheduledSet, generation, index uint64, now time.Time) bool {
 	for _, g := range list {
 		if g.Generation != generation || len(g.Saves) == 0 {
 			continue
 		}
 		last := g.Saves[len(g.Saves)-1]
-		return index != last.Index && now.Sub(last.Made).Abs() >= a.m.cfg.ScheduleEvery // a clock that was set back counts too
+		// Abs keeps saves going after the clock was set back.
+		return index != last.Index && now.Sub(last.Made).Abs() >= a.m.cfg.ScheduleEvery
 	}
 	return true
 }
 
-// begin begins a save, with the log linked before, so that no entry behind it is missed.
+// begin starts a scheduled save. It starts linking the log first, so that no entry after the save is missed.
 func (a *scheduler) begin(s *store.Store, now time.Time) error {
 	fs, d := a.m.cfg.FS, a.m.disk
 	dir := d.Path(scheduledDir, strconv.FormatUint(a.m.disk.NumberOf(s), 10))
@@ -247,7 +253,7 @@ func (a *scheduler) begin(s *store.Store, now time.Time) error {
 	return nil
 }
 
-// link links what the log has begun since.
+// link hard-links the log segments that were created since the last call.
 func (a *scheduler) link() error {
 	if a.linked == nil {
 		return nil
@@ -256,11 +262,11 @@ func (a *scheduler) link() error {
 	if err := a.linked.Log().Link(dir); !errors.Is(err, replog.ErrClosed) {
 		return err
 	}
-	a.linked = nil // a full sync has replaced it
+	a.linked = nil // A full sync has replaced the store.
 	return nil
 }
 
-// freeSpace removes the oldest saves, and the log before the next, until the disk isn't short.
+// freeSpace removes the oldest saves, with the log that only they need, until the disk is no longer low on space.
 func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	had := countSaves(list)
 	if len(list) == 0 {
@@ -280,7 +286,8 @@ func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	return nil
 }
 
-// prune removes all but the newest saves, and the log that none of them needs. A generation that has none left goes with its log.
+// prune removes all but the newest kept saves, and the log segments that no remaining save needs. If a generation has
+// no save left, its whole directory is removed.
 func (a *scheduler) prune(kept int) error {
 	list, err := a.m.disk.scheduledSaves()
 	if err != nil {
@@ -310,7 +317,8 @@ func (a *scheduler) prune(kept int) error {
 	return err
 }
 
-// removeGeneration removes a generation's directory, and has its log no longer linked. That of another generation goes on.
+// removeGeneration removes a generation's directory in autosaves/. If that generation's log is being linked, it stops
+// the linking first.
 func (a *scheduler) removeGeneration(generation uint64) error {
 	if a.linked != nil && a.m.disk.NumberOf(a.linked) == generation {
 		if err := a.linked.Log().Link(""); err != nil && !errors.Is(err, replog.ErrClosed) {
@@ -321,8 +329,8 @@ func (a *scheduler) removeGeneration(generation uint64) error {
 	return a.m.disk.removeFrom(a.m.disk.Path(scheduledDir), strconv.FormatUint(generation, 10))
 }
 
-// RestoreWindow returns the earliest moment from which this node's automatic saves and log reach the present, or the zero time if there is none.
-// It may be a second old.
+// RestoreWindow returns the earliest time from which this node's scheduled saves and log reach the present, or the zero
+// time if there is none. The value is updated once per second.
 func (m *Manager) RestoreWindow() time.Time {
 	if ms := m.windowMS.Load(); ms != 0 {
 		return time.UnixMilli(ms)
@@ -333,7 +341,7 @@ func (m *Manager) RestoreWindow() time.Time {
 // updateWindow updates RestoreWindow. Saves of earlier generations don't count: a full sync has left a gap after their logs.
 func (a *scheduler) updateWindow() {
 	list, err := a.m.disk.scheduledSaves()
-	if err != nil { // step reports it
+	if err != nil { // step reports this error.
 		return
 	}
 	s, ms := a.m.cfg.Store(), int64(0)

@@ -12,13 +12,14 @@ import (
 )
 
 const (
-	// sizeLimitShare: automatic saves take at most this part of the disk besides what the node needs anyway. A busy node's log of a day may be larger than
-	// its data, and nobody has asked for these saves.
+	// Scheduled saves may use at most 1/sizeLimitShare of the disk, not counting files that they share with the live
+	// store. The limit exists because a day of a busy node's log may be larger than its data, and the operator has not
+	// explicitly asked for these saves.
 	sizeLimitShare = 10
 	sizeCheckEvery = 30 * time.Second
 )
 
-// sizes are the files of a kind that saves share: each counts once.
+// sizes maps file names to sizes in bytes, so that a file that several saves share counts once.
 type sizes map[string]int64
 
 func (s sizes) sum() (n int64) {
@@ -28,16 +29,18 @@ func (s sizes) sum() (n int64) {
 	return n
 }
 
-// limitSize keeps the saves within their part of the disk, and reports whether it has removed one. It measures at most every sizeCheckEvery while they fit.
+// limitSize keeps the scheduled saves within their share of the disk, and reports whether it removed a save. While the
+// saves fit, it measures them at most every sizeCheckEvery.
 //
-// It never removes the last save, since nobody could restore until the next one. Instead it asks for an early save: when the saves pass half of their
-// limit, so that the window keeps that much of the log once the older ones go, and when a single save is over the limit.
+// It never removes the last save, because no restore would be possible until the next one. Instead it asks for an early
+// save in two cases: when a single save is over the limit, and when the saves grow past half of the limit. The second
+// case ensures that the restore window still covers that much log once the older saves are removed.
 func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool, err error) {
 	if now.Sub(a.sizeChecked).Abs() < sizeCheckEvery {
 		return false, nil
 	}
 	u, err := a.m.cfg.FS.GetDiskUsage(a.m.cfg.Dir)
-	if err != nil || u.TotalBytes == 0 { // a filesystem in memory can't tell
+	if err != nil || u.TotalBytes == 0 { // An in-memory file system can't report its usage.
 		return false, nil
 	}
 	taken, err := a.bytesUsed(list)
@@ -47,7 +50,7 @@ func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool,
 	limit, saves := int64(u.TotalBytes/sizeLimitShare), countSaves(list)
 	if taken > limit && saves > 1 {
 		a.m.cfg.Logger.Info("removing the oldest automatic save: the saves exceed their part of the disk", "bytes", taken, "limit", limit)
-		a.belowHalf = true // the rest may pass the half anew
+		a.belowHalf = true // The remaining saves may trigger another early save.
 		return true, a.prune(saves - 1)
 	}
 	a.early = a.early || taken > limit || taken > limit/2 && a.belowHalf
@@ -62,7 +65,8 @@ func countSaves(list []ScheduledSet) (n int) {
 	return n
 }
 
-// bytesUsed returns how many bytes would be free without the saves: those of tables and segments that the node's store has no more.
+// bytesUsed returns how many bytes removing the saves would free: the size of their sstables and log segments that the
+// live store no longer has.
 func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 	total := int64(0)
 	current := a.m.cfg.Store()
@@ -93,7 +97,7 @@ func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 	return total, nil
 }
 
-// add notes the files of a directory. One that has just gone takes nothing.
+// add records the sizes of the files in dir. It skips files that were removed meanwhile.
 func (a *scheduler) add(to sizes, dir string) error {
 	names, err := a.m.cfg.FS.List(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {

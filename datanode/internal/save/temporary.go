@@ -11,10 +11,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// temporaryDir has the saves that backups are made from, while they are.
+// temporaryDir is the directory in autosaves/ that holds the temporary save while a backup is uploaded from it.
 const temporaryDir = "aside"
 
-// Temporary is a save that a backup is made from. Release removes it.
+// Temporary is a save from which a backup is uploaded. The caller removes it with Release.
 type Temporary struct {
 	Dir                string
 	Generation         uint64
@@ -27,8 +27,9 @@ type Temporary struct {
 // Release removes the save.
 func (a *Temporary) Release() error { return a.fs.RemoveAll(a.fs.PathDir(a.Dir)) }
 
-// MakeTemporary makes a save of the present moment that counts nowhere, for one caller at a time. Errors are those of a save; ErrBusy and a context's
-// end may also mean that somebody has asked for another one.
+// MakeTemporary makes a save of the current state that doesn't affect Status or retention. Only one caller may use it
+// at a time. It fails for the same reasons as Begin, and if the disk is low on space. It returns ErrBusy if another
+// save is running, and context.Canceled if a requested save preempts it.
 func (m *Manager) MakeTemporary(ctx context.Context) (a *Temporary, err error) {
 	s, fs, dir := m.cfg.Store(), m.cfg.FS, m.disk.Path(scheduledDir, temporaryDir)
 	if s == nil {

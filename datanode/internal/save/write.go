@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// writeSave makes a save, and returns its name. Nothing of it is seen before all of it is fsynced.
+// writeSave writes a save and returns its name. The save appears under that name only after all its files are fsynced.
 func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenState) (name string, man *manifest, err error) {
 	fs, temp := m.cfg.FS, m.cfg.FS.PathJoin(frozen.parentDir, savingDir)
 	defer func() {
@@ -44,7 +44,7 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenSt
 	if err := tenant.WriteView(fs, temp, frozen.view); err != nil {
 		return "", nil, fmt.Errorf("write the view: %w", err)
 	}
-	if err := s.Damaged(); err != nil { // found by what has read it
+	if err := s.Damaged(); err != nil { // Reading the store for this save may have revealed damage.
 		return "", nil, err
 	}
 	now := m.cfg.Now()
@@ -63,7 +63,7 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenSt
 		if path := fs.PathJoin(frozen.parentDir, name); missing(fs, path) {
 			return name, man, m.publishSave(temp, path, man)
 		}
-		now = now.Add(time.Millisecond) // another one was made in the same
+		now = now.Add(time.Millisecond) // Another save has the same name, so try the next millisecond.
 	}
 }
 
@@ -72,7 +72,7 @@ func missing(fs vfs.FS, path string) bool {
 	return err != nil
 }
 
-// publishSave writes the manifest, and gives the save its name.
+// publishSave writes the manifest, and renames the save from temp to its final path.
 func (m *Manager) publishSave(temp, path string, man *manifest) error {
 	fs := m.cfg.FS
 	b, err := man.seal()
@@ -82,7 +82,7 @@ func (m *Manager) publishSave(temp, path string, man *manifest) error {
 	if err := diskfile.Write(fs, fs.PathJoin(temp, manifestFile), b); err != nil {
 		return err
 	}
-	if err := diskfile.SyncDir(fs, m.cfg.Dir); err != nil { // the saves' directory may be new
+	if err := diskfile.SyncDir(fs, m.cfg.Dir); err != nil { // The saves/ directory may have just been created.
 		return err
 	}
 	if _, err := fs.Stat(path); !errors.Is(err, os.ErrNotExist) {
@@ -94,17 +94,20 @@ func (m *Manager) publishSave(temp, path string, man *manifest) error {
 	return diskfile.SyncDir(fs, fs.PathDir(path))
 }
 
-// frozenState is what a save is made of.
+// frozenState is the input of a save: the store frozen at one log entry, and a view that is new enough for it.
 type frozenState struct {
 	*store.FreezePoint
 	view      *tenant.View
-	last      store.Applied // the last entry of it; one that is kept has all of the log, shown or not
-	parentDir string        // the directory of the save's own
-	name      string        // empty: the save is named after its time
+	last      store.Applied // The save's last entry. SaveWholeLog sets it to the end of the log, which may not be applied.
+	parentDir string        // The directory in which the save is created.
+	name      string        // If empty, the save is named after its time and last index.
 }
 
-// freeze holds the present moment, with a view that is at least what its entries need (P1). The view is taken first, so that the
-// purge of a namespace whose tombstone it no longer has is among the entries: this node had applied that before the tombstone went.
+// freeze freezes the store at its last applied entry, and picks a view at least as new as the entries need (guarantee
+// P1).
+//
+// The view is read first. If that view no longer has the tombstone of a deleted namespace, this node had already
+// applied the namespace's purge, so the save includes the purge too.
 func (m *Manager) freeze(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
@@ -116,14 +119,14 @@ func (m *Manager) freeze(s *store.Store) (frozenState, error) {
 			return frozenState{at, v, at.At, m.disk.Path(RequestedDir), ""}, nil
 		}
 		at.Release()
-		if m.cfg.Views.Current() == v { // else an entry has come between the two, with the view that it needs
+		if m.cfg.Views.Current() == v { // If the view has changed, an entry and its view arrived between the two reads, so retry.
 			return frozenState{}, fmt.Errorf("%w: the data needs view %d", errNotServing, at.At.MinRevision)
 		}
 	}
 }
 
-// listSave returns what is in a save. Tables have checksums of their own in each block, which are looked at when
-// the save is used, so a save takes no longer where there is much.
+// listSave lists a save's files for its manifest. It computes no checksums of sstables, so that the time of a save
+// doesn't grow with the data. Their block checksums are verified when the save is used.
 func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 	var list []savedFile
 	for _, sub := range saveDirs() {
@@ -169,7 +172,8 @@ func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string)
 	return err
 }
 
-// wholeLogView returns the end of the log, which goes on behind the last entry shown, and a view that this needs. Nobody appends or applies meanwhile.
+// wholeLogView returns the position of the log's last entry, which may be after the applied position at, and waits for
+// a view that is new enough for all entries. Nothing may append or apply entries meanwhile.
 func (m *Manager) wholeLogView(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
 	r, err := s.Log().NewReader(at.Index + 1)
 	if err != nil {

@@ -113,7 +113,7 @@ func (k *Node) NextView() {
 	must(k.T, err)
 }
 
-// Put writes the key of a number, which takes one entry that needs the present view.
+// Put writes Key(i) in one log entry, which needs the current view.
 func (k *Node) Put(i int) error { return k.PutAt(i, k.Views.Current().Revision()) }
 
 // PutAt is Put with an entry that needs the given view.
@@ -125,7 +125,7 @@ func (k *Node) PutAt(i int, revision uint64) error {
 	return k.tx.Commit(store.Async)
 }
 
-// Key returns the key of a number.
+// Key returns the name of test key number i.
 func Key(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 
 // Fill writes the keys in [from, to).
@@ -136,20 +136,20 @@ func (k *Node) Fill(from, to int) {
 	}
 }
 
-// Fault fails one of the operations on a save's files.
+// Fault is an errorfs.Injector that fails one chosen operation on the files of a save.
 type Fault struct {
 	Armed atomic.Bool
 	Errno syscall.Errno
 	At    int64 // The number of the operation that fails, from 0; -1 for none.
 	seen  atomic.Int64
 	Hit   atomic.Pointer[errorfs.Op]
-	Each  func(errorfs.Op) // called for each, if set
+	Each  func(errorfs.Op) // If set, Each is called for every operation on a save's files while Armed is true.
 }
 
 // String implements errorfs.Injector.
 func (f *Fault) String() string { return "save" }
 
-// MaybeError is errorfs.Injector.
+// MaybeError implements errorfs.Injector.
 func (f *Fault) MaybeError(op errorfs.Op) error {
 	if !f.Armed.Load() || !strings.Contains(op.Path, "saves") {
 		return nil
@@ -160,7 +160,7 @@ func (f *Fault) MaybeError(op errorfs.Op) error {
 	switch op.Kind {
 	case errorfs.OpFileWrite, errorfs.OpFileWriteAt, errorfs.OpCreate, errorfs.OpLink, errorfs.OpRename, errorfs.OpMkdirAll:
 	case errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpOpenDir:
-		if f.Errno == syscall.ENOSPC || CalledByPebble() { // which panics, where it may not go on
+		if f.Errno == syscall.ENOSPC || CalledByPebble() { // Pebble panics if these operations fail.
 			return nil
 		}
 	default:
@@ -175,7 +175,7 @@ func (f *Fault) MaybeError(op errorfs.Op) error {
 	return fmt.Errorf("operation of kind %d on %s: %w", op.Kind, op.Path, f.Errno)
 }
 
-// CalledByPebble says whether a DB is what calls.
+// CalledByPebble reports whether a function of package pebble is on the call stack.
 func CalledByPebble() bool {
 	pcs := make([]uintptr, 64)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
