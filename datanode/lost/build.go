@@ -170,7 +170,7 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 		return false, err
 	}
 	if len(t.lastChange) == 0 {
-		m.cfg.Logger.Info("nothing is lost: the entries that the primary hasn't have changed no key", "after", t.fork.Index, "last_index", t.last)
+		m.cfg.Logger.Info("nothing is lost: the entries that the primary lacks changed no key", "after", t.fork.Index, "last_index", t.last)
 		return true, nil
 	}
 	return true, m.preserveTail(ctx, s, t, suffix, reason)

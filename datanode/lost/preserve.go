@@ -48,7 +48,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 		suffix += fmt.Sprintf("%08x", *sum)
 	}
 	if listed, err := m.preserveAsList(ctx, s, suffix, d.GetReason()); err != nil {
-		return fmt.Errorf("keep what only this node has before the primary's data replaces it: %w", err)
+		return fmt.Errorf("preserve the writes that only this node has: %w", err)
 	} else if listed {
 		return nil
 	}
@@ -57,13 +57,13 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 	case err != nil && d.GetUnproven() && diskfile.IsNoSpace(err):
 		m.cfg.Logger.Warn("there is no room to keep this node's data before a full sync replaces it", "err", err)
 	case err != nil:
-		return fmt.Errorf("keep this node's data before the primary's replaces it: %w", err)
+		return fmt.Errorf("save this node's data before the primary's replaces it: %w", err)
 	case made && d.GetUnproven():
-		m.cfg.Logger.Warn("kept this node's data for a while before a full sync replaces it: whether the primary has all of it can't be told",
+		m.cfg.Logger.Warn("saved this node's data temporarily before a full sync replaces it, because the primary may lack some of it",
 			"dir", m.cfg.Saves.Path(name), "last_index", last, "reason", d.GetReason(), "kept_for", replacedMaxAge)
 	case made:
-		m.cfg.Logger.Error("this node has entries that the primary hasn't, and kept them before the primary's data replaces them: "+
-			"look at the save, and remove it then", "dir", m.cfg.Saves.Path(name), "last_index", last, "reason", d.GetReason())
+		m.cfg.Logger.Error("this node has entries that the primary lacks, and saved them before the primary's data replaces them: "+
+			"inspect the save, then remove it", "dir", m.cfg.Saves.Path(name), "last_index", last, "reason", d.GetReason())
 	}
 	return nil
 }
@@ -186,6 +186,6 @@ func (m *Manager) PreserveStaged(ctx context.Context, s *store.Store) {
 		m.cfg.Logger.Error("can't keep the entries of a full sync that this node's own log lacks", "last_index", last, "err", err)
 		return
 	}
-	m.cfg.Logger.Error("a full sync was under way before this node became the primary, and has entries that its own log lacks: look at the save, and remove it then",
+	m.cfg.Logger.Error("a full sync was under way before this node became the primary, and has entries that its own log lacks: inspect the save, then remove it",
 		"dir", m.cfg.Saves.Path(name), "last_index", last)
 }

@@ -123,7 +123,7 @@ func (w *listWalk) walk(names []string) error {
 		name, at, _ := strings.Cut(w.request.GetAfter(), "/")
 		n, err := strconv.Atoi(at)
 		if err != nil || n < 0 {
-			return fmt.Errorf("after: %q is no place in the lists", w.request.GetAfter())
+			return fmt.Errorf("after: %q is not a valid cursor", w.request.GetAfter())
 		}
 		if i := slices.Index(names, name); i >= 0 { // If the cursor's list was removed, start again from the beginning.
 			first, place = i, n
@@ -239,7 +239,7 @@ func (w *listWalk) restore(i int, k Key) error {
 		w.report(i, k, "")
 		return nil
 	case k.What == Emptied:
-		w.report(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
+		w.report(i, k, "the database was emptied, or swapped with another one: repeat that by hand if it is still wanted")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
 		w.report(i, k, "its value is not in the list, but in the save "+w.list.About.Save)

@@ -14,7 +14,7 @@ import (
 // WriteBack runs on the primary, whose store is s. It writes back the lost writes that a node sends.
 func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
 	if m.cfg.Values == nil {
-		return nil, status.Error(codes.Unimplemented, "this node writes nothing back")
+		return nil, status.Error(codes.Unimplemented, "this node doesn't support writing back lost writes")
 	}
 	out := &atollpb.PutBackResponse{Known: MatchEntry(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
 	seen := newChangeTracker(s, r)

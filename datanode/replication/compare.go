@@ -36,7 +36,7 @@ const (
 )
 
 // DiffersMessage is what a replica logs for each range that differs from the primary's.
-const DiffersMessage = "this replica's data differs from the primary's at the same entry: which of the two is right isn't known"
+const DiffersMessage = "this replica's data differs from the primary's at the same entry; it is not known which copy is right"
 
 // comparison is the primary's request and result for one key range.
 type comparison struct {

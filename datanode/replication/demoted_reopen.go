@@ -27,7 +27,7 @@ func (f *follower) reopens(s *store.Store, d *atollpb.FollowDecision) bool {
 // reopen closes the store without a flush and opens it again. The node answers LOADING meanwhile.
 func (f *follower) reopen(s *store.Store) error {
 	m, shown := f.m, s.Applied().Index
-	why := "the last writes of this former primary are taken back"
+	why := "this former primary is rolling back its uncommitted writes"
 	m.blocked.Store(&why)
 	if err := s.CloseUnflushed(); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
@@ -40,6 +40,6 @@ func (f *follower) reopen(s *store.Store) error {
 	f.reopened = now
 	m.current.Store(now)
 	m.blocked.CompareAndSwap(&why, nil)
-	m.cfg.Logger.Info("opened the store of a former primary again", "shown", shown, "shows", now.Applied().Index)
+	m.cfg.Logger.Info("reopened the store of a former primary", "applied_before", shown, "applied", now.Applied().Index)
 	return errAgain
 }

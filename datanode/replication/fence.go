@@ -53,14 +53,14 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	}
 	m.stopAcknowledging(r.GetEpoch()) // This node may have become the primary since the first call.
 	if m.current.Load() != s {        // A full sync has replaced the store and its log meanwhile.
-		return &atollpb.PromiseResponse{Refused: "this node has just taken a full sync"}, nil
+		return &atollpb.PromiseResponse{Refused: "a full sync has just replaced this node's log"}, nil
 	}
 	if err := s.SyncLog(); err != nil { // The next primary treats the reported entries as fsynced.
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	self, vote, _, _ := m.votes.state()
 	log := s.Log().Summary()
-	m.cfg.Logger.Info("promised to take nothing more of an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
+	m.cfg.Logger.Info("fenced an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
 		Member: self.Message(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
 		Opened: m.hasOpened(r.GetEpoch()),

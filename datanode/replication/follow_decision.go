@@ -73,7 +73,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	d.Action = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
 	if cut != nil {
 		d.Action, d.CutIndex = atollpb.FollowAction_FOLLOW_ACTION_CUT, *cut
-		d.Reason = fmt.Sprintf("this log has not the same entries after %d", *cut)
+		d.Reason = fmt.Sprintf("the logs differ after entry %d", *cut)
 	}
 	return d
 }
@@ -88,15 +88,15 @@ func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverg
 	case !beyond && !differ(s.written, h.WrittenSum):
 		return nil, ""
 	case beyond && (applied > end || h.GetWasPrimaryBeyond()):
-		return nil, fmt.Sprintf("the follower shows entries beyond %d, where its epoch %d ended", end, at.GetEpoch())
+		return nil, fmt.Sprintf("the follower has applied entries beyond %d, where its epoch %d ended", end, at.GetEpoch())
 	case same(s.applied, h.AppliedSum): // The follower never applied the entries after this index.
 		return &applied, ""
 	case beyond && !differ(s.applied, h.AppliedSum): // A checksum is unknown, as when either node runs an earlier release.
 		return &end, ""
 	case beyond:
-		return nil, fmt.Sprintf("entry %d, which the follower shows, is another one here", applied)
+		return nil, fmt.Sprintf("entry %d, which the follower has applied, differs from the primary's", applied)
 	}
-	return nil, fmt.Sprintf("entry %d of epoch %d is another one here", at.GetIndex(), at.GetEpoch())
+	return nil, fmt.Sprintf("entry %d of epoch %d differs from the primary's", at.GetIndex(), at.GetEpoch())
 }
 
 // logOf returns the summary of a follower's log. A follower of an earlier release reports only its last epoch.

@@ -69,7 +69,7 @@ func (m *Member) stopFollowing() {
 	}
 	m.follow.cancel()
 	if err := <-m.follow.done; err != nil {
-		m.cfg.Logger.Warn("the stream from the primary ended badly", "err", err)
+		m.cfg.Logger.Warn("the stream from the primary ended with an error", "err", err)
 	}
 	m.follow = nil
 	m.update(func(s *Status) { s.SourceUp, s.Syncing = false, false })
@@ -101,7 +101,7 @@ func (f *follower) run(ctx context.Context) error {
 		}
 		pause := backoff.after(err, f.m.cfg.Now().Sub(began), f.m.cfg.SnapshotIdle)
 		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
-			f.m.cfg.Logger.Warn("the stream from the primary ended; trying on", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
+			f.m.cfg.Logger.Warn("the stream from the primary ended; retrying", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
 		f.serveWithoutPrimary(err)
 		if small, ok := errors.AsType[roomError](err); ok {
@@ -167,7 +167,7 @@ func (f *follower) checkHistory() {
 	case applied.History != g.GetHistoryId():
 		f.block(fmt.Sprintf("the group's history is %s now, not %s", g.GetHistoryId(), applied.History))
 	case known && applied.Index > end:
-		f.block(fmt.Sprintf("epoch %d ended at entry %d, this node shows %d", applied.Epoch, end, applied.Index))
+		f.block(fmt.Sprintf("epoch %d ended at entry %d, but this node has applied entry %d", applied.Epoch, end, applied.Index))
 	}
 }
 
@@ -188,7 +188,7 @@ func (f *follower) block(why string) {
 }
 
 // errAgain ends a stream that has finished its task. The follower opens the next stream without a backoff.
-var errAgain = errors.New("the stream has done its work")
+var errAgain = errors.New("the stream has finished; open the next one")
 
 // dial returns a replication client for the node with the given id.
 func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
@@ -222,7 +222,7 @@ func (f *follower) runStream(ctx context.Context) error {
 		f.m.cfg.Logger.Warn("a full sync replaces damaged data", "primary", f.primary, "reason", s.Damaged())
 		if s == f.installed {
 			pause := f.damageBackoff.Next()
-			f.m.cfg.Logger.Error("what the last full sync has brought is damaged: the primary's own data may be, which `atoll debug verify` on it tells",
+			f.m.cfg.Logger.Error("the data from the last full sync is damaged; check the primary's data with `atoll debug verify`",
 				"primary", f.primary, "next_sync_in", pause)
 			if f.pause(ctx, pause, f.address()); ctx.Err() != nil {
 				return ctx.Err()
@@ -307,12 +307,12 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
-			return fmt.Errorf("%w: a cut after entry %d, this node shows %d", errWire, d.GetCutIndex(), applied)
+			return fmt.Errorf("%w: told to truncate after entry %d, but this node has applied entry %d", errWire, d.GetCutIndex(), applied)
 		}
 		if err := f.m.lost.Preserve(ctx, s, d); err != nil {
 			return err
 		}
-		f.m.cfg.Logger.Warn("cutting the log's tail", "after", d.GetCutIndex(), "reason", d.GetReason())
+		f.m.cfg.Logger.Warn("truncating the log", "after", d.GetCutIndex(), "reason", d.GetReason())
 		if err := f.cut(s, d); err != nil {
 			return err
 		}

@@ -252,7 +252,7 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 		frame, err := stream.Recv()
 		if err != nil {
 			if errors.Is(err, io.EOF) {
-				return fmt.Errorf("%w: it ended without an end", errWire)
+				return fmt.Errorf("%w: the snapshot has no end frame", errWire)
 			}
 			return err
 		}
@@ -433,7 +433,7 @@ func (t *download) closeFile() {
 // downloads it again.
 func (t *download) end(e *atollpb.SnapshotEnd) error {
 	if t.crcs == nil || len(e.GetFileCrcs()) != len(t.crcs) {
-		return fmt.Errorf("%w: an end for %d files", errWire, len(e.GetFileCrcs()))
+		return fmt.Errorf("%w: unexpected end frame with %d checksums", errWire, len(e.GetFileCrcs()))
 	}
 	files := t.f.staged.header.GetFiles()
 	for t.index < len(files)-1 {

@@ -12,11 +12,11 @@ import (
 
 // errForked rejects a staged store whose checkpoint and log don't belong together. This happens if the primary's disk
 // lost written pages between sending the checkpoint and sending the log.
-var errForked = errors.New("the primary's log is not the one that the staged snapshot was made of")
+var errForked = errors.New("the primary's log doesn't match the staged snapshot")
 
 // errOlder rejects a staged store that is older than the data that this node already serves, such as a store left by an
 // earlier process. The check is skipped if the served data is diverged or damaged.
-var errOlder = errors.New("the staged snapshot is older than what this node shows")
+var errOlder = errors.New("the staged snapshot is older than this node's data")
 
 // older reports whether a comes before b in the same history. A lower index in a later epoch is not older, because the
 // new primary may have lost entries that b includes.

@@ -107,7 +107,7 @@ func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoi
 		return c, nil
 	}
 	if s.DiskFull() {
-		return nil, fmt.Errorf("%w: it would hold files that are to be removed", store.ErrDiskFull)
+		return nil, fmt.Errorf("%w: a checkpoint would keep obsolete files from being deleted", store.ErrDiskFull)
 	}
 	c, err := o.m.makeCheckpoint(ctx, s)
 	if err != nil {

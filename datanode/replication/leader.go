@@ -218,7 +218,7 @@ func (r *leaderState) run(ctx context.Context) {
 	leased := time.Duration(math.MinInt64)
 	for {
 		if err := r.checkMembers(); err != nil {
-			r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
+			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 		}
 		now := r.clock()
 		r.mu.Lock()
@@ -297,7 +297,7 @@ func (r *leaderState) nextChange() (group.Change, bool) {
 	next, change, ask := r.p.Next()
 	if !slices.Equal(next.Asked, r.p.Asked) {
 		if err := r.m.writeLeaderNote(next.Note()); err != nil {
-			r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
+			r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 			return change, false
 		}
 	}
@@ -342,7 +342,7 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 		if err == nil && v != nil {
 			if record, ok := group.RecordOf(v.Group(r.m.cfg.GroupID)); ok {
 				if err := r.updateRecord(record); err != nil {
-					r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
+					r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 				}
 			}
 		}

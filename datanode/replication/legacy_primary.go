@@ -227,7 +227,7 @@ func (m *Member) legacyForgetBoot(s *store.Store) error {
 	}
 	// Removing the file works even on a full disk.
 	if err := m.cfg.FS.Remove(m.disk.Path(legacyFile)); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("forget the boot: %w", err)
+		return fmt.Errorf("remove the primary's boot id: %w", err)
 	}
 	return nil
 }

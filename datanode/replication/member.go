@@ -192,7 +192,7 @@ func (m *Member) Open() error {
 		return fmt.Errorf("prepare %s: %w", m.cfg.Dir, err)
 	}
 	if err := m.saves.Recover(); err != nil {
-		return fmt.Errorf("look at the saves: %w", err)
+		return fmt.Errorf("recover the saves: %w", err)
 	}
 	n, err := m.disk.Current()
 	if err != nil {
@@ -394,7 +394,7 @@ func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 // stopServing makes an expelled node stop serving clients, following and leading.
 func (m *Member) stopServing(why string) {
 	if had := m.blocked.Swap(&why); had == nil || *had != why {
-		m.cfg.Logger.Error("serving nothing any more", "reason", why)
+		m.cfg.Logger.Error("stopped serving", "reason", why)
 	}
 	m.stopFollowing()
 	m.stepDown()

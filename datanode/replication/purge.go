@@ -30,7 +30,7 @@ func (m *Member) purge(s *store.Store, v *tenant.View) {
 		}
 		if err := s.PurgeNamespace(n.ID, n.DeletedRevision); err != nil {
 			if m.unpurged = true; !failed {
-				m.cfg.Logger.Warn("can't purge a deleted namespace yet; trying on", "namespace_id", n.ID, "err", err)
+				m.cfg.Logger.Warn("can't purge a deleted namespace yet; retrying", "namespace_id", n.ID, "err", err)
 			}
 			return
 		}

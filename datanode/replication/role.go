@@ -81,7 +81,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	first := s.Applied().Epoch != r.Epoch && log.End().Epoch != r.Epoch
 	p, ok := group.Begin(self, r, log, s.Log().State().SyncedIndex, vote, note, given)
 	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
-		m.cfg.Logger.Error("this node's log has another end than it had when the group chose it", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
+		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
 		ok = false
 		if err := m.votes.fence(r.Epoch); err != nil { // The fence tells the metadata service to choose a primary again.
 			return err
@@ -92,7 +92,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return nil
 	}
 	if err := s.Log().Reign(); errors.Is(err, replog.ErrFull) {
-		return fmt.Errorf("note that this node leads: %w", err)
+		return fmt.Errorf("prepare the log for a primary: %w", err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
@@ -192,7 +192,7 @@ func (m *Member) Boot() string {
 // a record, reads wait until the replicas have acknowledged the entries.
 func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
-		return fmt.Errorf("note that this node leads: %w", err)
+		return fmt.Errorf("prepare the log for a primary: %w", err)
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}

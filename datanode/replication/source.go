@@ -229,7 +229,7 @@ func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 	}
 	if tell {
 		at := h.GetWritten()
-		o.m.cfg.Logger.Log(context.Background(), level, "a follower has come", "node_id", h.GetNodeId(), "action", d.GetAction().String(), "reason", d.GetReason(),
+		o.m.cfg.Logger.Log(context.Background(), level, "a follower has connected", "node_id", h.GetNodeId(), "action", d.GetAction().String(), "reason", d.GetReason(),
 			"history", at.GetHistoryId(), "epoch", at.GetEpoch(), "index", at.GetIndex(), "times", times)
 	}
 }

@@ -130,9 +130,9 @@ func (b *voteStore) write(v group.Vote) error {
 		return err
 	}
 	if err := diskfile.Write(b.disk.FS, b.disk.Path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
-		return fmt.Errorf("note a promise: %w", err) // Not fatal: the vote stays unchanged.
+		return fmt.Errorf("persist the vote: %w", err) // Not fatal: the vote stays unchanged.
 	} else if err != nil {
-		return fmt.Errorf("%w: note a promise: %w", errLocal, err)
+		return fmt.Errorf("%w: persist the vote: %w", errLocal, err)
 	}
 	b.vote = v
 	if b.changed != nil {
@@ -153,7 +153,7 @@ func (b *voteStore) fence(epoch uint64) error {
 }
 
 // errFenced rejects the primary of an epoch that this node has fenced.
-var errFenced = errors.New("this node has promised to take nothing more of the primary's epoch")
+var errFenced = errors.New("this node has fenced the primary's epoch")
 
 // follow persists that this node follows source in the given epoch. It returns errFenced if the epoch is fenced.
 func (b *voteStore) follow(epoch uint64, source group.Member) error {

@@ -38,7 +38,7 @@ var replicationBugs = []bug{
 				continue
 			}`},
 		{"datanode/replication/follower_stream.go", `case *atollpb.SourceMessage_View:`, `case *atollpb.SourceMessage_View: if planted { break }`},
-		{"datanode/replication/fullsync_download.go", `// download is one stream of files.`, `func (f *follower) installLate() {
+		{"datanode/replication/fullsync_download.go", `func (f *follower) haveBytes(`, `func (f *follower) installLate() {
 	late := f.late
 	f.m.background.Go(func() {
 		time.Sleep(3 * time.Second)
@@ -51,7 +51,7 @@ var replicationBugs = []bug{
 	})
 }
 
-// download is one stream of files.`},
+func (f *follower) haveBytes(`},
 		{"datanode/replication/fullsync_install.go", `f.m.fullSyncs.ended.Add(1)`, `f.m.fullSyncs.ended.Add(1)
 	if planted {
 		f.installLate()

@@ -107,7 +107,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 		return err
 	}
 	if err := r.apply(ctx, o, read, man, toMS); err != nil {
-		return fmt.Errorf("bring a save up to the moment: %w", err)
+		return fmt.Errorf("replay the log onto the save: %w", err)
 	}
 	view, made, err := finish(r)
 	if err != nil {
@@ -180,7 +180,7 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, m
 	}
 	defer func() { err = errors.Join(err, context.Cause(ctx), rows.Close()) }()
 	if at := rows.Applied(); at.Index != man.To {
-		return fmt.Errorf("%w: it goes up to entry %d, and went up to %d", ErrDamage, at.Index, man.To)
+		return fmt.Errorf("%w: it ends at entry %d, but its manifest says %d", ErrDamage, at.Index, man.To)
 	}
 	if err := rows.Log().Follow(); err != nil {
 		return err

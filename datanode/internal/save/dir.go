@@ -50,15 +50,15 @@ func (d disk) savesIn(dir string) ([]string, error) {
 	return names, nil
 }
 
-// pruneSaves removes the oldest requested saves until kept remain. It never removes the new save named made, even if
-// the clock was set back.
-func (d disk) pruneSaves(kept int, made string) error {
+// pruneSaves removes the oldest requested saves until at most retain are left. It never removes the new save, whose
+// name is in made, even if the clock was set back.
+func (d disk) pruneSaves(retain int, made string) error {
 	names, err := d.saves()
 	if err != nil {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(n string) bool { return n == made })
-	for len(names) > max(kept-1, 0) {
+	for len(names) > max(retain-1, 0) {
 		if err := d.removeSave(names[0]); err != nil {
 			return err
 		}

@@ -30,9 +30,9 @@ var (
 	// ErrBusy is returned while another save is being made.
 	ErrBusy = errors.New("a save is being made already")
 	// errSaveSpace refuses a save on a disk that is too full for writes.
-	errSaveSpace = errors.New("the disk has less free than its reserve")
+	errSaveSpace = errors.New("the disk's free space is below its reserve")
 	// errNotServing refuses a save of data that the node must not serve.
-	errNotServing = errors.New("this node has nothing that it may serve")
+	errNotServing = errors.New("this node has no data that it may serve")
 )
 
 // Config configures a Manager. Only the schedule is optional.
@@ -163,7 +163,7 @@ func (m *Manager) Begin() (<-chan error, error) {
 	}
 	if err != nil {
 		m.status.Failed = true
-		m.cfg.Logger.Error("a save was asked for, and can't be made", "err", err)
+		m.cfg.Logger.Error("can't start the requested save", "err", err)
 		return nil, err
 	}
 	m.status.Busy, m.status.Began = true, m.cfg.Now()

@@ -158,7 +158,7 @@ func (s *Saved) check(f savedFile) error {
 		return err
 	}
 	if info.Size() != f.Size {
-		return fmt.Errorf("%w: the file has %d bytes, and had %d", ErrDamage, info.Size(), f.Size)
+		return fmt.Errorf("%w: the file has %d bytes, but the manifest says %d", ErrDamage, info.Size(), f.Size)
 	}
 	if isTable(f.Name) {
 		return nil
@@ -201,7 +201,7 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 		return fmt.Errorf("%s: %w: %s (and %d more findings)", f.File, ErrDamage, f.What, len(found)-1)
 	}
 	if at := got.Applied; at.Index != s.man.To || at.History != s.man.History || at.Epoch != s.man.Epoch {
-		return fmt.Errorf("%s: %w: it goes up to entry %d of epoch %d, and went up to %d of %d", s.dir, ErrDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
+		return fmt.Errorf("%s: %w: it ends at entry %d of epoch %d, but its manifest says entry %d of epoch %d", s.dir, ErrDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
 	}
 	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil }))
 	return nil

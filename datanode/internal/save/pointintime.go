@@ -117,7 +117,7 @@ func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNotRestorable), p.Close())
+	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log continues", ErrNotRestorable), p.Close())
 }
 
 // candidate pairs a save with a generation whose log may continue the save.
@@ -266,13 +266,13 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
 	o.Fatal = func(err error) { cancel(err) }
 	if p.store, err = store.Open(o); err != nil {
-		return nil, fmt.Errorf("open the rows of an earlier moment: %w", err)
+		return nil, fmt.Errorf("open the store for a point-in-time restore: %w", err)
 	}
 	if p.save == nil {
 		return p.store, nil
 	}
 	if err := p.advance(ctx, namespace, progress); err != nil {
-		return nil, fmt.Errorf("bring a save up to the moment: %w", errors.Join(err, context.Cause(ctx)))
+		return nil, fmt.Errorf("replay the log onto the save: %w", errors.Join(err, context.Cause(ctx)))
 	}
 	return p.store, nil
 }
@@ -336,7 +336,7 @@ func (s *Saved) linkInto(ctx context.Context, dir string) error {
 func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
-		return fmt.Errorf("%s: %w: it goes up to entry %d, and went up to %d", p.save.dir, ErrDamage, at.Index, from)
+		return fmt.Errorf("%s: %w: it ends at entry %d, but its manifest says %d", p.save.dir, ErrDamage, at.Index, from)
 	}
 	if err := p.store.Log().Follow(); err != nil {
 		return err
@@ -400,7 +400,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 func (p *PointInTime) Room(bytes uint64) error {
 	u, err := p.m.cfg.FS.GetDiskUsage(p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
-		return fmt.Errorf("%w: a copy of %d bytes wants %d free, and %d are", store.ErrDiskFull, bytes, need, u.AvailBytes)
+		return fmt.Errorf("%w: a copy of %d bytes needs %d bytes free, but the disk has %d", store.ErrDiskFull, bytes, need, u.AvailBytes)
 	}
 	return nil // An error is ignored, because an in-memory file system can't report its usage.
 }

@@ -12,7 +12,7 @@ import (
 const clockSkewMax = time.Minute
 
 // errAfterTarget stops a read of the log at an entry that is later than the target time.
-var errAfterTarget = errors.New("the entry is later")
+var errAfterTarget = errors.New("the entry is later than the target time")
 
 func ignoreAfterTarget(err error) error {
 	if errors.Is(err, errAfterTarget) {

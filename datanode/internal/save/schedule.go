@@ -140,7 +140,7 @@ func (m *Manager) RunSchedule(ctx context.Context) {
 		}
 		err := a.step()
 		if err != nil && !a.failing {
-			a.m.cfg.Logger.Warn("can't make or keep automatic saves; trying on", "err", err)
+			a.m.cfg.Logger.Warn("can't make or keep automatic saves; retrying", "err", err)
 		}
 		a.failing = err != nil
 	}
@@ -286,9 +286,9 @@ func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	return nil
 }
 
-// prune removes all but the newest kept saves, and the log segments that no remaining save needs. If a generation has
-// no save left, its whole directory is removed.
-func (a *scheduler) prune(kept int) error {
+// prune removes the oldest saves until at most retain are left, and the log segments that no remaining save needs. If a
+// generation has no save left, its whole directory is removed.
+func (a *scheduler) prune(retain int) error {
 	list, err := a.m.disk.scheduledSaves()
 	if err != nil {
 		return err
@@ -296,7 +296,7 @@ func (a *scheduler) prune(kept int) error {
 	have := countSaves(list)
 	for _, g := range list {
 		dir := a.m.disk.Path(scheduledDir, strconv.FormatUint(g.Generation, 10))
-		for len(g.Saves) > 0 && have > kept {
+		for len(g.Saves) > 0 && have > retain {
 			if err := a.m.disk.removeFrom(dir, a.m.cfg.FS.PathBase(g.Saves[0].Dir)); err != nil {
 				return err
 			}
