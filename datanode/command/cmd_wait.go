@@ -28,12 +28,12 @@ func waitSpecs() []family.Spec {
 	}
 }
 
-// wait answers how many replicas have written the session's last write, once they are as many as asked for or
-// the time is over.
+// wait implements WAIT. It replies with the number of replicas that have written the session's last write, as soon as
+// that number reaches the requested one or the timeout expires.
 func wait(c *Ctx) {
 	acks := c.ex.node.Acks(c.Session.writes.last.index)
 	if !acks.Primary {
-		c.countsLater(errWait)
+		c.retryWaitOrFail(errWait)
 		return
 	}
 	replicas, ok := datatype.ParseInt(c.Args[1])
@@ -51,18 +51,19 @@ func wait(c *Ctx) {
 	c.Out.Int(int64(acks.Written))
 }
 
-// countsLater holds a WAIT at a node that doesn't lead, where any node takes any command: the view that makes a node the primary comes before its replicas
-// are counted. Otherwise it answers with the refusal.
-func (c *Ctx) countsLater(refusal Error) {
+// retryWaitOrFail handles WAIT or WAITAOF on a node that is not acting as the primary. If writes are forwarded, it
+// schedules a retry, because a new primary appears in the view before it starts counting acknowledgements. Otherwise it
+// replies with refusal.
+func (c *Ctx) retryWaitOrFail(refusal Error) {
 	s := c.Session
 	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.scheduleRetry(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
-	s.conn.sleep(c.ctx, retryBackoffMin) // the store may take writes already, and then nothing else would wait
+	s.conn.sleep(c.ctx, retryBackoffMin) // The store may already accept writes, in which case awaitRetry would not wait at all.
 }
 
-// ackWait is a session's WAIT, which CLIENT UNBLOCK may end.
+// ackWait lets CLIENT UNBLOCK end a session's WAIT or WAITAOF.
 type ackWait struct {
 	done    chan struct{}
 	once    sync.Once
@@ -77,13 +78,14 @@ func (w *ackWait) end(refusal Error) (ended bool) {
 	return ended
 }
 
-// await waits, under no lock, until enough says so, for at most ms milliseconds: 0 is without end. It ends too with the
-// connection, with the node, and when this node is no primary any more, or else with what it has written as the reply. In a transaction
-// nobody waits.
+// await waits until enough returns true, for at most ms milliseconds (0 means no timeout). The caller must hold no
+// lock. The wait also ends when the connection closes or the node stops, and inside a transaction there is no wait. ok
+// is false if the client was unblocked with an error or this node is no longer the primary. In that case await has
+// written the error reply or scheduled a retry.
 //
-// It has a loop of its own beside Store.Settled, where replies wait for what their write was promised. That one ends when the promise is kept, or with an
-// error, after which nobody knows. WAIT promises nothing: it counts, its time may run out, CLIENT UNBLOCK may end it, and what it has counted by
-// then is the reply. Only the part of WAITAOF that is a promise, this node's own fsync, is asked for there.
+// await doesn't use Store.Settled, which waits until a write reaches a durability level and otherwise fails with an
+// unknown outcome. WAIT guarantees nothing: after a timeout or CLIENT UNBLOCK it simply replies with the count so far.
+// Only the local fsync of WAITAOF is a guarantee, and waitAOF uses Settled for it.
 func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bool) {
 	s := c.Session
 	if s.multi.running || enough(&acks) {
@@ -119,7 +121,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	case w.refusal != noRefusal:
 		c.Fail(w.refusal)
 	case !acks.Primary && (s.isForwarded || c.ex.limits.ForwardWrites):
-		s.retry.pending = true // the next primary counts
+		s.retry.pending = true // The command is retried on the next primary.
 	case !acks.Primary:
 		c.Fail(errUnblocked)
 	default:
@@ -137,7 +139,8 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// waitAOF answers whether this node has fsynced the session's last write, 1 or 0, and how many replicas have.
+// waitAOF implements WAITAOF. It replies with two numbers: 1 or 0 for whether this node has fsynced the session's last
+// write, and the number of replicas that have.
 func waitAOF(c *Ctx) {
 	local, ok := datatype.ParseInt(c.Args[1])
 	switch {
@@ -163,10 +166,10 @@ func waitAOF(c *Ctx) {
 	}
 	acks := c.ex.node.Acks(c.Session.writes.last.index)
 	if !acks.Primary {
-		c.countsLater(errWaitAOF)
+		c.retryWaitOrFail(errWaitAOF)
 		return
 	}
-	if local == 1 && !acks.LocalSynced && !c.Session.multi.running { // which holds locks, and nobody waits there
+	if local == 1 && !acks.LocalSynced && !c.Session.multi.running { // A transaction holds locks, so it must not wait.
 		if err := c.ex.node.Settled(c.Session.writes.last.index, store.Local); err != nil {
 			c.Fail(err)
 			return

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// writableName is the one command that a peer on the same machine may call without a token, besides what authenticates.
+// writableName names the WRITABLE command, which a health check on the same machine may call without a token.
 const writableName = "writable"
 
 const errTooFewInSync = Error("NOREPLICAS too few in-sync members answer, so replicated and durable namespaces take no writes: see atoll status")
@@ -21,8 +21,8 @@ func writableSpecs() []family.Spec {
 	}
 }
 
-// writable follows the way of a write up to where something would be written. Of a namespace's settings only its durability counts, not its
-// limits.
+// writable implements WRITABLE. It makes the checks that a write would go through, but writes nothing. It considers the
+// namespace's durability level and ignores the namespace's limits.
 func writable(c *Ctx) {
 	e := c.ex
 	handle, err := e.node.Acquire(c.Session.auth.grant.NamespaceID)
@@ -50,8 +50,8 @@ func writable(c *Ctx) {
 	}
 }
 
-// checkWritable returns the error that a write would get on the primary. A tenant is answered for its own namespace. A health check, which has no
-// token or one of the default namespace, is answered for all of them.
+// checkWritable returns the error that a write would get on the primary. For a tenant it checks only the tenant's
+// namespace. For a health check, which has no token or a token of the default namespace, it checks all namespaces.
 func checkWritable(handle StoreHandle, namespace uint64) error {
 	s, v := handle.Store(), handle.View()
 	if err := s.Writable(); err != nil || s.Takes(store.Replicated) {
@@ -71,7 +71,7 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 	return nil
 }
 
-// probe asks the primary, as a write that is passed on would.
+// probe asks the primary whether it accepts writes, over the same path that a forwarded write takes.
 func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 	ctx, done := c.Session.conn.withTimeout(c.ctx, c.ex.limits.ForwardTimeout)
 	defer done()
@@ -79,7 +79,8 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 	err := c.ex.node.Forward(ctx, from, [][][]byte{{}}, func(r ForwardReply) {
 		switch {
 		case answered:
-		case r.Refused == refusedMalformed: // by an older node, which doesn't know the question: that it can be reached is all there is to know
+		// A primary of an older release doesn't know probes, but has shown that it is reachable.
+		case r.Refused == refusedMalformed:
 			c.Out.OK()
 		case r.Refused != "":
 			c.Out.Error(r.refusal())
@@ -99,7 +100,7 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 
-// answerProbe answers what another node's writable asks of the primary.
+// answerProbe is the primary's side of a WRITABLE command that a client has sent to a replica.
 func (e *Executor) answerProbe(from ForwardOrigin) ForwardReply {
 	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/internal/reference"
 )
 
-// All returns the spec of every command, in the order of COMMAND. Families add their slice here.
+// All returns the specs of all commands, in the order in which COMMAND lists them. Add new groups of commands here.
 func All() []family.Spec {
 	return reference.WithArgs(slices.Concat(
 		connectionSpecs(),
@@ -32,27 +32,27 @@ func All() []family.Spec {
 	))
 }
 
-// command is a spec in the table, with what the executor keeps about it.
+// command is an entry of the command table: a spec, and the data that the executor derives from it.
 type command struct {
 	family.Spec
-	full   string // "client|list" for a subcommand
-	order  int    // place in the table: the index of its counters
-	family int    // place of its group in the table's families
+	full   string // The full name, such as "client|list" for a subcommand.
+	order  int    // The index in Table.list, and of the command's counters.
+	family int    // The index of the command's group in Table.families.
 	subs   map[string]*command
 }
 
 // Table finds commands by name. It is immutable.
 type Table struct {
 	byName   map[string]*command
-	list     []*command // containers before their subcommands, in the order of the specs
-	families []string   // the groups, in the order of the specs; at most familiesMax
+	list     []*command // All commands in the order of the specs, each followed by its subcommands.
+	families []string   // The names of the command groups, in the order of the specs; at most familiesMax.
 }
 
-// nameBytesMax bounds the names that are looked up; no command has a longer one.
+// nameBytesMax is the maximum length of a command's name.
 const nameBytesMax = 32
 
-// NewTable builds the look-up table. Two specs of one name, or a name out of bounds, panic: the table
-// is a constant of the program.
+// NewTable builds the lookup table. It panics on a duplicate or invalid spec, because specs are constants of the
+// program.
 func NewTable(specs []family.Spec) *Table {
 	t := &Table{byName: make(map[string]*command, 2*len(specs))}
 	for i := range specs {
@@ -97,7 +97,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 	return c
 }
 
-// find returns the command of that name in whatever case, or nil. It allocates nothing.
+// find looks up a command by name, ignoring case, and returns nil if there is none. It doesn't allocate.
 func find(m map[string]*command, name []byte) *command {
 	var low [nameBytesMax]byte
 	if len(name) > len(low) {

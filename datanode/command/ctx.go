@@ -1,6 +1,6 @@
-// Package command is what a client's command means: the table of commands, the gates before one runs, the runs that a pipeline is cut
-// into, and the commands that work on a session or the server. Package family has those that work on data. DESIGN.md tells the way of a
-// command through both.
+// Package command executes clients' commands. It contains the command table, the checks that precede a command, the
+// batching of a pipeline into store transactions, and the commands that work on a session or on the server. The
+// commands that work on data are in package family. DESIGN.md follows a command through both packages.
 package command
 
 import (
@@ -12,49 +12,53 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Ctx is what a call of a command has to work with that reads or changes the session or the server. A data command gets the family.Ctx in
-// it alone, whose Client it is. It is good until Run returns.
+// Ctx is the context of one call of a session or server command. A data command receives only the embedded family.Ctx,
+// whose Client field points back to this Ctx. A Ctx is valid until the command's Run function returns.
 type Ctx struct {
 	family.Ctx
 	Env *Env
-	// NS is the session's namespace in the store, nil without a transaction.
+	// NS is the session's namespace in the store. It is nil if the call has no transaction.
 	NS      *store.Namespace
 	Session *Session
 
-	// slowThreshold is from how long on a call is late, and since when the call before it has ended: see Executor.watch.
+	// slowThreshold is the duration, in nanoseconds, from which a call is recorded as slow. since is the time at which
+	// the previous call ended. See Executor.startTiming.
 	slowThreshold int64
 	since         time.Duration
 
-	// changes are the keys that a call changes, nil while nobody tracks any of its namespace.
+	// changes collects the keys that the call changes. It is nil while no client tracks keys of the namespace.
 	changes *changes
 
-	// waiter is who is served by another's run, else nil, and unready says that it could not be.
+	// waiter is set when the call is the command of a blocked client, executed in the batch that has written its key.
+	// waiterNotServed reports that the command found nothing, so that the client stays blocked.
 	waiter          *waiter
 	waiterNotServed bool
-	// shared says that other commands share the run, and joint that other connections may: what a script does isn't to be at their cost.
+	// shared is true if the batch contains other commands, and crossConnection if it may contain commands of other
+	// connections. A script must not delay those commands or make them fail.
 	shared, crossConnection bool
-	// scratch is the run's: of the session, or of a Batcher's worker. It is nil without a transaction.
+	// scratch holds the batch's reusable buffers, and belongs to the session or to a Batcher's worker. It is nil if the
+	// call has no transaction.
 	scratch *scratch
-	// planned is the call as the gates have let it through.
+	// planned is the result of the command's prechecks.
 	planned *planned
 
 	ex     *Executor
-	handle StoreHandle     // nil in a FlagNetwork command
-	ctx    context.Context // ends with the connection; FlagNetwork only
-	after  func()          // unless nil, called once no lease is held; of a command that runs alone
+	handle StoreHandle     // Nil in a FlagNetwork command.
+	ctx    context.Context // Ends with the connection. Set only in a FlagNetwork command.
+	after  func()          // A standalone command may set this to run code after the handle is released.
 }
 
-// Env is what commands share: the clock, and what the data commands keep.
+// Env is the environment that all commands share: the clocks, and the shared state of the data commands.
 type Env struct {
-	// Clock tells the time; data commands use Tx.Now instead.
+	// Clock returns the wall clock time. Data commands use Tx.Now instead.
 	Clock func() time.Time
-	// Elapsed is the time since some start, which only ever grows: cheaper to read than Clock, of which it is made
-	// where it is nil.
+	// Elapsed returns the monotonic time since an arbitrary start, which is cheaper to read than Clock. If Elapsed is
+	// nil, Clock is used instead.
 	Elapsed func() time.Duration
 	Data    family.Env
 }
 
-// elapsed returns a time to measure by.
+// elapsed returns a monotonic time for measuring durations.
 func (e *Executor) elapsed() time.Duration {
 	if e.env.Elapsed != nil {
 		return e.env.Elapsed()
@@ -65,35 +69,36 @@ func (e *Executor) elapsed() time.Duration {
 // NowMS is the clock's time in Unix milliseconds.
 func (e *Env) NowMS() int64 { return e.Clock().UnixMilli() }
 
-// onSession makes the Run of a spec out of a command that reaches its session and the server.
+// onSession adapts a command that needs the session or the server to the signature of Spec.Run.
 func onSession(run func(*Ctx)) func(*family.Ctx) {
 	return func(c *family.Ctx) { run(c.Client.(*Ctx)) }
 }
 
-// bindSession has the next commands called for a session.
+// bindSession sets the session on whose behalf the following commands are called.
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
 	c.Bounded, c.Longest = s.ns.rules != nil, s.ns.rules.valueMax()
 }
 
-// Fail writes err as the command's only reply, by the one table of errors.
+// Fail writes err as the command's only reply. ErrorText determines the text.
 func (c *Ctx) Fail(err error) { c.Out.Error(ErrorText(err)) }
 
 // Arg returns argument i as a string.
 func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 
-// The methods of family.Client: all that a data command can reach beside its transaction.
+// The following methods implement family.Client. Apart from its transaction, they are all that a data command can
+// access.
 
 // Gone reports whether the connection has ended.
 func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
 
-// Cursors are those of the session's namespace.
+// Cursors returns the scan cursors of the session's namespace.
 func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.auth.grant.NamespaceID) }
 
-// ReplyBytes is client-memory.
+// ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
 func (c *Ctx) ReplyBytes() int64 { return c.ex.Edge().MemoryBytes.Load() }
 
-// Room returns how many bytes the namespace may still take, with what the run has written so far.
+// Room returns how many more bytes the namespace may store, after subtracting the current batch's writes.
 func (c *Ctx) Room() int64 {
 	r := c.Session.ns.rules
 	if r.limits.Bytes.Hard == 0 {
@@ -102,7 +107,7 @@ func (c *Ctx) Room() int64 {
 	return int64(min(r.limits.Bytes.Hard, math.MaxInt64)) - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
 }
 
-// RefuseName holds a name against the limit of a value's bytes.
+// RefuseName returns an error if name is longer than the namespace's limit on the size of a value.
 func (c *Ctx) RefuseName(name []byte) Error {
 	return c.Session.ns.rules.checkValueSize(c.Session.ns.state, [][]byte{name})
 }

@@ -8,26 +8,27 @@ import (
 )
 
 var (
-	// ErrLoading says that the node has no view or no data to serve yet.
+	// ErrLoading means that the node has no view of the cluster's metadata yet, or no data to serve.
 	ErrLoading = errors.New("no view or no data yet")
-	// ErrNotForwarded says that nothing happened, since the primary or the metadata leader was never
-	// asked.
+	// ErrNotForwarded means that the request was never sent to the primary or the metadata leader, so it had no effect.
 	ErrNotForwarded = errors.New("the other node was not asked")
-	// ErrSessionsUnsupported says that nothing happened, since the primary is of a release that knows no PrimarySession.
+	// ErrSessionsUnsupported means that the primary runs an older release without forwarded sessions. The request had
+	// no effect.
 	ErrSessionsUnsupported = errors.New("the primary takes no sessions of replicas")
-	// ErrRevoked says that nothing happened, since the session's token is revoked, which this node's view doesn't show yet.
+	// ErrRevoked means that the session's token is revoked, although this node's view doesn't show that yet. The
+	// request had no effect.
 	ErrRevoked = errors.New("the token is revoked")
-	// ErrSaving says that a save is being made already.
+	// ErrSaving means that a save is already in progress.
 	ErrSaving = errors.New("a save is being made already")
 )
 
-// Error is an error whose text is the RESP error as it stands, code first.
+// Error is an error whose text is a complete RESP error message, beginning with the error code.
 type Error = family.Error
 
-// Reply writes replies.
+// Reply is a buffer into which commands write their RESP replies.
 type Reply = family.Reply
 
-// The error replies that gates and families share, in Redis' words.
+// These error replies are shared by prechecks and commands. Where Redis has the same error, the text is Redis' own.
 const (
 	errLoading         = Error("LOADING Atoll is loading the dataset in memory")
 	errNoAuth          = Error("NOAUTH Authentication required.")
@@ -56,7 +57,7 @@ const (
 	errNoPrimary       = Error("READONLY the primary can't be reached from this replica, nothing was written: start it, or see atoll group promote")
 )
 
-// failures maps what the parts below return to what a client reads: the one such table.
+// failures maps the errors of the store and the node to the error replies that clients see.
 var failures = []struct {
 	err  error
 	text Error
@@ -67,7 +68,7 @@ var failures = []struct {
 	{store.ErrUnheard, errUnheard},
 	{store.ErrDiskFull, errDiskFull},
 	{store.ErrLost, errLost},
-	{store.ErrPurged, errPurged}, // for good, where the metadata was restored from a backup of before the deletion
+	{store.ErrPurged, errPurged}, // Permanent if the metadata was restored from a backup that predates the deletion.
 	{store.ErrClosed, errClosed},
 	{store.ErrMaybe, errMaybe},
 	{store.ErrHeld, errHeld},
@@ -78,8 +79,8 @@ var failures = []struct {
 	{ErrSaving, errSaving},
 }
 
-// ErrorText returns the RESP error for err: the table's text, else what a data command would answer with, which says nothing about
-// other tenants.
+// ErrorText returns the RESP error message for err. Errors that are not in the failures table get the text that a data
+// command would reply with, which reveals nothing about other tenants.
 func ErrorText(err error) string {
 	for _, f := range failures {
 		if errors.Is(err, f.err) {

@@ -35,12 +35,13 @@ type Executor struct {
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables
-	blocked           atomic.Int64 // sessions that wait for keys
+	blocked           atomic.Int64 // The number of sessions that are blocked on keys.
 	outage            writeOutage
-	publishQueues     [2]publishQueue // of replicated writes, and of durable ones
+	publishQueues     [2]publishQueue // One for replicated writes, and one for durable writes.
 	forwardedSessions forwardedSessions
-	delayed           atomic.Int64 // that wait for the end of a pause, or for replicas
-	// followed is the generation whose keys clients track.
+	delayed           atomic.Int64 // The number of sessions that wait for anything else, such as a pause or replicas.
+	// trackedStore is the store from which tracking clients have read their cached keys. A full sync replaces the
+	// store.
 	trackedStoreMu sync.Mutex
 	trackedStore   atomic.Pointer[store.Store]
 	shutdown       func()
@@ -48,57 +49,60 @@ type Executor struct {
 	version        string
 }
 
-// Limits bound what one run holds.
+// Limits are the executor's size limits, timeouts and other settings.
 type Limits struct {
-	RunCommands int // commands of one run; default 128
-	RunBytes    int // argument bytes, reply bytes, and bytes of rows, of one run; default 1 MiB
-	// ForwardWrites passes writes on a replica to the primary; else they are refused.
+	RunCommands int // The maximum number of commands in a batch; default 128.
+	RunBytes    int // The maximum size of each of a batch's arguments, replies and written rows; default 1 MiB.
+	// ForwardWrites makes a replica forward writes to the primary instead of refusing them.
 	ForwardWrites bool
-	// ForwardTimeout is how long the primary may show no sign of life before a forwarded command is given up; default 5 s.
+	// ForwardTimeout is how long the primary may be silent before a forwarded command fails; default 5 s.
 	ForwardTimeout time.Duration
-	// ApplyTimeout bounds how long a read waits for the session's forwarded write; default 5 s.
+	// ApplyTimeout is how long a read on a replica waits until the session's last forwarded write is applied; default 5
+	// s.
 	ApplyTimeout time.Duration
-	// HoldTimeout bounds how long a write waits for a primary that takes it; default 10 s.
+	// HoldTimeout is how long a write is retried while the group has no primary that accepts writes; default 10 s.
 	HoldTimeout time.Duration
 	// TimeoutScale multiplies the defaults of ForwardTimeout and HoldTimeout, FAILOVER's default timeout, and the time
 	// that a forwarded command waits for this node's promotion.
 	TimeoutScale rpc.TimeoutScale
-	// NamespaceTimeout bounds a change of the namespaces; default 10 s.
+	// NamespaceTimeout is the timeout for a request to change a namespace; default 10 s.
 	NamespaceTimeout time.Duration
-	// SecretBytesMin is the least that a token has which NAMESPACE ADD or SET names; default 1.
+	// SecretBytesMin is the minimum length of a token in NAMESPACE ADD and NAMESPACE SET; default 1.
 	SecretBytesMin int
-	// ViewStaleMax is how old what was last heard of the metadata may be where a session is let in, or goes on, by a token; 0 is for ever.
+	// ViewStaleMax is how long the node trusts tokens after it last heard from the metadata service. After that it
+	// refuses new sessions and closes those that use a token. 0 means no limit.
 	ViewStaleMax time.Duration
-	// ScriptTime is after which a script is ended, and what it has written is dropped; default 1 min.
+	// ScriptTime is how long a script may run before it is aborted and its writes are discarded; default 1 min.
 	ScriptTime time.Duration
 	// BudgetBytes is the node's memory budget, which the namespaces' commands and scripts share; default budget.DefaultBytes.
 	BudgetBytes int
-	// ScriptBytes is four times what the Lua values of one script may take; default 256 MiB. All scripts together are bounded by BudgetBytes.
+	// ScriptBytes limits the memory of scripts: the Lua values of one script may use a quarter of it; default 256 MiB.
+	// All scripts together are limited by BudgetBytes.
 	ScriptBytes int
-	// SentinelNames are the names of the primary that SENTINEL MASTERS lists; default mymaster.
+	// SentinelNames are the names under which SENTINEL MASTERS lists the primary; default mymaster.
 	SentinelNames []string
-	// SentinelToken refuses SENTINEL, and the port for it, to who has no token.
+	// SentinelToken requires a token for the SENTINEL command and on the Sentinel port.
 	SentinelToken bool
-	// BulkBytes is the edge's own limit, which CONFIG GET tells.
+	// BulkBytes is the network layer's limit on the size of an argument. The executor only reports it in CONFIG GET.
 	BulkBytes int
-	// Threads is how many the edge has, which CONFIG GET tells as io-threads.
+	// Threads is the number of the network layer's threads. CONFIG GET reports it as io-threads.
 	Threads int
 }
 
-// Config is what an Executor is made of.
+// Config holds the dependencies and settings of an Executor.
 type Config struct {
 	Node     Node
 	Sessions *Registry
-	Specs    []family.Spec // All(), but for tests
+	Specs    []family.Spec // All(), except in tests.
 	Env      *Env
 	Limits   Limits
-	Version  string // Atoll's
-	Shutdown func() // begins to stop the process, and doesn't wait for that; nil refuses SHUTDOWN
-	Yield    func() // lets others have the processor; long scripts call it
+	Version  string // Atoll's version.
+	Shutdown func() // Starts stopping the process and returns at once. If nil, SHUTDOWN is refused.
+	Yield    func() // Yields the processor. Long scripts call it.
 	Log      *slog.Logger
 }
 
-// NewExecutor builds the table of c.Specs and an executor over it.
+// NewExecutor returns an executor for the commands in c.Specs. Limits that are zero get their defaults.
 func NewExecutor(c Config) *Executor {
 	l := &c.Limits
 	setDefault(&l.RunCommands, 128)
@@ -138,26 +142,26 @@ func setDefault[T comparable](v *T, d T) {
 	}
 }
 
-// stats are the counters of INFO.
+// stats holds the node's counters for INFO and the metrics.
 type stats struct {
-	commands   []commandStats // by command.order
-	namespaces sync.Map       // uint64 to *namespaceState
+	commands   []commandStats // Indexed by command.order.
+	namespaces sync.Map       // Maps a namespace's ID to its *namespaceState.
 	owners     commandStatsOwners
-	base       atomic.Pointer[counts] // what the node had counted at an admin's CONFIG RESETSTAT
+	base       atomic.Pointer[counts] // The node's counts at an admin's last CONFIG RESETSTAT.
 	flow       rateMeter
 	deletedMu  sync.Mutex
-	deleted    counts // of namespaces that are not in namespaces any more
+	deleted    counts // The sum of the counts of deleted namespaces.
 	marksMu    sync.Mutex
-	marks      []*namespaceState // what Usage has to look at
+	marks      []*namespaceState // The namespaces that the next Usage.Collect must check.
 
 	authFailures atomic.Uint64
 
-	scripts      atomic.Int64  // bytes that all namespaces' take
-	scriptsEnded atomic.Uint64 // from outside
-	longScripts  atomic.Int64  // that run now
+	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
+	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.
+	longScripts  atomic.Int64  // The number of long scripts that are running now.
 
-	published, delivered  atomic.Uint64 // messages: of this node's clients, and to them, each time
-	patternBudgetExceeded atomic.Uint64 // messages that were not held against all patterns
-	droppedMessages       atomic.Uint64 // messages of writes that were never kept, or for which too many waited
-	slowClients           atomic.Uint64 // sessions that didn't read what they were sent
+	published, delivered  atomic.Uint64 // Messages published on this node, and copies delivered to its clients.
+	patternBudgetExceeded atomic.Uint64 // Messages for which pattern matching stopped at matchStepsMax.
+	droppedMessages       atomic.Uint64 // Messages dropped because their write wasn't committed or the queue was full.
+	slowClients           atomic.Uint64 // Sessions closed because they didn't read their messages.
 }

@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	flushNotesMax   = 1000               // namespaces whose flushes are counted at once; of others the log alone tells
-	flushReportMax  = 12                 // namespaces of one TakeFlushes
-	flushLogEvery   = time.Second        // of one namespace
-	flushSourceMax  = 128                // bytes
-	flushNoteExpiry = 10 * flushLogEvery // after which a namespace that was told of is forgotten
+	flushNotesMax   = 1000               // Namespaces counted at a time. Flushes of further ones are only logged.
+	flushReportMax  = 12                 // The maximum number of namespaces that one TakeFlushes returns.
+	flushLogEvery   = time.Second        // The minimum interval between log lines for one namespace.
+	flushSourceMax  = 128                // The maximum length of the client's address, in bytes.
+	flushNoteExpiry = 10 * flushLogEvery // How long a namespace's entry outlives its last log line.
 )
 
-// flushes counts who empties namespaces, for the audit.
+// flushes counts FLUSHALL and FLUSHDB commands for the audit log.
 type flushes struct {
 	mu   sync.Mutex
-	by   map[uint64]*flushNote // by namespace
-	some chan struct{}         // holds one once there are some
+	by   map[uint64]*flushNote // By namespace ID.
+	some chan struct{}         // Signals that there are flushes to report.
 }
 
-// flushNote is what is known of one namespace's flushes.
+// flushNote records the recent flushes of one namespace.
 type flushNote struct {
-	since     atollpb.Flushes // the last TakeFlushes; its count is 0 if there was none
+	since     atollpb.Flushes // The flushes since the last TakeFlushes. Count is 0 if there were none.
 	logged    time.Time
 	notLogged int
 }
@@ -36,8 +36,8 @@ func newFlushes() flushes {
 	return flushes{by: map[uint64]*flushNote{}, some: make(chan struct{}, 1)}
 }
 
-// noteFlushes logs that a session has emptied its namespace or a database of it n times, at most once a second for each namespace, and
-// counts it for the audit.
+// noteFlushes records n successful calls of FLUSHALL or FLUSHDB for the audit log, and ignores other commands. It also
+// writes to the node's log, at most once a second for each namespace.
 func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 	if cmd.Name != "flushall" && cmd.Name != "flushdb" {
 		return
@@ -71,10 +71,11 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 	note.logged, note.notLogged = now, 0
 }
 
-// Flushed holds a value once there is something for TakeFlushes.
+// Flushed returns a channel that receives a value when TakeFlushes has something to return.
 func (e *Executor) Flushed() <-chan struct{} { return e.flushes.some }
 
-// TakeFlushes returns the flushes since the last call, of the namespaces with the most; the others come next time.
+// TakeFlushes returns the flushes since the last call, for at most flushReportMax namespaces. Those with the most
+// flushes come first, and the rest are left for the next call.
 func (e *Executor) TakeFlushes() (list []*atollpb.Flushes) {
 	f, now := &e.flushes, e.env.Clock()
 	f.mu.Lock()

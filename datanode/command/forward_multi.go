@@ -7,14 +7,15 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// lookupCommand returns the command that the words name, nil if there is none.
+// lookupCommand returns the command or subcommand that args names, or nil if there is none.
 func (e *Executor) lookupCommand(s *Session, args [][]byte) *command {
 	c := candidate{ex: e, session: s, args: args}
 	checkKnown(&c)
 	return c.cmd
 }
 
-// needsPrimary reports whether a command of the session's transaction does, or what it watches.
+// needsPrimary reports whether the session's transaction must run on the primary: the session watches keys there, or a
+// queued command writes or blocks.
 func (c *candidate) needsPrimary() bool {
 	s := c.session
 	if s.primary.watches > 0 {
@@ -32,15 +33,17 @@ func (c *candidate) needsPrimary() bool {
 	return false
 }
 
-// runsOnPrimary reports whether the primary executes a command of a visit's transaction: what works on rows, or waits for nodes. SELECT and what is
-// published are for both: the one is to hold for the connection as well, and the other is counted where its client is.
+// runsOnPrimary reports whether the primary executes this command of a forwarded transaction. It executes the commands
+// that use the store or may block. both is true if the replica executes the command as well: SELECT must also change
+// the client's own connection, and a publishing command counts the subscribers on the client's node.
 func (c *command) runsOnPrimary() (yes, both bool) {
 	both = c.Name == "select" || c.Flags&publishes == publishes
 	return both || c.usesStore() || c.Flags&family.FlagBlocking != 0, both
 }
 
-// queuedForPrimary returns the calls of the session's transaction that the primary executes, behind MULTI. The error is ErrSessionsUnsupported where one of the
-// others changes what these mean, or the memory budget's.
+// queuedForPrimary returns MULTI followed by the queued commands that the primary executes. It returns
+// ErrSessionsUnsupported if the transaction contains HELLO or AUTH, which would change the meaning of the commands
+// after them. Any other error comes from the memory budget.
 func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [][][]byte, err error) {
 	calls = append(calls, [][]byte{[]byte("MULTI")})
 	for i := range s.multi.cmds {
@@ -63,12 +66,13 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 	return calls, nil
 }
 
-// finishForwardedExec answers EXEC with what the primary has, and what this node executes of the transaction.
+// finishForwardedExec completes a forwarded EXEC, whose reply from the primary is resp. It executes the transaction's
+// local commands, and merges their replies with the primary's.
 func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	defer s.discardMulti()
 	t := &s.multi
 	replies, ok := arrayElements(resp)
-	if !ok { // an error, or nothing, since a key has changed
+	if !ok { // The reply is an error, or null because a watched key has changed.
 		s.Out.RawReply(resp)
 		return
 	}

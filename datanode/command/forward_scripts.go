@@ -9,12 +9,14 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// scriptSources rewrites the calls of scripts in one batch or transaction that a replica forwards. Every node has its own cache of scripts, and a client's
-// SCRIPT LOAD and SCRIPT FLUSH change that of the replica. So the replica's cache decides what EVALSHA means, whatever scripts the primary knows.
+// scriptSources rewrites the EVALSHA calls in a batch or transaction that a replica forwards. Every node has its own
+// script cache, and a client's SCRIPT LOAD and SCRIPT FLUSH change only the replica's. So the replica's cache must
+// decide what EVALSHA means, whatever scripts the primary has.
 type scriptSources struct {
 	session *Session
 	memory  budget.Meter
-	// loaded is nil until the transaction has a SCRIPT FLUSH, which the replica executes later. Then it has the scripts that were loaded behind that.
+	// loaded is nil until the transaction contains a SCRIPT FLUSH, which the replica only executes after the primary
+	// has replied. From then on it lists the scripts that the transaction loads after that flush.
 	loaded map[script.SHA]bool
 }
 
@@ -27,11 +29,13 @@ func newScriptSources(s *Session) scriptSources {
 
 func (f *scriptSources) release() { f.memory.Reset(nil) }
 
-// queued is called in order for each command of a transaction, before rewrite.
+// queued records the effect of SCRIPT LOAD and SCRIPT FLUSH. Call it for each command of a transaction in order, before
+// rewrite.
 func (f *scriptSources) queued(cmd *command, args [][]byte) {
 	switch cmd.full {
 	case "script|load":
-		if s, err := f.session.ns.state.scripts.Load(args[2]); err == nil && f.loaded != nil { // its own call reports an error
+		// SCRIPT LOAD reports the error when it is executed.
+		if s, err := f.session.ns.state.scripts.Load(args[2]); err == nil && f.loaded != nil {
 			f.loaded[s.SHA] = true
 		}
 	case "script|flush":
@@ -41,7 +45,9 @@ func (f *scriptSources) queued(cmd *command, args [][]byte) {
 	}
 }
 
-// rewrite returns the call to send. EVALSHA becomes EVAL with the script's text, or else names a script that no node has. The error is the budget's.
+// rewrite returns the arguments to send to the primary. EVALSHA becomes EVAL with the script's source. If the replica
+// doesn't have the script, the SHA is replaced by zeros, so that the primary replies with NOSCRIPT. An error comes from
+// the memory budget.
 func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 	name := "EVAL"
 	switch cmd.Name {
@@ -55,14 +61,15 @@ func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 	if !ok {
 		return append([][]byte{args[0], bytes.Repeat([]byte("0"), 2*len(script.SHA{}))}, args[2:]...), nil
 	}
-	const copies = 2 // the argument, and the message that is made of it
+	const copies = 2 // One copy in the argument, and one in the encoded request.
 	if err := f.memory.Grow(copies * len(text)); err != nil {
 		return nil, err
 	}
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
 }
 
-// batch rewrites the first of the planned commands, as many as the budget has room for. The error is why the next one is missing.
+// batch rewrites as many of the commands as fit into the memory budget. If it stops early, it also returns the budget's
+// error.
 func (f *scriptSources) batch(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
 	calls := make([][][]byte, 0, len(cmds))
 	for i := range cmds {
@@ -75,7 +82,7 @@ func (f *scriptSources) batch(plan []planned, cmds []redcon.Command) ([][][]byte
 	return calls, nil
 }
 
-// isOverBudget reports whether the memory budget has refused something.
+// isOverBudget reports whether err is a refusal by the memory budget.
 func isOverBudget(err error) bool {
 	_, refused := errors.AsType[*budget.Error](err)
 	return refused

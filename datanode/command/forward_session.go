@@ -14,37 +14,40 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Forwarded sessions.
+// Forwarded sessions, the replica's side.
 //
-// A write that a client sends to a replica is passed on by itself. That isn't enough where the primary has to remember something of the client:
-// which keys it watches, or that it waits for one. So the client's session gets another one at the primary, its visit, from the first WATCH or
-// for the time of a command that waits, or of EXEC. forward_session_primary.go has the primary's side.
+// A replica forwards an ordinary write as an independent request. That isn't enough when the primary must keep state
+// for the client, such as the keys that it watches or is blocked on. So the replica opens a second session for the
+// client on the primary, a PrimarySession. It lasts from the first WATCH, or for the duration of an EXEC or a blocking
+// command. forward_session_primary.go has the primary's side.
 //
 // What must hold:
 //
-//   - A read behind WATCH sees what was there when the key was watched, or something newer. A change that the client hasn't seen would go unnoticed
-//     otherwise. So the reply to WATCH is waited for here, as a write is.
-//   - A transaction is executed at the primary but for what works on the connection, such as SUBSCRIBE or CLIENT SETNAME. This node executes
-//     that once the rest has happened, and puts the replies together.
-//   - A visit that has broken off, or whose node isn't the primary any more, has lost what it watched. EXEC answers as after a changed key: nothing
-//     was executed.
+//   - A read after WATCH sees the key's value as of the WATCH, or a newer one. Otherwise the client could act on an
+//     outdated value without EXEC failing. So after WATCH, as after a write, reads wait until the replica has applied
+//     the log index in the primary's reply.
+//   - The primary executes a transaction, except for the commands that work on the connection, such as SUBSCRIBE or
+//     CLIENT SETNAME. The replica executes those afterwards, and merges the replies.
+//   - If the session on the primary breaks, or its node stops being the primary, the watched keys are lost. EXEC then
+//     executes nothing, and replies as if a watched key had changed.
 
-// primarySessionState is what a session has at the primary.
+// primarySessionState is a replica's record of a client's session on the primary.
 type primarySessionState struct {
-	session PrimarySession // nil: none
-	watches int            // keys
-	bytes   int            // that these take there
-	lost    bool           // what it watched is lost
+	session PrimarySession // Nil if none is open.
+	watches int            // The number of keys watched on the primary.
+	bytes   int            // The memory that the watched keys take on the primary.
+	lost    bool           // The session broke while it watched keys, so the next EXEC must fail.
 	call    atomic.Pointer[blockedPrimaryCall]
 }
 
-// blockedPrimaryCall is a command that waits at the primary.
+// blockedPrimaryCall is a blocking command that is in progress on the primary.
 type blockedPrimaryCall struct {
 	session PrimarySession
 	ended   atomic.Bool
 }
 
-// unblock is CLIENT UNBLOCK's, from any goroutine.
+// unblock implements CLIENT UNBLOCK for a command that is blocked on the primary, and reports whether there was one.
+// Any goroutine may call it.
 func (v *primarySessionState) unblock(refusal Error) bool {
 	call := v.call.Load()
 	if call == nil || call.ended.Swap(true) {
@@ -54,7 +57,7 @@ func (v *primarySessionState) unblock(refusal Error) bool {
 	return true
 }
 
-// resetPrimarySession ends the session's visit with all that it watches.
+// resetPrimarySession closes the client's session on the primary, and forgets the keys that it watched.
 func (s *Session) resetPrimarySession() {
 	s.closePrimarySession()
 	s.primary.watches, s.primary.bytes, s.primary.lost = 0, 0, false
@@ -67,7 +70,8 @@ func (s *Session) closePrimarySession() {
 	}
 }
 
-// executeOnPrimary has the primary execute a command in the session's visit. It returns 0 if nothing has happened, and it is to be tried again.
+// executeOnPrimary executes the first command in the client's session on the primary. It returns 1 if the command was
+// answered, and 0 if it had no effect and must be retried.
 func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
 	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
 	began, exec, group := e.elapsed(), s.isExec(p), s.group()
@@ -79,7 +83,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		}
 	}
 	var took time.Duration
-	if exec && (s.multi.watched.Len() > 0 || s.primary.lost) { // of a node that was the primary then
+	if exec && (s.multi.watched.Len() > 0 || s.primary.lost) { // The watches were made on a former primary, or were lost.
 		s.Out.NullArray()
 		s.discardMulti()
 	} else {
@@ -113,7 +117,8 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	return 1
 }
 
-// callPrimary asks the primary, and returns its answer.
+// callPrimary sends a command to the client's session on the primary, which it opens if necessary, and returns the
+// reply. For EXEC it sends the queued commands too.
 func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args [][]byte, client *atollpb.ForwardClient) (ForwardReply, error) {
 	if s.primary.session == nil {
 		s.primary.session = e.node.Visit(s.forwardOrigin())
@@ -135,7 +140,8 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		if s.retry.blockedSince.IsZero() {
 			s.retry.blockedSince = now
 		}
-		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0 // it ends with the connection to the primary, or with a failover
+		// A blocked call ends only if the connection to the primary breaks, or at a failover.
+		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0
 		defer e.countAsWaiting(s)()
 		if s.block.onWait != nil {
 			defer s.block.onWait()()
@@ -151,7 +157,8 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	return s.primary.session.Call(ctx, calls, o)
 }
 
-// shouldRetryCall reports whether nothing has come of a call, and it is to be made again.
+// shouldRetryCall reports whether a call to the primary failed without any effect and should be retried. After a failed
+// call it also closes the session on the primary.
 func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) bool {
 	if err == nil && r.Refused == "" {
 		e.outage.end()
@@ -168,19 +175,22 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	return e.scheduleRetry(s, g)
 }
 
-// repeatable reports whether a call without an answer has certainly changed nothing, and would mean the same another time.
+// repeatable reports whether a call that got no reply is safe to repeat: it has certainly changed nothing, and it would
+// mean the same the second time.
 func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) bool {
 	switch {
 	case err == nil || errors.Is(err, ErrNotForwarded):
 		return true
-	case p.cmd.Name == "xread": // the primary alone knew what $ or + stood for: the next one would pass over the entries since then
+	// Only the primary knew the ID that $ or + stood for, so a retry would skip the entries added since.
+	case p.cmd.Name == "xread":
 		return !slices.ContainsFunc(args, func(a []byte) bool { return string(a) == "$" || string(a) == "+" })
 	}
 	return !e.mayHaveWritten(s, p)
 }
 
-// mayHaveWritten is mayWrite for a call without a reply. It looks at each command of a transaction, so that one which only reads never answers MAYBE.
-// FCALL counts as a write whatever the function's flags are here: this node may not have loaded the functions, or may have older ones than the primary.
+// mayHaveWritten is a more precise mayWrite, for a call that got no reply. It inspects each command of a transaction,
+// so that a read-only transaction never gets MAYBE. FCALL always counts as a write, because this node may not have
+// loaded the functions, or may have older ones than the primary.
 func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	if !s.isExec(p) {
 		return s.mayWrite(p)
@@ -202,17 +212,19 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	return false
 }
 
-// mayWrite reports whether a call may change something at the primary. The plan of EXEC has FlagWrite if a queued command has it, which scripts don't.
+// mayWrite reports whether a call may change data on the primary. The planned EXEC has FlagWrite if a queued command
+// has it. Scripts lack that flag, so they are checked separately.
 func (s *Session) mayWrite(p *planned) bool {
 	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
 }
 
-// writePrimaryReply writes the reply to a call, or what is known without one.
+// writePrimaryReply writes the primary's reply to the client. If the call failed, it writes the appropriate error or
+// drops the connection.
 func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) {
 	exec := s.isExec(p)
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
-		s.conn.drop = true // as below, and as the primary does with its own clients
+		s.conn.drop = true // The primary does the same to its own blocked clients. The reason is given below.
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
 		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
@@ -228,7 +240,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.Out.RawReply(r.RESP)
 		p.failed = s.Out.Erred()
 	case s.conn.closed.Load() || s.conn.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
-		s.conn.drop = true // the connection ends, and its client has to ask another time
+		s.conn.drop = true // The client has to reconnect and send the command again.
 	case isOverBudget(err):
 		s.refuse(&planned{cmd: p.cmd, refusal: ErrorText(err)})
 	case errors.Is(err, ErrSessionsUnsupported):
@@ -245,8 +257,9 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		if exec {
 			s.discardMulti()
 		}
-		// A worker that waits for a job is in the middle of a command whenever its primary dies. Workers connect again when their connection ends,
-		// which leaves as much open as MAYBE does; an error that they don't know ends their process.
+		// A job queue's worker is nearly always in a blocking command when its primary dies. Workers reconnect when
+		// their connection closes, but often exit on an unknown error. A closed connection also means that the outcome
+		// is unknown, just as MAYBE does.
 		if s.conn.drop = p.cmd.Blocks(args); !s.conn.drop {
 			s.Out.Error(string(errMaybe))
 		}
@@ -260,7 +273,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	}
 }
 
-// noteRemoteWatch notes what the visit watches since a WATCH.
+// noteRemoteWatch counts the keys of a WATCH that the primary has accepted.
 func (s *Session) noteRemoteWatch(args [][]byte) {
 	for _, key := range args[1:] {
 		s.primary.watches++

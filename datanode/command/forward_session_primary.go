@@ -9,19 +9,20 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// ForwardedSession is the primary's side of a PrimarySession: a session that belongs to one of another node. It is executed as any session is, with the rights that its token
-// has here, and ends with its revocation. No connection is counted for it, and no rates are asked: that happens where the client is. It
-// never passes a command on, nor does it wait for another primary; its own node does.
+// ForwardedSession is the primary's side of a PrimarySession: it executes commands for one client of a replica. It
+// works like any other session, has the rights that the client's token has on this node, and ends when the token is
+// revoked. The replica counts the connection, applies the rate limits and waits for a new primary, so a
+// ForwardedSession does none of these. It never forwards a command.
 type ForwardedSession struct {
 	ex *Executor
 	s  *Session
-	// last is the answer to every call once the session has ended, for example by the revocation of its token.
+	// last is the reply to all further calls once the session has ended, for example because its token was revoked.
 	last *ForwardReply
-	// refusal is why the open transaction has no room. EXEC answers with it.
+	// refusal is set if the memory budget refused a command of the open transaction. EXEC replies with this error.
 	refusal error
 }
 
-// forwardedSessions are the sessions of all guests of a node.
+// forwardedSessions is the set of a node's open forwarded sessions.
 type forwardedSessions struct {
 	mu   sync.Mutex
 	list map[*Session]struct{}
@@ -51,14 +52,14 @@ func (g *forwardedSessions) remove(s *Session) {
 	delete(g.list, s)
 }
 
-// Guest begins a session for one of another node, which Close ends.
+// Guest opens a forwarded session for a client of a replica. The caller must Close it.
 func (e *Executor) Guest() *ForwardedSession {
 	g := &ForwardedSession{ex: e, s: &Session{Out: family.NewReply(0), isForwarded: true}}
 	e.forwardedSessions.add(g.s)
 	return g
 }
 
-// Close ends the session with what it watches.
+// Close ends the session, and releases its watched keys and memory.
 func (g *ForwardedSession) Close() {
 	g.ex.forwardedSessions.remove(g.s)
 	g.s.discardMulti()
@@ -66,10 +67,11 @@ func (g *ForwardedSession) Close() {
 	g.s.Out.ChargeTo(nil)
 }
 
-// Leave ends the waiting of the command under way: its client is gone, or the node stops. Any goroutine may call it.
+// Leave interrupts the current command's wait, because the client has disconnected or the node is stopping. Any
+// goroutine may call it.
 func (g *ForwardedSession) Leave() { g.s.Close() }
 
-// Unblock is CLIENT UNBLOCK's, from any goroutine.
+// Unblock implements CLIENT UNBLOCK for the session's current command. Any goroutine may call it.
 func (g *ForwardedSession) Unblock(withError bool) {
 	refusal := noRefusal
 	if withError {
@@ -84,7 +86,7 @@ func (g *ForwardedSession) Unblock(withError bool) {
 	}
 }
 
-// Execute executes calls for a session of another node, and returns the last one's reply.
+// Execute executes the calls in order, and returns the reply to the last one.
 func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, calls [][][]byte, o PrimaryCallOptions) ForwardReply {
 	e, s := g.ex, g.s
 	if len(calls) == 0 || slices.ContainsFunc(calls, func(args [][]byte) bool { return len(args) == 0 }) {
@@ -124,15 +126,16 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
 	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
-		at := handle.Store().Applied() // what the reply rests on, or more
+		at := handle.Store().Applied() // At or after the entry that the reply depends on.
 		r.Index, r.Epoch = at.Index, at.Epoch
 		handle.Release()
 	}
 	return r
 }
 
-// applyPreamble takes over the protocol and the database, which a replica sends in front of each call. They aren't the client's commands, so neither monitors
-// nor statistics see them.
+// applyPreamble applies the HELLO or SELECT that a replica sends before each call to set the protocol and the database,
+// and reports whether args was one of them. They aren't the client's commands, so they bypass MONITOR and the
+// statistics.
 func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 	s := g.s
 	switch {
@@ -153,8 +156,9 @@ func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 	return true
 }
 
-// charge charges the memory that a command takes in the MULTI queue, as watched keys or as a waiter. If there is no room it writes the reply, and reports
-// false. A transaction is then discarded as a whole.
+// charge charges the namespace for the memory that a command needs in the MULTI queue, as watched keys or while it is
+// blocked. If the memory budget refuses, charge returns false and replies with the error. Inside MULTI the error is
+// kept for EXEC, which discards the whole transaction.
 func (g *ForwardedSession) charge(args [][]byte) bool {
 	s, frame := g.s, waiterOverhead
 	if s.multi.open {
@@ -179,7 +183,8 @@ func (g *ForwardedSession) charge(args [][]byte) bool {
 	return false
 }
 
-// execute executes one call. Unless ok, the session can't go on, and r answers for the calls behind it too.
+// execute executes one call. If ok is false, the remaining calls must be skipped, and r is the reply to the whole
+// request.
 func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
 	e, s := g.ex, g.s
 	cmds := []redcon.Command{{Args: args}}
@@ -187,7 +192,7 @@ func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.conn.drop {
 			return errorReply(errMaybe), false
 		}
-		if s.conn.closing && s.auth.view == nil { // its token is revoked
+		if s.conn.closing && s.auth.view == nil { // The token was revoked.
 			g.last = new(errorReply(errRevoked))
 			return *g.last, false
 		}
@@ -201,7 +206,7 @@ func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 	}
 }
 
-// authenticate gives the guest the rights that the other session's token has in this node's view.
+// authenticate gives the session the rights that the client's token has in this node's view.
 func (g *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok bool) {
 	handle, err := g.ex.node.Acquire(from.NamespaceID)
 	if err != nil {
@@ -218,7 +223,8 @@ func (g *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok 
 	return ForwardReply{}, true
 }
 
-// HurryGuests ends the waiting of all guests: this node stops, and their own nodes try the next primary.
+// HurryGuests interrupts the waits of all forwarded sessions when this node stops. Their replicas then retry on the
+// next primary.
 func (e *Executor) HurryGuests() {
 	for _, s := range e.forwardedSessions.all() {
 		s.Hurry()

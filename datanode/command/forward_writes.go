@@ -11,7 +11,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Refusals of what is passed on.
+// These are the reasons for which a primary refuses a forwarded command. They are sent in ForwardReply.Refused.
 const (
 	refusedLoading       = "the primary is loading"
 	refusedMalformed     = "the forwarded command is malformed"
@@ -22,24 +22,24 @@ const (
 	refusedAbandoned     = "the replica has stopped waiting"
 )
 
-// errReadBroke answers a read that a replica has passed on, and that has got no reply.
+// errReadBroke is the reply to a forwarded command that only reads, if the primary's reply never arrived.
 const errReadBroke = Error("TRYAGAIN the connection to the primary broke before it answered, nothing was written")
 
-// refusal is what the client reads of one.
+// refusal returns the error that the client gets for a refused command.
 func (r *ForwardReply) refusal() string { return "TRYAGAIN " + r.Refused + ", nothing was written" }
 
-// scriptCost is what the command's scripts have called on the primary.
+// scriptCost returns the rate limit cost of the commands that scripts called on the primary.
 func (r *ForwardReply) scriptCost() ScriptCost {
 	return ScriptCost{r.Outcome.GetScriptCommands(), r.Outcome.GetScriptInBytes(), r.Outcome.GetScriptOutBytes()}
 }
 
-// final says that another try would be refused, too.
+// final reports whether a retry would be refused too.
 func (r *ForwardReply) final() bool {
 	return r.Refused == refusedMalformed || r.Refused == refusedNotWrite
 }
 
-// forward has the primary execute the planned writes, up to one that the session's rules refuse, and returns how many
-// it has answered. Those behind them have not been executed, and are tried again.
+// forward sends the planned writes to the primary, up to the first one that the namespace's limits refuse. It returns
+// the number of commands answered. The remaining commands have had no effect, and the caller tries them again.
 func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Command) int {
 	plan := s.scratch.parts[0].plan
 	if s.ns.rules != nil {
@@ -78,7 +78,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		e.outage.end()
 	}
 	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || e.scheduleRetry(s, f.group)) {
-		s.retry.pending = f.answered == 0 // else those that are answered end this turn
+		s.retry.pending = f.answered == 0 // If some commands were answered, the rest start a new batch without waiting.
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
 		e.failUnanswered(f, err)
@@ -97,12 +97,13 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	return len(cmds)
 }
 
-// forwardOrigin is the session as the primary has to know it.
+// forwardOrigin returns the session's identity and settings, which accompany a forwarded command.
 func (s *Session) forwardOrigin() ForwardOrigin {
 	return ForwardOrigin{NamespaceID: s.auth.grant.NamespaceID, TokenID: s.auth.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.auth.view.Revision()}
 }
 
-// clientOf returns the rest of the session's state for a call, which c may track.
+// clientOf returns the session state that the primary needs in addition to forwardOrigin. c is nil unless the call's
+// keys are tracked for client-side caching.
 func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	replyMax := e.Edge().MemoryBytes.Load()
 	if s.output.bytesMax > 0 {
@@ -110,13 +111,14 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	}
 	return &atollpb.ForwardClient{
 		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
-		ReplyBytesMax: uint64(replyMax - replyMax/8), // the rest is for the replies before it: see BatchRefusal
+		ReplyBytesMax: uint64(replyMax - replyMax/8), // An eighth is left for the batch's earlier replies. See BatchRefusal.
 	}
 }
 
-// BatchRefusal returns why a primary executes no more commands of a batch whose replies so far have so many bytes; empty if it goes on. A replica buffers
-// the replies of a whole batch, and the result of a write that it has no room for would be lost. It sends the refused commands again once its client has been
-// sent these replies.
+// BatchRefusal returns the reason for the primary to refuse the rest of a forwarded batch whose replies so far take
+// replyBytes, or "" to continue. A replica buffers the replies of a whole batch, and would lose the result of a write
+// if it ran out of buffer space. It sends the refused commands again after it has sent the buffered replies to its
+// client.
 func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
 	if limit := client.GetReplyBytesMax(); limit > 0 && uint64(replyBytes) > min(limit/16, batchReplyBytesMax) {
 		return refusedBatchFull
@@ -126,7 +128,7 @@ func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
 
 const batchReplyBytesMax = 1 << 20
 
-// forwardedBatch is a batch that the primary executes.
+// forwardedBatch collects the primary's replies to the writes that a replica has forwarded in one call.
 type forwardedBatch struct {
 	ex       *Executor
 	s        *Session
@@ -134,22 +136,23 @@ type forwardedBatch struct {
 	cmds     []redcon.Command
 	plan     []planned
 	tracked  *trackedCall
-	took     time.Duration // of the commands for which the primary has told it
-	timed    int           // these commands
+	took     time.Duration // The sum of the execution times that the primary has reported.
+	timed    int           // The number of commands that took includes.
 	began    time.Time
 	start    int
 	answered int
-	refused  []ForwardReply // behind them
+	refused  []ForwardReply // Refusals of the commands that follow the answered ones.
 }
 
-// reply takes the primary's next one. A refusal waits: the commands behind it may have been executed, and then it is too late to try again.
+// reply handles the primary's next reply. Refusals are set aside so that their commands can be retried. If a later
+// command was executed, a retry would reorder the commands, so the refusals become error replies.
 func (f *forwardedBatch) reply(r ForwardReply) {
 	if f.answered+len(f.refused) == len(f.plan) {
 		return
 	}
 	p := &f.plan[f.answered+len(f.refused)]
 	if r.Refused == "" && p.flags&family.FlagScript == 0 && string(r.RESP) == "-"+string(errPromotion)+"\r\n" {
-		r = ForwardReply{Refused: refusedPrimaryChange} // by an older node; a script could say so after it has written
+		r = ForwardReply{Refused: refusedPrimaryChange} // Older releases refuse this way. A script could fake it after writing.
 	}
 	if r.Refused != "" {
 		f.refused = append(f.refused, r)
@@ -168,8 +171,9 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 	}
 }
 
-// duration returns how long the batch counts as having taken. As for the primary's own clients, that excludes waiting for other clients and their
-// scripts. The round trip stands in where the primary hasn't told.
+// duration returns the batch's execution time for the statistics. As for the primary's own clients, this excludes
+// waiting for other clients and their scripts. If the primary hasn't reported the time of every command, duration
+// returns the round-trip time.
 func (f *forwardedBatch) duration(now time.Time) time.Duration {
 	if f.timed > 0 && f.timed == f.answered {
 		return f.took
@@ -177,12 +181,12 @@ func (f *forwardedBatch) duration(now time.Time) time.Duration {
 	return now.Sub(f.began)
 }
 
-// full reports whether the primary has ended the batch early, which is no change of the primary.
+// full reports whether the primary stopped early only because the replies got large. See BatchRefusal.
 func (f *forwardedBatch) full() bool {
 	return len(f.refused) > 0 && f.refused[0].Refused == refusedBatchFull
 }
 
-// restOnlyReads reports whether the commands without a reply can be repeated.
+// restOnlyReads reports whether all commands without a reply only read, and so are safe to repeat.
 func (f *forwardedBatch) restOnlyReads() bool {
 	for i := f.answered + len(f.refused); i < len(f.plan); i++ {
 		if !onlyReads(f.plan[i].cmd, f.cmds[i].Args) {
@@ -192,8 +196,8 @@ func (f *forwardedBatch) restOnlyReads() bool {
 	return true
 }
 
-// onlyReads reports whether a command that is forwarded as a write has none of the options by which it writes. A key or a pattern that is spelled like
-// such an option counts as one.
+// onlyReads reports whether a command that is classified as a write, such as SORT, has none of the options that make it
+// write. To be safe, a key or pattern that is spelled like such an option counts as the option.
 func onlyReads(cmd *command, args [][]byte) bool {
 	lacks := func(a, b string) bool {
 		return !slices.ContainsFunc(args[1:], func(arg []byte) bool { return is(arg, a) || is(arg, b) })
@@ -209,7 +213,7 @@ func onlyReads(cmd *command, args [][]byte) bool {
 	return false
 }
 
-// refuse answers for what was refused.
+// refuse writes the error replies for the refusals collected so far.
 func (f *forwardedBatch) refuse() {
 	for _, r := range f.refused {
 		f.s.Out.Error(r.refusal())
@@ -219,7 +223,7 @@ func (f *forwardedBatch) refuse() {
 	f.refused = nil
 }
 
-// failUnanswered answers for the calls of a batch that have no reply.
+// failUnanswered writes an error for each command of the batch that was refused or got no reply.
 func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 	f.refuse()
 	text := errMaybe

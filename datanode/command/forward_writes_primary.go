@@ -14,30 +14,31 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// The primary's side of forwarding. forward_writes.go has the replica's.
+// This file has the primary's side of forwarded writes. forward_writes.go has the replica's side.
 
-// Forwarder executes on the primary what replicas pass on. It is safe for concurrent use.
+// Forwarder executes the writes that replicas forward to the primary. It is safe for concurrent use.
 type Forwarder struct {
 	ex   *Executor
 	pool sync.Pool
 }
 
-// NewForwarder returns a Forwarder over e.
+// NewForwarder returns a Forwarder that executes commands with e.
 func NewForwarder(e *Executor) *Forwarder {
 	return &Forwarder{ex: e, pool: sync.Pool{New: func() any { return &Session{Out: family.NewReply(0)} }}}
 }
 
-// Execute runs one write for a session of another node. It refuses, with nothing executed, what isn't a
-// write of that session's namespace, and everything when this node is not the primary in a view of at
-// least MinRevision.
+// Execute runs one write for a client of a replica. It refuses, without executing anything, a command that is not a
+// write in the client's namespace. It refuses every command unless this node is the primary and its view has at least
+// from.MinRevision.
 func (f *Forwarder) Execute(from ForwardOrigin, args [][]byte) ForwardReply {
 	reply, release := f.ExecuteHeld(context.Background(), from, args)
 	release()
 	return reply
 }
 
-// ExecuteHeld is Execute for a reply that has yet to cross the network: its memory stays charged to the namespace until release is called. That also
-// bounds what replicas are receiving, which they can't charge before it has arrived. If ctx ends while the command waits for a script, it is refused.
+// ExecuteHeld is like Execute, but the reply's memory stays charged to the namespace until the caller has sent the
+// reply and calls release. This also limits the replies in flight to replicas, which can't charge a reply before it
+// arrives. If ctx ends while the command waits for a script, the command is refused.
 func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
 	switch {
 	case from.Probe:
@@ -57,9 +58,9 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 	}
 }
 
-// reset makes a pooled session that of from.
+// reset prepares a pooled session to execute a command for the client described by from.
 func (s *Session) reset(from ForwardOrigin) {
-	s.deauthenticate(time.Time{}) // nobody waits for it to authenticate
+	s.deauthenticate(time.Time{}) // The time is unused, because the session has no authentication timeout.
 	s.conn.closing, s.conn.drop, s.script.needsOwnBatch, s.script.lockFreed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
@@ -69,7 +70,7 @@ func (s *Session) reset(from ForwardOrigin) {
 // replyRetainBytes is the largest reply buffer that a session without a connection keeps for its next command, in bytes.
 const replyRetainBytes = 64 << 10
 
-// executeForwarded executes one write. It is called again until it is done.
+// executeForwarded makes one attempt to execute a forwarded write. The caller repeats it until done is true.
 func (e *Executor) executeForwarded(ctx context.Context, s *Session, from ForwardOrigin, args [][]byte) (reply ForwardReply, done bool) {
 	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
@@ -102,18 +103,19 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 		return reply, false
 	case s.retry.pending:
 		return ForwardReply{Refused: refusedPrimaryChange}, true
-	case n == 0: // because of a script
+	case n == 0: // A script must be restarted, or holds a lock that the command needs.
 		return reply, false
 	}
 	s.script.needsOwnBatch = false
 	reply = ForwardReply{RESP: s.takeReply(), Epoch: epoch, Outcome: s.outcome()}
 	if p.kind == kindData {
-		reply.Index = sc.dependsOn // also of a write that has found something and changed nothing: the client may look at what it has found
+		reply.Index = sc.dependsOn // Set even if the write changed nothing, since the client may next read what the write saw.
 	}
 	return reply, true
 }
 
-// admitForwarded gives a pooled session the rights of from, and charges its arguments. Otherwise it returns the reply.
+// admitForwarded gives a pooled session the rights of the client's token, and charges the arguments to the namespace's
+// memory budget. If the command must not run, ok is false and reply is the refusal.
 func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOrigin, args [][]byte) (reply ForwardReply, ok bool) {
 	v := handle.View()
 	g, ok := e.grantOf(v, from)
@@ -134,7 +136,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 	return ForwardReply{}, true
 }
 
-// grantOf returns the rights that the token of another node's session has in this node's view.
+// grantOf returns the rights that a forwarded client's token has in view v.
 func (e *Executor) grantOf(v *tenant.View, from ForwardOrigin) (g tenant.Grant, ok bool) {
 	if from.TokenID == "" {
 		g, ok = v.OpenGrant()
@@ -144,19 +146,20 @@ func (e *Executor) grantOf(v *tenant.View, from ForwardOrigin) (g tenant.Grant, 
 	return g, ok && g.NamespaceID == from.NamespaceID
 }
 
-// errorReply answers a command that was not executed.
+// errorReply returns err as the reply to a forwarded command.
 func errorReply(err error) ForwardReply {
 	return ForwardReply{RESP: redcon.AppendError(nil, ErrorText(err)), Outcome: new(atollpb.ForwardOutcome)}
 }
 
 // forwardedState is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
 type forwardedState struct {
-	took       time.Duration // the last command, without waiting
-	memory     budget.Meter  // arguments, the MULTI queue and watched keys
-	scriptCost ScriptCost    // of the last command's scripts, until it is sent to the replica
+	took       time.Duration // The execution time of the last command, excluding waits.
+	memory     budget.Meter  // Charged for arguments, the MULTI queue and watched keys.
+	scriptCost ScriptCost    // The cost of the last command's scripts, to be sent to the replica.
 }
 
-// adoptClientState takes over the state of the client's own session for the next command. A replica of an earlier release sends none.
+// adoptClientState copies the client's address, name, reply limit and tracking requests into the session for the next
+// command. client is nil if the replica runs an earlier release.
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
@@ -170,13 +173,13 @@ func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.scratch.changes.report = newKeyReport(client)
 }
 
-// chargeNamespace has the session's arguments and replies charged to its namespace from now on.
+// chargeNamespace charges the session's future arguments and replies to its namespace's memory budget.
 func (s *Session) chargeNamespace() {
 	s.forwarded.memory.Reset(s.Memory())
 	s.Out.ChargeTo(s.Memory())
 }
 
-// argumentMemory returns the memory of a command whose arguments each take frame bytes besides their own.
+// argumentMemory returns the total size of args, plus overhead bytes for each argument.
 func argumentMemory(args [][]byte, frame int) (n int) {
 	for _, a := range args {
 		n += len(a) + frame
@@ -189,16 +192,17 @@ func (s *Session) takeReply() []byte {
 	switch {
 	case s.Out.Len() > largeReply:
 		return s.Out.Take()
-	case s.conn.closing: // its reply was too large, which doesn't end the client's connection to the replica
+	case s.conn.closing: // The reply was too large, but the client's connection to the replica stays open.
 		return bytes.Replace(s.Out.Bytes(), []byte(", the connection ends"), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)
 }
 
-// largeReply is the size above which a reply's buffer is no longer one of a pool, in bytes.
+// largeReply is the size, in bytes, above which a reply's buffer doesn't come from a pool.
 const largeReply = 256 << 10
 
-// outcome returns what the client's node has to know about the last command besides its reply.
+// outcome returns the last command's execution time, accessed keys and script cost, which the replica gets with the
+// reply.
 func (s *Session) outcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{

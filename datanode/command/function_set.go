@@ -8,26 +8,27 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// functionSet is what a node knows of a namespace's functions at one moment. It never changes once the store has it.
+// functionSet is an in-memory index of a namespace's Redis functions. The store caches it (Tx.Derive), and from then on
+// it is immutable.
 //
-// The store forgets it at the first change of a function, whether by a command here, the primary's log on a replica, a full sync or a purge. The
-// next call then builds one from the rows. A command that changes functions gives the store a changed copy instead, which costs only as much as the
-// change.
+// The store drops the cached set whenever a function changes, whether through a local command, the primary's log, a
+// full sync or a purge. The next call then rebuilds the set from the stored rows. A command that changes functions
+// avoids the rebuild by caching a modified copy, whose cost is proportional to the change.
 type functionSet struct {
 	libraries *tree[datatype.Library]
-	functions *tree[function] // by name in lower case
-	libs      int             // how many libraries there are
-	count     int             // of functions
-	bytes     int             // of the names of both, and of descriptions
+	functions *tree[function] // By lower-case name.
+	libs      int             // The number of libraries.
+	count     int             // The number of functions.
+	bytes     int             // The total length of library names, function names and descriptions.
 }
 
-// function is a function as a script that is called by name.
+// function is a Redis function: a script that belongs to a library and is called by name.
 type function struct {
 	script.Script
 	library *datatype.Library
 }
 
-// functionsOf returns the functions that a transaction of the session's namespace sees.
+// functionsOf returns the functions that are visible to tx. It builds and caches the set if necessary.
 func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 	if set, ok := tx.Derived().(*functionSet); ok {
 		return set
@@ -36,7 +37,8 @@ func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 	for _, lib := range c.librariesOf(tx).All() {
 		set.add(&lib)
 	}
-	// Stored functions must stay callable and deletable without room in the budget. FunctionsMax and FunctionNamesMax bound the set.
+	// The error is ignored, because stored functions must stay callable and deletable when the memory budget is
+	// exhausted. FunctionsMax and FunctionNamesMax limit the set's size.
 	_ = c.Session.ns.state.libraries.SetIndexBytes(set.size())
 	tx.Derive(set)
 	return set
@@ -50,13 +52,14 @@ func newFunctionSet() *functionSet { return new(functionSet) }
 
 func (s *functionSet) libraryCount() int { return s.libs }
 
-// size returns the bytes of memory that the set takes, about. A function's name may be there twice, once in lower case.
+// size estimates the set's memory in bytes. Names count twice, because a function's name may also be stored in lower
+// case.
 func (s *functionSet) size() int {
 	const entryBytes = 256
 	return entryBytes*(s.libs+s.count) + 2*s.bytes
 }
 
-// tally adds a library to the counts, or with a sign of -1 subtracts it.
+// tally adds a library to the set's counts if sign is 1, and subtracts it if sign is -1.
 func (s *functionSet) tally(lib *datatype.Library, sign int) {
 	s.libs += sign
 	s.count += sign * len(lib.Functions)
@@ -66,18 +69,18 @@ func (s *functionSet) tally(lib *datatype.Library, sign int) {
 	}
 }
 
-// tooLarge reports whether the counts are beyond what a namespace may have.
+// tooLarge reports whether the set exceeds a namespace's limits on functions.
 func (s *functionSet) tooLarge() bool {
 	return s.count > script.FunctionsMax || s.bytes > script.FunctionNamesMax
 }
 
-// add is for a set that is being made.
+// add adds a library in place, so it must not be called once the store has cached the set.
 func (s *functionSet) add(lib *datatype.Library) {
 	s.libraries = s.libraries.with(lib.Name, lib)
 	s.tally(lib, 1)
 	for _, f := range lib.Functions {
 		name := strings.ToLower(f.Name)
-		if s.functions.get(name) != nil { // two of one library whose names differ in their case alone: Redis, too, calls only one of them
+		if s.functions.get(name) != nil { // Two names in a library differ only in case. Redis also calls only one of them.
 			continue
 		}
 		called := &function{library: lib}
@@ -101,7 +104,7 @@ func (s *functionSet) without(name string) *functionSet {
 	return &kept
 }
 
-// collides returns the first function of a library that there is already, or nothing.
+// collides returns the name of the first function of lib that is already in the set, or "".
 func (s *functionSet) collides(lib *datatype.Library) string {
 	for _, f := range lib.Functions {
 		if s.functions.get(strings.ToLower(f.Name)) != nil {
@@ -111,9 +114,9 @@ func (s *functionSet) collides(lib *datatype.Library) string {
 	return ""
 }
 
-// find returns the function of a name, in whatever case, or nil.
+// find looks up a function by name, ignoring case, and returns nil if there is none.
 func (s *functionSet) find(name []byte) *function {
-	if len(name) > s.bytes { // not worth a copy
+	if len(name) > s.bytes { // No function has such a long name, so avoid copying it.
 		return nil
 	}
 	return s.functions.get(strings.ToLower(string(name)))

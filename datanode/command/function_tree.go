@@ -5,12 +5,12 @@ import (
 	"math/rand/v2"
 )
 
-// tree is an immutable map that is sorted by its keys, and nil is the empty one. A change returns a new tree, which shares all but O(log n) nodes with
-// the old one. It is a treap: random priorities keep it balanced whatever keys a client chooses.
+// tree is an immutable sorted map; nil is the empty tree. A change returns a new tree, which shares all but O(log n)
+// nodes with the old one. It is a treap: random priorities keep it balanced whatever keys a client chooses.
 type tree[V any] struct {
 	key         string
 	value       *V
-	priority    uint32 // at least that of its children
+	priority    uint32 // Not less than the priorities of the children.
 	left, right *tree[V]
 }
 
@@ -29,19 +29,19 @@ func (t *tree[V]) get(key string) *V {
 	return nil
 }
 
-// with returns a tree in which the key has that value.
+// with returns a copy of the tree in which key maps to value.
 func (t *tree[V]) with(key string, value *V) *tree[V] {
 	less, greater := t.split(key)
 	return less.join(&tree[V]{key: key, value: value, priority: rand.Uint32()}).join(greater)
 }
 
-// without returns a tree that lacks the key.
+// without returns a copy of the tree without key.
 func (t *tree[V]) without(key string) *tree[V] {
 	less, greater := t.split(key)
 	return less.join(greater)
 }
 
-// split returns the trees of the keys before and after key.
+// split returns one tree with the keys less than key, and one with the keys greater than key.
 func (t *tree[V]) split(key string) (less, greater *tree[V]) {
 	switch {
 	case t == nil:
@@ -58,7 +58,7 @@ func (t *tree[V]) split(key string) (less, greater *tree[V]) {
 	return &root, greater
 }
 
-// join returns the union with a tree whose keys are all greater.
+// join returns the union of t and greater. Every key in greater must be greater than every key in t.
 func (t *tree[V]) join(greater *tree[V]) *tree[V] {
 	switch {
 	case t == nil:

@@ -13,18 +13,21 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// A namespace may have its subscribers told what happens to its keys, in the channels that Redis has for that. The setting is
-// the namespace's, in the view, so it is the same on every node. Commands note events as they run (datatype.Events); they are
-// published once the run is committed, by the node that has executed it.
+// Keyspace notifications.
+//
+// A namespace can have changes of its keys published on Redis' keyspace and keyevent channels. The setting is part of
+// the namespace's metadata, so it is the same on every node. Commands record events as they run (datatype.Events), and
+// the node that executed the batch publishes them after the commit.
 
-// settingNotify is the setting's name in Redis.
+// settingNotify is the name of the setting in CONFIG GET and CONFIG SET.
 const settingNotify = "notify-keyspace-events"
 
-// notifyChanges is how many changes of it a namespace may make on a node each second: every one is a record of the cluster.
+// notifyChanges is how often per second a namespace may change the setting through one node. Each change is a write to
+// the cluster's metadata.
 const notifyChanges = 10
 
-// notifySameWait is how long the metadata leader is asked to set what the view shows already: without a leader that would last for
-// longer than many applications wait when they start.
+// notifySameWait is the timeout for asking the metadata leader to set the value that the view already shows. Without a
+// leader, the usual timeout would be longer than many applications wait at startup.
 const notifySameWait = time.Second
 
 const (
@@ -32,7 +35,7 @@ const (
 	errNotifyOften = Error("LIMIT settings: a namespace may change " + settingNotify + " 10 times a second, nothing was changed")
 )
 
-// notifySetting is the setting as CONFIG SET reads it.
+// notifySetting describes how CONFIG SET parses notify-keyspace-events.
 func notifySetting() tunable {
 	return tunable{name: settingNotify, max: math.MaxInt64, unit: 1, value: new(atomic.Int64), read: func(b []byte) (int64, string) {
 		classes, err := keyevent.Parse(string(b))
@@ -43,9 +46,13 @@ func notifySetting() tunable {
 	}}
 }
 
-// setNotify has the metadata leader set what the own namespace is told, or answers with the error. Applications do that whenever
-// they start, mostly to what is set already. The view can't tell, since another node's change may be on its way to it, but it
-// has the last word where the leader can't be asked, or was often in this second: they start then, too.
+// setNotify asks the metadata leader to set notify-keyspace-events for the session's namespace. On failure it writes
+// the error reply and returns false.
+//
+// Many applications set the option at every start, usually to its current value. The leader is asked even then, because
+// this node's view may not yet show a change made through another node. But if the view shows the requested value,
+// setNotify also succeeds when the leader is unreachable or the rate limit is reached, so that those applications can
+// start.
 func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	s := c.Session
 	id, now := s.auth.grant.NamespaceID, c.Env.Clock().UnixNano()
@@ -74,13 +81,14 @@ func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	return true
 }
 
-// queuedMessage is a message of a transaction, and how many events of keys come before it.
+// queuedMessage is a message that a transaction or script has published. after is the number of keyspace events that
+// precede it.
 type queuedMessage struct {
 	*Message
 	after int
 }
 
-// publishEvents sends the events of a run, and what its transaction has published, in their order.
+// publishEvents publishes a batch's keyspace events and queued messages in the order in which they occurred.
 func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	rest := s.multi.published
 	s.multi.published = nil
@@ -100,7 +108,7 @@ func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	}
 }
 
-// eventsSoFar is how many events of keys the run has.
+// eventsSoFar returns the number of keyspace events that the batch has recorded.
 func (c *Ctx) eventsSoFar() int {
 	if c.Events == nil {
 		return 0
@@ -108,9 +116,11 @@ func (c *Ctx) eventsSoFar() int {
 	return c.Events.Len()
 }
 
-// publishKeyEvent publishes an event of a key in the ways that the namespace has chosen. Index is that of the entry that it comes from.
+// publishKeyEvent publishes an event on the keyspace channel, the keyevent channel or both, as selected by ways. index
+// is the log entry that caused the event.
 func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
-	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax { // else nobody could subscribe to it
+	// Clients can't subscribe to a longer channel name.
+	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax {
 		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
 	}
 	if ways&keyevent.Keyevent != 0 {
@@ -118,18 +128,18 @@ func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyeve
 	}
 }
 
-// channelPrefixMax is what the name of such a channel has at most beside the key or the event.
+// channelPrefixMax is the maximum length of a notification channel's name without the key or event name.
 const channelPrefixMax = len("__keyspace@15__:")
 
-// eventChannel returns the start of a channel's name, with room for more.
+// eventChannel returns a prefix such as "__keyspace@0__:", with capacity for more further bytes.
 func eventChannel(way string, db, more int) []byte {
 	b := make([]byte, 0, channelPrefixMax+more)
 	b = append(append(b, "__"...), way...)
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }
 
-// Swept tells of what the sweeper has deleted, since its time had run out, and has those look that wait for it to be there. The keys'
-// locks are held.
+// Swept is called after the sweeper has deleted expired keys or hash fields, while it still holds the keys' locks. It
+// notifies blocked clients, invalidates tracked keys and publishes keyspace events.
 func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).blocked.noteExpired(&swept)

@@ -11,7 +11,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// What a namespace's settings refuse. Nothing of a refused command was executed.
+// These errors report that a namespace's settings or limits refuse a command. No part of such a command was executed.
 const (
 	errSuspended  = Error("NSSUSPENDED the namespace is suspended")
 	errNSReadOnly = Error("NSREADONLY the namespace is read-only, nothing was written")
@@ -25,26 +25,28 @@ const (
 )
 
 const (
-	argumentOverhead = 32 // bytes that a row may take beside an argument's own
+	argumentOverhead = 32 // The estimated bytes that storing an argument takes beyond its length.
 	limitBurst       = int64(time.Second)
-	// limitDebt is the most that one large command or reply makes those after it wait.
+	// limitDebt is the longest time for which one large command or reply can exhaust a rate limit.
 	limitDebt = int64(time.Minute)
-	// freeGroup is the group of the commands that no rate is asked of, so that clients can connect at a limit, unless they are
-	// larger than freeBytes or have FlagPaid.
+	// freeGroup is the command group that is exempt from rate limits, so that clients can still connect when a limit is
+	// reached. Commands that are larger than freeBytes or have FlagPaid are not exempt.
 	freeGroup = "connection"
 	freeBytes = 1 << 10
 )
 
-// rules are what the settings of a namespace ask of each command. Where they ask nothing, its sessions have none.
+// rules are a namespace's limits and read-only state, against which each command is checked. The sessions of a writable
+// namespace without limits have nil rules.
 type rules struct {
-	of       *tenant.Namespace // that they were made of
+	of       *tenant.Namespace // The namespace record from which the rules were built.
 	readOnly bool
 	limits   tenant.Limits
-	// counted says that keys or bytes are bounded.
+	// counted is true if there is a hard limit on the number of keys or on stored bytes.
 	counted bool
 }
 
-// rulesOf returns the rules of a namespace, nil if there are none. All its sessions share them.
+// rulesOf returns the rules of a namespace, or nil if it has none. The result is cached, and shared by all sessions of
+// the namespace.
 func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 	if ns.Limits == nil && !ns.ReadOnly {
 		return nil
@@ -65,19 +67,20 @@ func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 type namespaceRates struct {
 	commands, inBytes, outBytes rateBucket
 	configChanges               rateBucket // CONFIG SET notify-keyspace-events with a new value.
-	configNoOps                 rateBucket // The same with the current value.
+	configNoOps                 rateBucket // CONFIG SET notify-keyspace-events with the current value.
 	scriptLogLines              rateBucket
 }
 
-// rateBucket is a rate with a second of burst: the time, in Unix nanoseconds, up to which what was let through is paid for.
+// rateBucket is a rate limiter with a burst of one second (the generic cell rate algorithm). Each use advances paid, a
+// time in Unix nanoseconds, by its cost. The amount by which paid is in the future is the bucket's debt.
 type rateBucket struct{ paid atomic.Int64 }
 
-// cost is how long n of rate a second take, at most what is remembered.
+// cost returns the nanoseconds that n units take at rate units per second, capped at limitDebt.
 func cost(n int, rate uint64) int64 {
 	return int64(min(float64(n)*float64(time.Second)/float64(rate), float64(limitDebt)))
 }
 
-// load returns up to when is paid. What is beyond the longest debt was paid before the clock was set back.
+// load returns paid, after capping the debt at limitDebt. A larger debt means that the clock was set back.
 func (b *rateBucket) load(now int64) int64 {
 	paid := b.paid.Load()
 	if limit := now + limitDebt; paid > limit {
@@ -87,7 +90,7 @@ func (b *rateBucket) load(now int64) int64 {
 	return paid
 }
 
-// take reports whether n more may go now, which it then has paid for. When nothing is owed, anything may.
+// take reports whether n more units are allowed now, and charges them if so. A bucket without debt allows any amount.
 func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	for {
 		paid := b.load(now)
@@ -101,7 +104,7 @@ func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	}
 }
 
-// charge notes n that have gone, whether or not they might. No debt takes longer than a minute.
+// charge charges n units that were already used, even if they exceed the rate. The debt is capped at limitDebt.
 func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	for {
 		paid := b.paid.Load()
@@ -111,26 +114,28 @@ func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	}
 }
 
-// open reports whether no more is owed than the burst.
+// open reports whether the debt is less than the allowed burst.
 func (b *rateBucket) open(now int64) bool { return b.load(now)-now < limitBurst }
 
-// quotaReservation is what a run's commands may add, which no other run can count on until it has ended.
+// quotaReservation is the part of a namespace's key and byte quota that a batch has reserved for its writes. Other
+// batches can't use that quota until the batch ends.
 type quotaReservation struct {
 	stats       *namespaceState
 	keys, bytes int64
-	// grown is how many bytes the run had added when it had taken this size.
+	// grown and size are the transaction's growth in bytes and its size when cover last measured them.
 	grown, size int64
 }
 
-// add changes the reservation by so many keys and bytes.
+// add changes the reservation by the given amounts, which may be negative.
 func (r *quotaReservation) add(keys, bytes int64) {
 	r.stats.reservedKeys.Add(keys)
 	r.stats.reservedBytes.Add(bytes)
 	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
 }
 
-// cover reserves what the run's commands have added beyond what they were expected to, which is what they have made
-// without being sent it. A run adds no more than its size, so that seldom has to be counted.
+// cover extends the reservation if the batch has added more bytes than estimated, as happens when a command stores data
+// that isn't in its arguments. A transaction can't add more than its own size, so the exact growth rarely needs to be
+// computed.
 func (r *quotaReservation) cover(tx *store.Tx) {
 	size := int64(tx.Size())
 	if r.grown+size-r.size <= r.bytes {
@@ -142,7 +147,8 @@ func (r *quotaReservation) cover(tx *store.Tx) {
 	}
 }
 
-// release gives back what the run has reserved: its writes are in the counters, or never happened.
+// release returns the reserved quota. By now the batch's writes must be included in the namespace's counters, or
+// discarded.
 func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
@@ -150,12 +156,12 @@ func (r *quotaReservation) release() {
 	}
 }
 
-// checkLimits holds a planned command against the rules of its session, and refuses it where they do.
+// checkLimits checks a planned command against the namespace's rules, and marks it as refused if it violates them.
 func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.Command) {
 	refusal := noRefusal
 	switch {
-	case p.limitsChecked: // a run that was split is at it again, and its rates are paid
-	case p.kind == kindQueue: // what else holds for it is asked when it is executed
+	case p.limitsChecked: // The batch was split and is being retried. The rates are already charged.
+	case p.kind == kindQueue: // The other limits are checked when EXEC executes the command.
 		refusal = s.ns.rules.chargeRates(s, p.cmd, cmd, sc.nowNS)
 	default:
 		refusal = s.ns.rules.checkCommand(s, p.cmd, cmd, sc.nowNS)
@@ -164,7 +170,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	if refusal == "" && p.kind == kindData {
 		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 	}
-	// After a refused MULTI, the rest of a pipelined transaction would be executed command by command.
+	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
 		if refusal != errNSReadOnly {
 			s.ns.state.counters.limited.Add(1)
@@ -173,7 +179,8 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	}
 }
 
-// checkCommand is ask without what only the primary knows: how much there is.
+// checkCommand checks the read-only state, the value size and the rates. It leaves out the key and byte quotas, which
+// only the primary can check.
 func (r *rules) checkCommand(s *Session, cmd *command, c *redcon.Command, now int64) Error {
 	if cmd.Flags&family.FlagWrite != 0 {
 		if r.readOnly {
@@ -188,9 +195,10 @@ func (r *rules) checkCommand(s *Session, cmd *command, c *redcon.Command, now in
 	return r.chargeRates(s, cmd, c, now)
 }
 
-// chargeRates takes a command from what the rates leave.
+// chargeRates charges a command to the namespace's rate limiters, and returns an error if a rate is exceeded.
 func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int64) Error {
-	// A forwarded one has paid where its client is, one that has waited or was queued when it came, and what ends a transaction by what it has queued.
+	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
+	// DISCARD are covered by the commands that they have queued.
 	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
@@ -206,11 +214,13 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	return noRefusal
 }
 
-// adds reports whether the command is there to make a namespace larger: what frees space is never refused for what there is.
+// adds reports whether the command's purpose is to add data. Commands that free space are never refused because of a
+// quota or a full disk.
 func (c *command) adds() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
 
-// refuseAdding refuses, of a run that a full disk has refused, the commands that may add, and reports whether others are left to be tried
-// without them: reads, and what frees space. Of a transaction all is refused.
+// refuseAdding handles a batch that failed because the disk is full. It marks the commands that add data as refused,
+// and reports whether the batch should be retried with the others, which read or free space. A MULTI transaction fails
+// as a whole. frees is true if the batch already consisted of such commands only.
 func refuseAdding(parts []batchPart, frees bool) bool {
 	others := 0
 	for i := range parts {
@@ -220,7 +230,7 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 			}
 		}
 	}
-	if frees || others == 0 || parts[0].isMulti { // the run was as good as it gets
+	if frees || others == 0 || parts[0].isMulti { // A retry would not help.
 		return false
 	}
 	for i := range parts {
@@ -233,8 +243,10 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	return true
 }
 
-// exemptFromRates reports whether no rate is asked of a command of that size. What ECHO sends back is not for nothing; what anybody
-// may send is no namespace's. A tenant whose scripts have used up a rate must be able to end those that still run.
+// exemptFromRates reports whether a request of size bytes for this command is exempt from the rate limits. ECHO is not
+// exempt, because of its reply. Commands that are allowed without a token are exempt at any size, because they belong
+// to no namespace. SCRIPT KILL and FUNCTION KILL are exempt so that a tenant whose scripts have exhausted a rate can
+// still stop them.
 func (c *command) exemptFromRates(size int) bool {
 	if c.full == "script|kill" || c.full == "function|kill" {
 		return true
@@ -242,7 +254,7 @@ func (c *command) exemptFromRates(size int) bool {
 	return c.Group == freeGroup && c.Flags&family.FlagPaid == 0 && (size <= freeBytes || c.Scope == family.ScopeConnection)
 }
 
-// valueMax is how long a write may make a string; 0: as long as Redis allows.
+// valueMax returns the maximum length to which a write may grow a string. 0 means that only Redis' limit applies.
 func (r *rules) valueMax() int64 {
 	if r == nil {
 		return 0
@@ -268,7 +280,8 @@ func (r *rules) checkValueSize(st *namespaceState, args [][]byte) Error {
 	return noRefusal
 }
 
-// checkQuota refuses a command that the namespace has no room for, and reserves it else. It is called under the run's locks.
+// checkQuota reserves quota for the keys and bytes that a command may add, or returns an error if the namespace has too
+// little left. The caller holds the batch's locks.
 func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte) Error {
 	switch {
 	case cmd.Grows != nil && (r.counted || r.limits.ValueBytes != tenant.Limit{}):
@@ -288,8 +301,9 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 	return noRefusal
 }
 
-// estimateGrowth returns the most that a command is expected to add. It may still add more bytes: a collection that spreads over
-// rows of its own, which hold a sorted set's members twice. cover makes up for that.
+// estimateGrowth estimates the most keys and bytes that a command will add. The bytes can be too low for a collection
+// that is stored with one row per member, because a sorted set then stores each member twice. quotaReservation.cover
+// corrects that afterwards.
 func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, bytes int64) {
 	if !cmd.CountsKeys {
 		sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
@@ -305,24 +319,26 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 	return keys, bytes
 }
 
-// reserve takes what a command is expected to add from what the namespace may still hold. A negative amount counts for this command's check, but
-// is never reserved: the command may still fail, and other runs would use room that doesn't exist.
+// reserve reserves quota for the keys and bytes that a command is expected to add. A negative amount counts in this
+// command's check, but is never reserved: the command may still fail, and other batches would then have used quota that
+// was never freed.
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
-	// The counters are read after what is reserved: a run gives back once its writes are counted, so they are in
-	// one of the two.
+	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so
+	// in this order no write is missed.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
 	if r.checkCounts(sum, k, b) == noRefusal {
 		return noRefusal
 	}
-	// What the run has done so far may take less than what it has reserved: the same key again, or fewer bytes.
+	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
+	// actual growth.
 	grown := sc.tx.Growth()
 	others, more := k-sc.reserved.keys, b-sc.reserved.bytes+bytes+grown.Bytes
 	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
-	if refusal == errLimitKeys { // keys that are there already are no more keys
+	if refusal == errLimitKeys { // Keys that already exist don't count as new.
 		if keys > 0 && !cmd.CountsKeys {
 			there := keys - sc.missing(db, args)
 			sc.reserved.add(-there, 0)
@@ -330,7 +346,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 		}
 		if keys > 0 {
 			refusal = r.checkCounts(sum, others+keys+grown.Keys, more)
-		} else { // however many there are
+		} else { // The command adds no key, so the key limit doesn't apply.
 			refusal = r.checkBytes(sum, more)
 		}
 	}
@@ -340,7 +356,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	return refusal
 }
 
-// missing returns how many of a command's keys, at the positions that were found last, aren't there.
+// missing returns how many of the keys at sc.positions don't exist.
 func (sc *scratch) missing(db int, args [][]byte) (n int64) {
 	d := sc.tx.DB(db)
 	for _, at := range sc.positions {
@@ -365,11 +381,11 @@ func (r *rules) checkBytes(now store.Counters, bytes int64) Error {
 	return noRefusal
 }
 
-// exceeds reports whether there would be more than a bound allows.
+// exceeds reports whether now+more is greater than bound.
 func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64(now+more) > bound }
 
-// withinLimits returns the first of a session's commands, all of them or up to one that its rules refuse. They are
-// passed on to the primary, which bounds keys and bytes.
+// withinLimits checks commands that are about to be forwarded. It returns the commands before the first one that the
+// namespace's rules refuse, and that refusal. The primary checks the key and byte quotas.
 func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {

@@ -9,9 +9,10 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// checkNames refuses a command that would add a name longer than datatype.NameMax. What has such a name already can be read, renamed and deleted.
+// checkNames refuses a command that would create a name longer than datatype.NameMax. Existing data with a longer name
+// can still be read, renamed and deleted.
 func checkNames(c *candidate) string {
-	if c.cmd.Flags&family.FlagWrite == 0 || !slices.ContainsFunc(c.args, tooLong) { // nearly always
+	if c.cmd.Flags&family.FlagWrite == 0 || !slices.ContainsFunc(c.args, tooLong) { // This is the common case.
 		return ""
 	}
 	for name := range c.cmd.newNames(c.args) {
@@ -24,7 +25,7 @@ func checkNames(c *candidate) string {
 
 func tooLong(name []byte) bool { return len(name) > datatype.NameMax }
 
-// newNames yields the arguments that a write may add as names.
+// newNames yields the arguments that a write may store as names, such as keys, hash fields and set members.
 func (c *command) newNames(args [][]byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		for _, k := range reference.KeysOf(&c.Spec, args) {

@@ -8,7 +8,7 @@ import (
 // Budget returns the node's memory budget.
 func (e *Executor) Budget() *budget.Node { return e.budget }
 
-// Memory returns the account of the session's namespace, nil while the session is in none.
+// Memory returns the memory budget account of the session's namespace, or nil if the session has no namespace.
 func (s *Session) Memory() *budget.Account {
 	if s.ns.state == nil {
 		return nil
@@ -17,17 +17,19 @@ func (s *Session) Memory() *budget.Account {
 }
 
 const (
-	// argBytes is charged for each argument of a command that has more than argsFree. It covers what most commands build from their arguments:
-	// parsed numbers, ids, and sets of names. A command that needs more for each argument charges that itself.
+	// argBytes is charged for each argument of a command that has more than argsFree arguments. It covers what most
+	// commands build from their arguments: parsed numbers, IDs and sets of names. A command that needs more charges the
+	// rest itself.
 	argBytes = 64
 	argsFree = 256
 )
 
-// ErrClientMemory is the last reply of a connection for whose buffers client-memory has no room.
+// ErrClientMemory is the last reply on a connection whose buffers would exceed the client-memory limit.
 const ErrClientMemory = Error("LIMIT client-memory: the buffers of all clients hold too much, nothing of the command was executed, the connection ends")
 
-// reserve counts n bytes for the connection's buffers before the session allocates them. If client-memory has no room, it reports false, and the
-// connection ends after the reply. Small amounts are counted after the batch, with the other buffers.
+// reserve charges n bytes of connection buffers to client-memory before the session allocates them. If that exceeds the
+// limit, it returns false, and the connection closes after the reply. Small amounts are charged later, with the
+// session's other buffers.
 func (s *Session) reserve(n int) bool {
 	if n < budget.Free {
 		return true
@@ -37,8 +39,8 @@ func (s *Session) reserve(n int) bool {
 	return ok
 }
 
-// dropReply takes back a reply that has overflowed, which began at at, and returns the error for a command that has written nothing. Unless
-// the memory budget was the reason, the connection ends.
+// dropReply discards an overflowed reply that begins at offset at, and returns the error to send instead if the command
+// has written nothing. It also marks the connection for closing, unless the memory budget caused the overflow.
 func (s *Session) dropReply(at int) error {
 	err := s.Out.Err()
 	if s.Out.Rewind(at); err != nil {
@@ -48,8 +50,9 @@ func (s *Session) dropReply(at int) error {
 	return errReplyLarge
 }
 
-// overflowed handles the overflow of the reply to command i of a share, which began at at. It returns an error if the run must not be committed.
-// A write that shares its run with other commands is tried again as the first of a run, so that they are not refused with it.
+// overflowed handles an overflow of the reply to the part's command i, which begins at offset at. It returns an error
+// if the batch must not be committed. A write that shares its batch with other commands is retried at the start of a
+// new batch, so that those commands don't fail with it.
 func (part *batchPart) overflowed(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
@@ -71,26 +74,27 @@ func (part *batchPart) overflowed(i, at int, others bool) error {
 	return errRestartBatch
 }
 
-// retainKeys is for how many keys a scratch keeps room from one run to the next.
+// retainKeys is the largest number of keys for which a scratch keeps its buffers between batches.
 const retainKeys = 16 << 10
 
-// trim lets go of what a run of very many keys has made large.
+// trim frees the key buffers if a batch has grown them beyond retainKeys.
 func (sc *scratch) trim() {
 	if cap(sc.hashes) > retainKeys || cap(sc.positions) > retainKeys {
 		sc.hashes, sc.positions = nil, nil
 	}
 }
 
-// Abandon lets go of the buffers, the transaction and the subscriptions of a session that will execute nothing more.
+// Abandon frees the buffers, the open transaction and the subscriptions of a session that will execute no more
+// commands.
 func (s *Session) Abandon() {
 	s.unsubscribeAll()
 	s.discardMulti()
 	s.Slim()
 }
 
-// makeRoomForError lets the error of a failed run be written, if a reply had overflowed before the run failed.
+// makeRoomForError clears an earlier overflow of the reply buffer, so that a failed batch's error can be written.
 func (s *Session) makeRoomForError() {
 	if s.Out.Overflowed() {
-		_ = s.dropReply(s.Out.Len()) // the run's own error is the answer
+		_ = s.dropReply(s.Out.Len()) // The client gets the batch's error instead.
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// namespaceState is what the sessions of one namespace share on this node.
+// namespaceState is the state that all sessions of one namespace share on this node.
 type namespaceState struct {
 	id       uint64
 	memory   *budget.Account
@@ -23,7 +23,7 @@ type namespaceState struct {
 	blocked     blockedClients
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	scripts     script.Cache
-	libraries   script.Cache // Of functions.
+	libraries   script.Cache // The compiled function libraries.
 	long        longScripts
 	scriptTurns script.Turns
 	hub         hub
@@ -32,7 +32,7 @@ type namespaceState struct {
 
 	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
 	marked     atomic.Bool // The namespace is in stats.marks.
-	reported   usageReport // Belongs to Usage.
+	reported   usageReport // Only Usage accesses this field.
 
 	mu       sync.Mutex
 	sessions map[*Session]membership
@@ -42,18 +42,18 @@ type namespaceState struct {
 
 // namespaceMember records which namespace lists a session among its connections.
 type namespaceMember struct {
-	of *namespaceState // Nil if none does.
+	of *namespaceState // Nil if the session is in no namespace.
 	as membership
-	ex *Executor // The owner of the namespace's state.
+	ex *Executor // The executor that owns the namespaceState.
 }
 
-// membership is how a session has entered a namespace.
+// membership describes the credentials with which a session has entered a namespace.
 type membership struct {
-	token string // its id
+	token string // The token's ID, or empty for none.
 	admin bool
 }
 
-// tokenUse is what Usage knows of a token.
+// tokenUse holds a token's last use and number of connections, and the values that Usage last reported.
 type tokenUse struct {
 	lastMS      int64
 	connections uint32
@@ -62,7 +62,7 @@ type tokenUse struct {
 	reportedConnections uint32
 }
 
-// namespaceState returns the counters of a namespace, made at first use.
+// namespaceState returns the state of a namespace, and creates it on first use.
 func (e *Executor) namespaceState(id uint64) *namespaceState {
 	if s, ok := e.stats.namespaces.Load(id); ok {
 		return s.(*namespaceState)
@@ -74,7 +74,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	return s.(*namespaceState)
 }
 
-// markForUsage has Usage look at a namespace.
+// markForUsage schedules a namespace to be checked by the next Usage.Collect.
 func (e *Executor) markForUsage(st *namespaceState) {
 	if st.marked.Load() || st.marked.Swap(true) {
 		return
@@ -84,8 +84,9 @@ func (e *Executor) markForUsage(st *namespaceState) {
 	e.stats.marks = append(e.stats.marks, st)
 }
 
-// joinNamespace makes the session one of a namespace's, by a grant, unless it has most of them already; 0 is no bound.
-// Sessions of forwarded commands are nobody's.
+// joinNamespace adds the session to a namespace's connections, and removes it from its previous namespace. It returns
+// false if the namespace already has limit connections; 0 means no limit. Forwarded and internal sessions are not
+// counted.
 func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, limit uint64) bool {
 	as := membership{g.TokenID, g.Admin()}
 	if s.registry == nil || (s.member.of == st && s.member.as == as) {
@@ -102,8 +103,8 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 	return true
 }
 
-// add is enter, but for the session's own part. Who is in already keeps the place, also by another token: nobody gets
-// in between.
+// add is the namespace's half of joinNamespace. A session that is already a member keeps its slot even if it changes
+// its token, so no other session can take the slot in between.
 func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -136,7 +137,7 @@ func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	return true
 }
 
-// leaveNamespace takes the session out of the namespace that it has entered.
+// leaveNamespace removes the session from its namespace's connections.
 func (s *Session) leaveNamespace() {
 	st := s.member.of
 	if st == nil {
@@ -149,7 +150,7 @@ func (s *Session) leaveNamespace() {
 	s.member.of, s.member.as = nil, membership{}
 }
 
-// leave takes a session away from its token's, under the lock.
+// leave removes a session from the namespace and from its token's connection count. The caller holds st.mu.
 func (st *namespaceState) leave(s *Session, as membership) {
 	delete(st.sessions, s)
 	if as.admin {
@@ -161,14 +162,14 @@ func (st *namespaceState) leave(s *Session, as membership) {
 	}
 }
 
-// count is the number of the namespace's sessions now.
+// count returns the current number of the namespace's sessions.
 func (st *namespaceState) count() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return len(st.sessions)
 }
 
-// tenants is the number of those that aren't admins'.
+// tenants returns the number of the namespace's sessions that are not admins.
 func (st *namespaceState) tenants() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -186,15 +187,15 @@ func (st *namespaceState) members() []*Session {
 	return inOrder(list)
 }
 
-// EndFallen closes the sessions of namespaces that may not go on in v: their token or namespace is gone. It looks at
-// no other's, so a change costs as much as the sessions that it concerns.
+// EndFallen closes the sessions whose token or namespace is no longer valid in view v. It checks only the given
+// namespaces, so the cost of a metadata change is proportional to the sessions that it affects.
 func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time) {
 	for i, id := range namespaces {
 		st, ok := e.stats.namespaces.Load(id)
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		e.markForUsage(st.(*namespaceState)) // its limits may be others
+		e.markForUsage(st.(*namespaceState)) // The namespace's limits may have changed.
 		for _, s := range st.(*namespaceState).revokedSessions(v, now.UnixMilli()) {
 			e.log.Debug("session ended: its token or namespace is gone", "session", s.ID)
 			s.Close()
@@ -202,8 +203,8 @@ func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time)
 	}
 }
 
-// EndStale closes every session that has authenticated once the node has not heard from the metadata service for longer than ViewStaleMax: its
-// token may be revoked.
+// EndStale closes all sessions that use a token if the node has not heard from the metadata service for longer than
+// ViewStaleMax. Their tokens may have been revoked in the meantime.
 func (e *Executor) EndStale() {
 	if !e.viewIsStale() {
 		return
@@ -220,7 +221,7 @@ func (e *Executor) EndStale() {
 	}
 }
 
-// viewIsStale says that the node's view may be too old to let a token in.
+// viewIsStale reports whether the node's view of the metadata is too old to trust its tokens.
 func (e *Executor) viewIsStale() bool {
 	return e.limits.ViewStaleMax > 0 && e.node.Facts().ViewAge > e.limits.ViewStaleMax
 }

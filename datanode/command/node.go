@@ -10,219 +10,226 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// Node is what the executor needs of the data node it runs in.
+// Node is the executor's interface to the data node that it runs in.
 type Node interface {
-	// Acquire returns what this node serves now of the group that a namespace is in, or ErrLoading (wrapped with the
-	// reason) before it has a view and data. Namespace 0 is none, and gets the group that this node is in: that is for
-	// sessions that have not authenticated yet, and for what concerns the whole node. Every lease is released once.
+	// Acquire returns a handle on the current store and view of the namespace's group. The caller must release the
+	// handle exactly once. Until the node has a view and data, Acquire returns ErrLoading, wrapped with the reason.
+	// Namespace 0 selects this node's own group, for unauthenticated sessions and node-wide operations.
 	Acquire(namespace uint64) (StoreHandle, error)
-	// WaitApplied returns when this node shows the effects of the entry of that index. No lease is held.
+	// WaitApplied waits until this node has applied the log entry at index. The caller must hold no StoreHandle.
 	WaitApplied(ctx context.Context, index uint64) error
-	// Changed returns what is closed when this node has another view. Take it first, then a lease.
+	// Changed returns a channel that is closed when the node gets a new view. Call it before Acquire, so that no change
+	// is missed.
 	Changed() <-chan struct{}
-	// Forward has the group's primary execute calls, in order, for a session of this replica, and
-	// calls reply once for each. An error means that the calls without a reply may have been executed,
-	// unless it is ErrNotForwarded.
+	// Forward sends calls from a session of this replica to the group's primary, which executes them in order. It calls
+	// reply once for each. After an error other than ErrNotForwarded, the calls without a reply may have been executed.
 	Forward(ctx context.Context, session ForwardOrigin, calls [][][]byte, reply func(ForwardReply)) error
-	// Visit begins a session at the group's primary that belongs to one of this replica's. It asks nobody before the first call.
+	// Visit returns a session on the group's primary for a client of this replica. Nothing is sent before the session's
+	// first call.
 	Visit(session ForwardOrigin) PrimarySession
-	// Namespaces changes the namespaces through the metadata leader, and returns when this node has
-	// applied the change, and every live node has or was named as late. After an error the change may
-	// have been made, unless it is ErrNotForwarded or ErrRevoked.
+	// Namespaces changes a namespace through the metadata leader. It returns when this node has applied the change, and
+	// every other live node has either applied it or is listed as lagging. After an error other than ErrNotForwarded or
+	// ErrRevoked, the change may have been made.
 	Namespaces(ctx context.Context, call NamespaceCall) (NamespaceResult, error)
-	// Publish passes a message on to the other nodes of the group, as well as it can. It keeps nothing of it, and waits
-	// for nobody. A lease may be held.
+	// Publish sends a message to the other nodes of the group, on a best-effort basis. It doesn't block or retain m, so
+	// the caller may hold a StoreHandle.
 	Publish(m *Message)
-	// Acks tells which of the replicas that follow have the entry of an index.
+	// Acks returns how many of the connected replicas have the log entry at index.
 	Acks(index uint64) Acks
-	// Settled returns once an entry is as durable as d says. It needs no lease.
+	// Settled waits until the log entry at index has reached durability level d. The caller needs no StoreHandle.
 	Settled(index uint64, d store.Durability) error
-	// Save makes a save of this node's group. It returns once that has begun, or, if wait is set, once it has ended.
-	// Errors are ErrSaving, and why nothing is saved. No lease is held.
+	// Save saves the data of this node's group. It returns when the save has begun or, if wait is set, when it has
+	// ended. It returns ErrSaving if a save is already in progress. The caller must hold no StoreHandle.
 	Save(ctx context.Context, wait bool) error
-	// Switchover has another node of the group lead, and returns once this one knows, or says why nothing has changed. After an error it may
-	// have, unless that is ErrNotForwarded. No lease is held.
+	// HandOver performs a switchover, which makes another node of the group the primary. It returns when this node
+	// knows of the new primary, or with the reason why the switchover was refused. After an error other than
+	// ErrNotForwarded, the primary may have changed. The caller must hold no StoreHandle.
 	HandOver(ctx context.Context, call Switchover) (refused string, err error)
-	// Saves tells of the node's saves. It may be called while a lease is held.
+	// Saves returns the status of the node's saves. The caller may hold a StoreHandle.
 	Saves() Saves
-	// Facts returns what INFO says about the node. It is called while a lease is held, so it acquires
-	// none and enters no store.
+	// Facts returns the node's status for INFO. Callers hold a StoreHandle, so Facts must not acquire another one or
+	// enter a store.
 	Facts() Facts
 }
 
-// StoreHandle is one generation, entered (store.Enter), with a view that is not older than its data. Both stay
-// readable until Release, which may wait for nothing: nobody waits while holding one.
+// StoreHandle keeps one store open (store.Enter), together with a view of the metadata that is at least as new as the
+// store's data. Both stay readable until Release, which must not block. A caller must release its handle before it
+// waits for a client or a new primary, because a change of the node's role waits for all handles.
 type StoreHandle interface {
 	View() *tenant.View
 	Store() *store.Store
-	// Group returns the record in View of the group whose data this is.
+	// Group returns the view's record of the group that the store belongs to.
 	Group() *atollpb.Group
 	// Primary reports whether this node is the group's primary in View.
 	Primary() bool
-	// Newest returns the node's newest view, which may have come after View.
+	// Newest returns the node's latest view, which may be newer than View.
 	Newest() *tenant.View
 	Release()
 }
 
-// ForwardOrigin is what the primary must know of the session that a call comes from.
+// ForwardOrigin describes to the primary the session that a forwarded call comes from.
 type ForwardOrigin struct {
 	NamespaceID uint64
-	TokenID     string // empty for an unauthenticated session of the default namespace
+	TokenID     string // Empty for an unauthenticated session of the default namespace.
 	DB          int
-	Proto       int // 2 or 3
+	Proto       int // The RESP version, 2 or 3.
 	MinRevision uint64
-	// Probe asks whether the primary would take a write. Its one call has no words, and nothing is executed.
+	// Probe asks whether the primary would accept a write. The request has a single empty call, and nothing is
+	// executed.
 	Probe bool
 	// Client is the rest of the session's state. A replica of an earlier release sends none.
 	Client *atollpb.ForwardClient
-	// SilenceMax ends a call whose primary has shown no sign of life for so long; 0 is no bound. It is not sent.
+	// SilenceMax fails the call if the primary is silent for this long; 0 means no limit. It is not sent to the
+	// primary.
 	SilenceMax time.Duration
 }
 
-// PrimarySession is a replica's session at the primary. It is for one goroutine, but for Unblock.
+// PrimarySession is a session that a replica opens on the primary for one client. Only Unblock may be called
+// concurrently with other methods.
 type PrimarySession interface {
-	// Call has the primary execute calls in order, and returns the reply to the last one. An error means that they may have been
-	// executed, unless it is ErrNotForwarded, or ErrSessionsUnsupported, with which every primary of its release answers.
+	// Call executes calls on the primary in order, and returns the reply to the last one. After an error the calls may
+	// have been executed, unless the error is ErrNotForwarded or ErrSessionsUnsupported. A primary of an older release
+	// always causes the latter.
 	Call(ctx context.Context, calls [][][]byte, o PrimaryCallOptions) (ForwardReply, error)
-	// Unblock ends the waiting of the command under way, with CLIENT UNBLOCK's error or as if its time had run out.
+	// Unblock ends the current blocking command, either with CLIENT UNBLOCK's error or as if it had timed out.
 	Unblock(withError bool)
-	// Close ends the session, and what it watches or waits for.
+	// Close ends the session, including its watches and any blocked command.
 	Close()
 }
 
-// PrimaryCallOptions is what else the primary needs for a call.
+// PrimaryCallOptions are the parameters of PrimarySession.Call.
 type PrimaryCallOptions struct {
 	MinRevision uint64
-	Waited      time.Duration // that the command has already waited for other clients
-	LastWrite   uint64        // the index of the session's last write
-	SilenceMax  time.Duration // as in ForwardOrigin
+	Waited      time.Duration // How long the command has already been blocked in earlier attempts.
+	LastWrite   uint64        // The log index of the session's last write.
+	SilenceMax  time.Duration // See ForwardOrigin.SilenceMax.
 	Client      *atollpb.ForwardClient
 }
 
 // ForwardReply is the primary's answer to one forwarded command.
 type ForwardReply struct {
-	RESP    []byte // in the session's protocol
-	Index   uint64 // of the entry that the command was written in; 0 when it wrote nothing
-	Epoch   uint64 // of the primary
-	Refused string // why nothing was executed; empty when it was
-	// Args are what to ask the next primary instead of a refused command that has waited; nil: the same.
+	RESP    []byte // The reply, encoded in the session's RESP version.
+	Index   uint64 // The log entry that the command wrote or that its reply depends on; 0 for none.
+	Epoch   uint64 // The primary's epoch.
+	Refused string // Why the command was not executed; empty if it was.
+	// Args, if not nil, replace the arguments of a refused blocking command when it is retried on the next primary.
 	Args [][]byte
 	// Outcome is nil if the command was refused, or the primary runs an earlier release.
 	Outcome *atollpb.ForwardOutcome
 }
 
-// NamespaceOp is a change of the namespaces that RESP's NAMESPACE makes, or a tenant's CONFIG SET.
+// NamespaceOp is a kind of change to a namespace, requested by the NAMESPACE command or a tenant's CONFIG SET.
 type NamespaceOp uint8
 
 const (
 	// NamespaceAdd creates a namespace with one read-write token.
 	NamespaceAdd NamespaceOp = iota + 1
-	// NamespaceSet replaces all tokens of a namespace by one.
+	// NamespaceSet replaces all tokens of a namespace with a single new token.
 	NamespaceSet
 	// NamespaceDel deletes a namespace with its data.
 	NamespaceDel
-	// NamespaceNotify sets which events of keys are told in the namespace of ID.
+	// NamespaceNotify sets notify-keyspace-events for the namespace NamespaceCall.ID.
 	NamespaceNotify
 )
 
-// NamespaceCall is one such change.
+// NamespaceCall is a request to change a namespace.
 type NamespaceCall struct {
 	Op        NamespaceOp
 	Name      string
-	TokenHash []byte // of the new token's secret, by tenant.View.HashSecret
-	TokenID   string // that the session has authenticated with, for the audit
-	Client    string // network address
-	// ID and Events are NamespaceNotify's, which needs no name.
+	TokenHash []byte // The hash of the new token's secret, from tenant.View.HashSecret.
+	TokenID   string // The caller's token, for the audit log.
+	Client    string // The caller's network address.
+	// ID and Events are used only by NamespaceNotify, which ignores Name.
 	ID     uint64
 	Events keyevent.Classes
 }
 
-// NamespaceStatus is what became of a NamespaceCall.
+// NamespaceStatus is the outcome of a NamespaceCall.
 type NamespaceStatus uint8
 
 const (
-	// NamespaceOK says that the change was made.
+	// NamespaceOK means that the change was made.
 	NamespaceOK NamespaceStatus = iota
-	// NamespaceExists refuses a name that is taken.
+	// NamespaceExists means that the name is already in use.
 	NamespaceExists
-	// NamespaceTokenExists refuses a secret that is taken.
+	// NamespaceTokenExists means that the token's secret is already in use.
 	NamespaceTokenExists
-	// NamespaceNotFound says that no namespace has the name.
+	// NamespaceNotFound means that no namespace has the name.
 	NamespaceNotFound
-	// NamespaceForbidden refuses to touch the default namespace.
+	// NamespaceForbidden means that the change is not allowed for the default namespace.
 	NamespaceForbidden
-	// NamespaceInvalid refuses a field; the message names it and its bound.
+	// NamespaceInvalid means that a field is invalid. The result's message names the field and its limit.
 	NamespaceInvalid
 )
 
-// NamespaceResult answers a NamespaceCall.
+// NamespaceResult is the response to a NamespaceCall.
 type NamespaceResult struct {
 	Status  NamespaceStatus
 	Message string
-	Lagging []string // registered nodes that had not applied the change in time
+	Lagging []string // The registered nodes that did not apply the change in time.
 }
 
-// Acks is how many replicas have an entry.
+// Acks counts the replicas that have acknowledged a log entry.
 type Acks struct {
-	Primary     bool // else the rest says nothing
+	Primary     bool // This node is the primary. If false, the other fields are meaningless.
 	Written     int
-	Synced      int  // fsynced
-	LocalSynced bool // on this node
-	// Changed is closed when any of it may have changed.
+	Synced      int  // The number of replicas that have fsynced the entry.
+	LocalSynced bool // This node has fsynced the entry.
+	// Changed is closed when any of the other fields may have changed.
 	Changed <-chan struct{}
 }
 
-// Saves is what LASTSAVE and INFO say about a node's saves.
+// Saves is the status of a node's saves, for LASTSAVE and INFO.
 type Saves struct {
 	Busy   bool
-	Began  time.Time     // of the one that is being made
-	Last   time.Time     // when the newest one was made; zero: there is none
-	Index  uint64        // of the last entry in it
-	Failed bool          // the last attempt since the start
-	Took   time.Duration // it took; negative: there was none
+	Began  time.Time     // When the save in progress began.
+	Last   time.Time     // When the newest save was made; zero if there is none.
+	Index  uint64        // The last log entry in the newest save.
+	Failed bool          // The last attempt since the node started has failed.
+	Took   time.Duration // The duration of the last attempt; negative if there was none.
 }
 
 // Switchover is a planned change of the primary.
 type Switchover struct {
-	To      string        // the id of the node that is to lead; empty: whichever has everything
-	Timeout time.Duration // after which it is given up
-	Abort   bool          // gives up the one that is under way instead
-	TokenID string        // that the session has authenticated with, for the audit
-	Client  string        // network address
+	To      string        // The ID of the new primary. If empty, any up-to-date replica is chosen.
+	Timeout time.Duration // How long to try before giving up.
+	Abort   bool          // Cancel the switchover in progress instead of starting one.
+	TokenID string        // The caller's token, for the audit log.
+	Client  string        // The caller's network address.
 }
 
-// Position is a place in the group's log.
+// Position identifies an entry in the group's log.
 type Position struct {
 	History string
 	Epoch   uint64
 	Index   uint64
 }
 
-// Facts are a node's own, for INFO.
+// Facts are a node's status, for INFO.
 type Facts struct {
 	NodeID      string
 	Incarnation string
 	RESPAddr    string
 	ClusterAddr string
-	State       string // serving, syncing, read-only ...
-	Note        string // why, when there is something to say
-	Damaged     bool   // damage was found since the start
+	State       string // For example serving, syncing or read-only.
+	Note        string // An optional explanation of State.
+	Damaged     bool   // Damaged data was found since the node started.
 	// ViewAge is how long ago the node last heard from the metadata service, or started.
 	ViewAge      time.Duration
 	Written      Position
 	SyncedIndex  uint64
 	CommitIndex  uint64
 	AppliedIndex uint64
-	// SourceUp says on a replica whether its stream from the primary is live.
+	// SourceUp reports whether a replica's log stream from the primary is connected.
 	SourceUp bool
-	// Syncing says whether a full sync is under way.
+	// Syncing reports whether a full sync is in progress.
 	Syncing bool
 	// LagSeconds is how long ago a replica last heard from its primary.
 	LagSeconds int64
 	// Followers are the replicas that follow this node.
 	Followers []FollowerFacts
-	// Roster lists the primary, and then the replicas that are connected to it. On a replica it is the last one that a primary has sent, and empty
-	// if that primary runs an earlier release.
+	// Roster lists the primary, followed by the replicas that are connected to it. A replica returns the last list that
+	// it received from a primary, which is empty if that primary runs an earlier release.
 	Roster []*atollpb.RosterEntry
 }
 
@@ -232,5 +239,5 @@ type FollowerFacts struct {
 	RESPAddr     string
 	AppliedIndex uint64
 	LagSeconds   int64
-	Copying      bool // it has no data yet, and takes a copy of all
+	Copying      bool // The replica has no data yet, and is receiving a full copy.
 }

@@ -7,27 +7,28 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// precheck is one condition that a command must meet before it runs. check returns the refusal, empty to
-// let it through. Before any gate, a node without a view or data has refused with LOADING.
+// precheck is one condition that a command must meet before it runs. check returns the error reply, or "" if the
+// command may proceed. A node without a view or data replies with LOADING before any precheck.
 type precheck struct {
 	name  string
 	check func(*candidate) string
 }
 
-// candidate is a command at the gates.
+// candidate is a command that is going through the prechecks.
 type candidate struct {
 	ex               *Executor
 	session          *Session
 	args             [][]byte
-	store            *store.Store // of the run that is planned
+	store            *store.Store // The store that the batch will use.
 	primary          bool
-	writeRefusal     Error    // why the node takes no writes, but for a full disk; empty: it does
-	cmd              *command // set by the first gate
-	forward          bool     // set by the last: this node passes it on
-	inPrimarySession bool     // likewise, in a session at the primary
+	writeRefusal     Error    // The result of storeWriteRefusal; empty if the store accepts writes.
+	cmd              *command // Set by checkKnown.
+	forward          bool     // Set by checkPrimary if the command must be forwarded to the primary.
+	inPrimarySession bool     // Set instead of forward if the command needs a session on the primary.
 }
 
-// storeWriteRefusal says why a store takes no writes, but for a full disk.
+// storeWriteRefusal returns the error for writes to a store that is damaged or has lost its directory, and otherwise
+// "". A full disk is handled elsewhere.
 func storeWriteRefusal(st *store.Store) Error {
 	switch {
 	case st.Lost() != nil:
@@ -38,7 +39,8 @@ func storeWriteRefusal(st *store.Store) Error {
 	return ""
 }
 
-// prechecks returns the gates in their order. The order of the first four is Redis'.
+// prechecks returns the checks in the order in which they run. Unknown commands, arity and authentication are checked
+// in the same order as in Redis.
 func prechecks() []precheck {
 	return []precheck{
 		{"port", checkPort},
@@ -58,7 +60,7 @@ func prechecks() []precheck {
 	}
 }
 
-// runPrechecks sends c through every gate.
+// runPrechecks returns the error reply of the first precheck that c fails, or "" if it passes all of them.
 func (e *Executor) runPrechecks(c *candidate) string {
 	for i := range e.prechecks {
 		if refusal := e.prechecks[i].check(c); refusal != "" {
@@ -68,8 +70,8 @@ func (e *Executor) runPrechecks(c *candidate) string {
 	return ""
 }
 
-// flags are those of the command and those that only this call has: what notes something in rows is a write where the
-// session may write, and the store takes writes.
+// flags returns the command's flags, plus those that depend on this call. A read that also updates stored bookkeeping
+// (FlagNotes) gets FlagWrite if both the session and the store currently allow writes.
 func (c *candidate) flags(st *store.Store) family.Flags {
 	f := c.cmd.Flags
 	if c.cmd.More != nil {
@@ -99,7 +101,7 @@ func checkKnown(c *candidate) string {
 		return ""
 	}
 	container := c.cmd.Name
-	c.cmd = nil // Redis counts no call that it refused of the container
+	c.cmd = nil // Redis doesn't count an unknown subcommand as a rejected call of its parent command.
 	return unknownSubcommand(c.args[1], strings.ToUpper(container))
 }
 
@@ -116,12 +118,12 @@ func checkArity(c *candidate) string {
 
 func checkAuthenticated(c *candidate) string {
 	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
-		return string(c.writeRefusal) // `atoll health` has no token
+		return string(c.writeRefusal) // This lets `atoll health`, which has no token, see the problem.
 	}
 	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
 		return ""
 	}
-	if c.session.Peer.SameHost && c.cmd.Name == writableName { // which `atoll health` asks, too
+	if c.session.Peer.SameHost && c.cmd.Name == writableName { // `atoll health` sends WRITABLE without a token.
 		return ""
 	}
 	return string(errNoAuth)
@@ -160,7 +162,7 @@ func checkPrimary(c *candidate) string {
 	case c.primary || !writes && !blocks || c.cmd.Flags&family.FlagNetwork != 0 && !(blocks && forwards):
 	case !forwards || c.session.multi.running && c.cmd.Flags&family.FlagNetwork == 0:
 		return string(errReadOnly)
-	case c.session.multi.open: // EXEC takes it there
+	case c.session.multi.open: // The command is queued, and EXEC forwards it.
 	case blocks || c.cmd.Flags&family.FlagWatch != 0:
 		c.inPrimarySession = true
 	default:
@@ -169,20 +171,21 @@ func checkPrimary(c *candidate) string {
 	return ""
 }
 
-// checkMembers refuses a write that is to outlive the primary while too few members answer.
+// checkMembers refuses a write to a replicated or durable namespace while too few members of the group are reachable.
 func checkMembers(c *candidate) string {
 	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil {
 		return ""
 	}
 	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites()
 	takes := func() bool { return c.store.Takes(c.session.ns.durability) }
-	if writes && !takes() && c.store.Role() == store.Primary && !takes() { // else the view names this node, and the store has yet to begin: the write waits for that
+	// If the store is not yet the primary, the write waits for the promotion instead.
+	if writes && !takes() && c.store.Role() == store.Primary && !takes() {
 		return string(errNoReplicas)
 	}
 	return ""
 }
 
-// checkImport refuses what clients write while an import has the namespace to itself.
+// checkImport refuses clients' writes while an import has locked the namespace.
 func checkImport(c *candidate) string {
 	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).Held() {
 		return ""
@@ -197,7 +200,8 @@ func noPermission(cmd *command) string {
 	return "NOPERM this user has no permissions to run the '" + cmd.full + "' command"
 }
 
-// unknownCommand is Redis' text: the name and the first arguments, 128 bytes of each part.
+// unknownCommand returns Redis' error for an unknown command. It quotes up to 128 bytes of the name, and about as much
+// of the arguments.
 func unknownCommand(args [][]byte) string {
 	var b strings.Builder
 	b.WriteString("ERR unknown command '" + printable(args[0], 128) + "', with args beginning with: ")

@@ -13,36 +13,40 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A change of the primary.
+// Retrying commands during a change of the primary.
 //
-// While a group changes its primary, by plan or because that has died, nobody takes its writes for a moment. Clients could be told to try again,
-// and many libraries do. But what they do with the error differs, and none of them knows when the moment is over.
+// During a switchover or failover, no node accepts the group's writes for a short time. Clients could be told to try
+// again, and many libraries would. But libraries handle that error differently, and none of them knows when the new
+// primary is ready.
 //
-// So the node that a client is connected to holds the command, and executes it once there is a primary: itself, or another node, to which it passes
-// the command on. What must hold:
+// So the client's node holds the command until there is a primary, and then executes or forwards it. What must hold:
 //
-//   - Only what has certainly not been executed is tried again: a run that the store has refused to commit, a call that the primary has refused or was
-//     never sent. Whatever may have been executed answers MAYBE.
-//   - The commands of a connection keep their order, since its goroutine waits, beside the event loops, and reads nothing meanwhile. That
-//     bounds what is held as well: one batch of each connection, which client-memory counts.
-//   - Nobody waits longer than Limits.HoldTimeout, and not each command anew: once the group has taken no write for so long, errors are answered
-//     at once, until it takes one or has another primary.
-//   - A client that leaves takes what it has sent with it.
+//   - A command is retried only if it was certainly not executed: the store refused to commit its batch, the primary
+//     refused it, or it was never sent. A command that may have been executed gets MAYBE.
+//   - A connection's commands stay in order, because its goroutine waits outside the event loops and reads nothing more
+//     in the meantime. This also limits the held commands to one pipeline per connection, which counts towards
+//     client-memory.
+//   - No command waits longer than Limits.HoldTimeout, and the timeout doesn't restart for each command. Once the group
+//     has refused writes for that long, commands fail at once, until a write succeeds or the primary changes.
+//   - If a client disconnects, its held commands are discarded.
 
-// retryState is what a session remembers between the attempts at one command, mostly of a change of the primary. It is good until the command is answered.
+// retryState is the state that a session keeps between attempts at one command, usually during a change of the primary.
+// It is reset when the command is answered.
 type retryState struct {
-	pending   bool        // nothing has happened: it is to be tried again
-	refusedBy primaryTerm // by whom
-	since     time.Time   // when it was refused first
+	pending   bool        // The last attempt had no effect, and the command must be retried.
+	refusedBy primaryTerm // The primary that refused the last attempt.
+	since     time.Time   // When the command was first refused.
 	backoff   retry.Backoff
-	// blockedSince is since when the command has waited for other clients, and args are its words with what $ stood for then.
+	// blockedSince is when a blocking command began to wait. args are its arguments, with XREAD's $ replaced by the ID
+	// that it stood for at that time.
 	blockedSince time.Time
 	args         [][]byte
-	// scriptFlags are what a script has given up for. Its Script knows that too, but the cache may have lost it before the next attempt.
+	// scriptFlags are the flags that a restarted script turned out to need. The cached Script records them too, but may
+	// be evicted before the next attempt.
 	scriptFlags family.Flags
 }
 
-// primaryTerm is who has the writes of a group, as a view has it.
+// primaryTerm identifies a group's primary and its epoch in a view.
 type primaryTerm struct {
 	primary          string
 	epoch, promotion uint64
@@ -52,15 +56,16 @@ func primaryTermOf(g *atollpb.Group) primaryTerm {
 	return primaryTerm{g.GetPrimary(), g.GetEpoch(), g.GetPromotion().GetRevision()}
 }
 
-// writeOutage is since when a group's writes have been refused.
+// writeOutage tracks for how long the group has been refusing writes.
 type writeOutage struct {
-	active      atomic.Bool // false: they are taken, which is all that most look at
+	active      atomic.Bool // Writes are being refused. Successful writes only read this flag.
 	mu          sync.Mutex
 	at          primaryTerm
 	since, last time.Time
 }
 
-// begin returns since when the leader has refused writes. What nobody has tried for the time of most isn't remembered.
+// begin records a refused write, and returns when the outage began. A new outage begins if the primary has changed, or
+// if no write was attempted for longer than limit.
 func (l *writeOutage) begin(at primaryTerm, now time.Time, limit time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -72,28 +77,29 @@ func (l *writeOutage) begin(at primaryTerm, now time.Time, limit time.Duration) 
 	return l.since
 }
 
-// end notes that a write was taken.
+// end records that a write was accepted.
 func (l *writeOutage) end() {
 	if l.active.Load() {
 		l.active.Store(false)
 	}
 }
 
-// Between two tries on a leader that has refused, unless another one comes first.
+// These bound the backoff between attempts on a primary that has refused a command. A new primary is tried at once.
 const (
 	retryBackoffMin = 10 * time.Millisecond
 	retryBackoffMax = 500 * time.Millisecond
 )
 
-// isPrimaryChange reports whether a run was refused since the group's primary is being changed.
+// isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
 	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrUnheard)
 }
 
-// scheduleRetry notes that a session's command was refused by the leader of g, and reports whether it is to be tried again.
+// scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
+// be retried.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	now, limit, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
-	if s.registry == nil && !s.isInternal { // its own node holds it
+	if s.registry == nil && !s.isInternal { // For a forwarded command, the replica does the waiting.
 		s.retry.pending = true
 		return true
 	}
@@ -107,7 +113,8 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	return true
 }
 
-// retryBatch has a run that was refused tried again, as if it had not been begun. It reports false where its sessions have waited for long enough.
+// retryBatch undoes a refused batch and schedules its commands for a retry. It returns false if any of its sessions has
+// already waited too long.
 func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
 		if !e.scheduleRetry(parts[i].session, handle.Group()) {
@@ -122,13 +129,14 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		s := parts[i].session
 		parts[i].done, s.block.waiting = 0, false
 		if mode := s.tracking.mode(); mode != nil {
-			s.tracking.caching = mode.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
+			s.tracking.caching = mode.optIn // The batch has consumed CLIENT CACHING. Tracking an extra key is harmless.
 		}
 	}
 	return true
 }
 
-// awaitRetry waits, under no lock, until the session's command may be tried again, or has waited for as long as it may.
+// awaitRetry waits until the session's command may be retried, or until HoldTimeout expires. The caller must hold no
+// lock.
 func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	t := &s.retry
 	t.pending = false
@@ -157,7 +165,8 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	s.conn.dropIfGone(ctx)
 }
 
-// canRetry reports whether a refused command may be tried again, and what is closed when this node's own role has changed.
+// canRetry reports whether a refused command may be retried now. again is the end of the backoff. The returned channel
+// is closed when this node's role changes.
 func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan struct{}) {
 	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 	if err != nil {
@@ -171,10 +180,12 @@ func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan
 	return primaryTermOf(handle.Group()) != s.retry.refusedBy || !e.env.Clock().Before(again), other
 }
 
-// promotionWait is how long a new primary has others' commands wait until it leads: the view that makes it one comes first.
+// promotionWait is how long a forwarded command waits on a new primary that doesn't accept writes yet. The view names a
+// node as the primary before its store takes that role.
 const promotionWait = time.Second
 
-// awaitPromotion waits, under no lock, until this node takes the writes that it is to take by its view. It reports false where that isn't to be expected.
+// awaitPromotion waits until this node, which its view names as the primary, accepts writes. It returns false if the
+// node is not the primary, is stepping down, or takes longer than promotionWait. The caller must hold no lock.
 func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
 	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(promotionWait)); ; {
 		viewChanged := e.node.Changed()

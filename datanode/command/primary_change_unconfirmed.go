@@ -10,14 +10,16 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Writes across a new epoch.
+// Writes that are unconfirmed when an epoch ends.
 //
-// A committed write waits, under its lease, for the replicas' acknowledgements and for the primary's right to answer. When the epoch ends, that wait
-// fails with ErrMaybe, because the store changes its role only once all leases are released. But the group may choose the same node again, after a pause or
-// an aborted switchover. The entry is then still in its log, and the new epoch commits it.
+// After its local commit, a write waits for the replicas' acknowledgements and for a valid primary lease, while it
+// holds its store handle. When the epoch ends, that wait fails with ErrMaybe, because the store can only change its
+// role after all handles are released. But the group may choose the same primary again, for example after a pause or an
+// aborted switchover. The entry is then still in the log, and the new epoch commits it.
 //
-// So the reply is held back instead of being replaced by MAYBE. Its session releases the lease and waits for the next epoch. The reply is sent if this
-// node leads that epoch with the same store, the entry is still in the log, and it is as durable as promised. In every other case it is MAYBE.
+// So the session doesn't reply with MAYBE at once. It keeps the reply, releases the handle and waits for the next
+// epoch. It sends the reply if this node is the primary of that epoch with the same store, the entry is still in the
+// log, and the entry reaches the required durability. In every other case it replies with MAYBE.
 
 // pendingEntry is an entry whose epoch has ended before it was acknowledged.
 type pendingEntry struct {
@@ -26,13 +28,15 @@ type pendingEntry struct {
 	level store.Durability
 }
 
-// endedByEpochChange reports whether err comes from the end of the lease's epoch, rather than from replicas that didn't answer in time.
+// endedByEpochChange reports whether err was caused by the end of the handle's epoch, rather than by replicas that
+// didn't answer in time.
 func endedByEpochChange(handle StoreHandle, err error) bool {
 	g := handle.Group()
 	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().Awaited() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
-// survivesEpochChange waits, until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged. The caller holds no lease.
+// survivesEpochChange waits for the epoch after the entry's, at most until deadline. It reports whether the entry may
+// be acknowledged to the client. The caller must hold no store handle.
 func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, deadline time.Time) bool {
 	for {
 		if acknowledged, decided := e.checkPending(p); decided || !e.env.Clock().Before(deadline) {
@@ -44,8 +48,9 @@ func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, dead
 	}
 }
 
-// checkPending decides about an entry, unless the next epoch has yet to begin. It waits for the group under its lease: otherwise the node could step down
-// after the checks, and a former primary's Keeper doesn't hold `async` replies back.
+// checkPending decides whether an entry may be acknowledged. decided is false if the next epoch hasn't begun yet. It
+// holds the store handle while it waits for the replicas. Otherwise the node could step down after the checks, and a
+// former primary doesn't hold back replies with async durability.
 func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 	handle, err := e.node.Acquire(0)
 	if err != nil {
@@ -59,20 +64,22 @@ func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 	case data.Role() != store.Primary:
 		return false, false
 	case data.Applied().Epoch > p.entry.epoch:
-		// The first wait is for the members that a write needs. The second is for the right to answer, which a reply needs that has only read.
+		// The first call waits for the replicas' acknowledgements. The second waits for the primary's lease, which even
+		// a read-only reply needs.
 		return data.Settled(p.entry.index, p.level) == nil && data.Settled(0, store.Async) == nil, true
 	}
-	return false, g.GetEpoch() == p.entry.epoch && !data.Awaited() // the epoch goes on, so the wait has failed for another reason
+	// If the epoch continues, the write's wait failed for another reason.
+	return false, g.GetEpoch() == p.entry.epoch && !data.Awaited()
 }
 
-// recent reports whether the entry's epoch is the group's current one or the one before it. Otherwise another node may have led in between, and what the
-// run has read may have been overwritten before it began.
+// recent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
+// have been the primary in between, and the batch may have read data that was already overwritten.
 func (w logPosition) recent(g *atollpb.Group) bool {
 	epochs := g.GetEpochs()
 	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
 }
 
-// servedReplySurvives is survives for the entry in which another session's run has served a blocked command.
+// servedReplySurvives calls survivesEpochChange for a blocked command that another session's batch has served.
 func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
 	p := pendingEntry{s.ns.store, w.entry, s.ns.durability}
@@ -80,15 +87,16 @@ func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	return e.survivesEpochChange(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
 
-// unconfirmedBatch is a run of one session whose replies wait for the next epoch.
+// unconfirmedBatch is a single session's batch whose replies are held back until the next epoch.
 type unconfirmedBatch struct {
 	pendingEntry
 	part  batchPart
-	multi transaction // what a failed transaction has to take back
+	multi transaction // The session state to roll back if the batch is a transaction and fails.
 }
 
-// deferUnconfirmed reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveUnconfirmed.
-// A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
+// deferUnconfirmed reports whether a batch that failed with err should be treated as committed for now. If so, the
+// caller must call resolveUnconfirmed after it has released the handle. A command that stays blocked is excluded: it
+// has no reply yet, and MAYBE would take the place of its later reply.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
 	if sc != &s.scratch || s.block.waiting && s.block.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
@@ -101,7 +109,8 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 	return true
 }
 
-// resolveUnconfirmed replaces the replies of the session's last run with MAYBE, if that is in doubt and its entry doesn't survive. No lease is held.
+// resolveUnconfirmed waits for the outcome of the session's unconfirmed batch, if there is one, and replaces its
+// replies with MAYBE unless its entry survives. The caller must hold no store handle.
 func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
 	d := s.unconfirmed
 	if d == nil {

@@ -9,39 +9,43 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Messages that tell of a write.
+// Messages that announce a write.
 //
-// A run shows its rows at once, and its replies wait until the group keeps what they rest on (store.Keeper). Events of keys, and what a transaction or a script
-// publishes, would tell of the write before that: whoever acts on them would act on something that a failover may undo. So they wait, too, and no run and no
-// connection waits for them.
+// A batch's writes are visible on the primary at once, but its replies wait until the group has committed the log entry
+// that they depend on. Keyspace events, and messages published by a transaction or script, must wait too. Otherwise a
+// subscriber could act on a write that a failover then undoes. These messages wait in a queue, so they delay neither
+// the batch nor the connection.
 //
-// They are queued under the run's locks, and so come in the order of the writes. The entries of one durability are kept in the order of the log, so one queue for
-// each holds nobody up for long: whatever stands before a message is kept sooner. What is never kept, as far as this node learns, is told to nobody.
+// Messages are queued under the batch's locks, so they are in the order of the writes. There is one queue for each
+// durability level. Entries reach a level in log order, so a message is not held up for long by those ahead of it. A
+// message is dropped if this node can't confirm that its entry was committed.
 //
-// Invalidations of tracked keys don't wait. They say only that a value may be old, and whoever reads it again waits for what the new one rests on. If they came
-// later, a client could read from its cache what another client knows to be overwritten.
+// Invalidations for client-side caching don't wait. They only say that a value may be stale, and a client that reads
+// the key again waits for the new value's commit. If they were delayed, a client could read a value from its cache that
+// another client knows to be overwritten.
 
-// commitPoint is what a run's messages rest on. The zero basis is nothing.
+// commitPoint is the log entry that a batch's messages wait for, and the durability level that it must reach. With the
+// zero value, messages don't wait.
 type commitPoint struct {
 	store *store.Store
 	index uint64
 	level store.Durability
 }
 
-// needsReplicas reports whether the write has to outlive the primary.
+// needsReplicas reports whether the write must be acknowledged by replicas.
 func (b commitPoint) needsReplicas() bool { return b.store != nil && b.level >= store.Replicated }
 
-// delayedMessage is a message that waits for its basis.
+// delayedMessage is a message that waits for its commitPoint.
 type delayedMessage struct {
 	commitPoint
 	*Message
-	memory *budget.Account // that it is charged to
+	memory *budget.Account // The account that the message is charged to.
 }
 
-// size is what a message takes while it waits, in bytes.
+// size returns the memory that a queued message takes, in bytes.
 func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + delayedMessageOverhead }
 
-// clone returns the message in memory of its own.
+// clone returns a deep copy of the message.
 func (m *Message) clone() *Message {
 	own := *m
 	own.Channel, own.Payload = bytes.Clone(m.Channel), bytes.Clone(m.Payload)
@@ -50,18 +54,19 @@ func (m *Message) clone() *Message {
 
 const (
 	delayedMessageOverhead = 128
-	delayedBytesMax        = 16 << 20 // of one namespace in a queue; what comes beyond is dropped, as it is for a slow subscriber
+	delayedBytesMax        = 16 << 20 // Per namespace and queue. Further messages are dropped.
 )
 
-// publishQueue is a queue of news.
+// publishQueue is a FIFO queue of messages that wait for their writes to be committed.
 type publishQueue struct {
 	mu      sync.Mutex
 	waiting []delayedMessage
-	bytes   map[uint64]int // by namespace
-	ready   chan struct{}  // holds one
+	bytes   map[uint64]int // The size of the waiting messages, by namespace ID.
+	ready   chan struct{}  // Signals that messages were added.
 }
 
-// publishAfterCommit publishes a message once its basis is settled. It keeps nothing of the message, and waits for nobody.
+// publishAfterCommit publishes m once the entry b has reached its durability level. It doesn't block, and copies m if
+// it has to queue it.
 func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 	if !b.needsReplicas() {
 		e.Publish(m)
@@ -94,7 +99,7 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 	}
 }
 
-// TellKept publishes what has waited for the group to keep a write, until ctx ends.
+// TellKept publishes queued messages as the group commits their writes. It runs until ctx ends.
 func (e *Executor) TellKept(ctx context.Context) {
 	var all sync.WaitGroup
 	for i := range e.publishQueues {
@@ -113,7 +118,8 @@ func (e *Executor) TellKept(ctx context.Context) {
 	all.Wait()
 }
 
-// publishNext publishes the first message, and reports whether there was one. Until then the message stays in the queue, so that none overtakes it.
+// publishNext waits for the first message's commit and publishes the message. It returns false if the queue is empty.
+// The message stays in the queue until it is published, so that later messages can't overtake it.
 func (q *publishQueue) publishNext(e *Executor) bool {
 	q.mu.Lock()
 	if len(q.waiting) == 0 {
