@@ -57,6 +57,8 @@ type tracking struct {
 	prefixes map[string]map[*tracker]struct{} // of BCAST
 	lengths  []int                            // of the prefixes, ascending
 	ofLength map[int]int                      // how many prefixes have each of these lengths
+
+	expiredMu sync.Mutex // See invalidateExpired. It is locked before mu.
 }
 
 // tracker is a session that tracks, or did, in one namespace.
@@ -270,13 +272,13 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 		ch.report.record(sc, c, cmd)
 	}
 	if (len(ch.list) > 0 || ch.all) && s.ns.state.tracking.sessions.Load() > 0 {
-		by := s
-		if c.Flags&family.FlagWrite == 0 { // it has only found out
-			by = nil
-		}
-		e.invalidateChanges(s.ns.state, ch, by)
-		if by == nil && c.waiter == nil && !s.script.running && s.tracking.tracker.Load() != nil {
-			s.tracking.expiredPushes = s.Pushes().count()
+		if c.Flags&family.FlagWrite != 0 {
+			e.invalidateChanges(s.ns.state, ch, s)
+		} else {
+			e.invalidateExpired(s.ns.state, ch)
+			if c.waiter == nil && !s.script.running && s.tracking.tracker.Load() != nil {
+				s.tracking.expiredPushes = s.Pushes().count()
+			}
 		}
 	}
 	if cmd.readsKeys() && s.tracking.mode().remembers(s.tracking.caching) {

@@ -216,3 +216,12 @@ func (e *Executor) redirectBroke(t *tracker, mode *trackingMode) {
 		}
 	}
 }
+
+// invalidateExpired sends the invalidations for keys that a read has found expired. Reads share their key locks, so
+// several can find the same key at once, and only the first still finds its readers in the table. The mutex makes the
+// others wait until the first has queued the invalidations, so that none of them replies before its own is queued.
+func (e *Executor) invalidateExpired(st *namespaceState, ch *changes) {
+	st.tracking.expiredMu.Lock()
+	defer st.tracking.expiredMu.Unlock()
+	e.invalidateChanges(st, ch, nil)
+}
