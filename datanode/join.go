@@ -14,7 +14,7 @@ import (
 func (n *Node) registration() *membership.Registration {
 	return &membership.Registration{
 		Identity: n.identity, Client: n.meta, Views: n.views, ClusterAddr: n.cfg.ClusterAddr, Request: n.joinRequest,
-		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.member.Enlisted,
+		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.member.Enlisted, TimeoutScale: n.cfg.TimeoutScale,
 	}
 }
 

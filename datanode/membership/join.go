@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -35,7 +36,9 @@ type Registration struct {
 	Enlisted func(*tenant.View) bool
 	// KeepJoining makes Arrive retry after a refusal instead of returning it.
 	KeepJoining bool
-	Log         *slog.Logger
+	// TimeoutScale multiplies idInUseTimeout, which must outlast the time for which a stopped node counts as live.
+	TimeoutScale rpc.TimeoutScale
+	Log          *slog.Logger
 }
 
 // Join makes one attempt to join. It doesn't store the response.
@@ -63,7 +66,7 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 		} else if inUse.IsZero() {
 			inUse = time.Now()
 		}
-		no := Refused(err) || taken && time.Since(inUse) > idInUseTimeout
+		no := Refused(err) || taken && time.Since(inUse) > r.TimeoutScale.Of(idInUseTimeout)
 		switch {
 		case err == nil:
 			if err := r.Identity.NoteJoined(reply); err != nil {
