@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
 )
 
 // FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
@@ -12,4 +14,15 @@ import (
 func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (FetchedBackup, error) {
 	got, err := (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
 	return got.FetchedBackup, cmp.Or(err, got.Broken)
+}
+
+// SyncLog fsyncs the whole log.
+//
+// Deprecated: Use Settled.
+func (n *Node) SyncLog() error {
+	s := n.member.Store()
+	if s == nil {
+		return command.ErrLoading
+	}
+	return s.SyncLog()
 }

@@ -1,7 +1,5 @@
 package datatype
 
-// Looks is the former name of Lookups.
-//
 // Deprecated: Use Lookups.
 //
 //go:fix inline

@@ -1,7 +1,5 @@
 package replog
 
-// Turn is the former name of EpochStart.
-//
 // Deprecated: Use EpochStart.
 //
 //go:fix inline
