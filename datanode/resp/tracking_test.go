@@ -94,3 +94,35 @@ func cacherSteps(rng *rand.Rand, last *atomic.Int64, most int) (steps [][]string
 	}
 	return steps
 }
+
+// Reads share their locks, so several can find the same key expired at once. Each client must get the invalidation
+// before its own nil reply, even if another client's read is the one that sends it.
+func TestConcurrentReadsOfExpiredKey(t *testing.T) {
+	r := start(t, true, Limits{})
+	writer := r.dial(t)
+	cachers := make([]*compare.Cacher, 32)
+	for i := range cachers {
+		var err error
+		if cachers[i], err = compare.NewCacher(r.dial(t).Conn); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for round := 0; round < sizetest.Pick(t, 30, 1000) && !t.Failed(); round++ {
+		writer.say("SET k v PX 3\r\n", 1)
+		var all sync.WaitGroup
+		for _, c := range cachers {
+			all.Go(func() {
+				for expired := false; !expired; {
+					// SELECT keeps the connection on its own goroutine. A loop would put all the reads into one batch.
+					replies, err := c.Do([]string{"SELECT", "0"}, []string{"GET", "k"})
+					if err != nil {
+						t.Errorf("round %d: %v", round, err)
+						return
+					}
+					expired = replies[1].Kind == '_'
+				}
+			})
+		}
+		all.Wait()
+	}
+}
