@@ -2,7 +2,7 @@ package family
 
 import "slices"
 
-// Specs returns the specs of every data family.
+// Specs returns the specs of all data commands.
 func Specs() []Spec {
 	return slices.Concat(
 		Group("string", stringSpecs()),
@@ -31,7 +31,7 @@ func Specs() []Spec {
 	)
 }
 
-// Group gives the specs of one family what they have in common.
+// Group sets the COMMAND DOCS group of the specs and their subcommands, gives them ScopeTenant, and returns specs.
 func Group(group string, specs []Spec) []Spec {
 	for i := range specs {
 		specs[i].Group, specs[i].Scope = group, ScopeTenant
@@ -46,16 +46,17 @@ func Group(group string, specs []Spec) []Spec {
 const (
 	flagsRead      = FlagReadOnly
 	flagsReadFast  = FlagReadOnly | FlagFast | FlagShort
-	flagsReadWalk  = FlagReadOnly | FlagFast // in Redis, where it doesn't walk
+	flagsReadWalk  = FlagReadOnly | FlagFast // Fast in Redis, but may scan many rows here.
 	flagsWrite     = FlagWrite
 	flagsWriteFast = FlagWrite | FlagFast | FlagShort
-	flagsWriteMany = FlagWrite | FlagFast // in Redis; a count says how many rows it takes
+	flagsWriteMany = FlagWrite | FlagFast // Fast in Redis, but a count argument can make it touch many rows.
 	flagsGrow      = FlagWrite | FlagDenyOOM
 	flagsGrowFast  = FlagWrite | FlagDenyOOM | FlagFast | FlagShort
 	flagsGrowShort = FlagWrite | FlagDenyOOM | FlagShort
 )
 
-// shortWithoutCount is the More of a command that takes one element unless a count says how many.
+// shortWithoutCount is the Spec.More function of a command that handles one element unless it is given a count. Only
+// the call without a count gets FlagShort.
 func shortWithoutCount(args [][]byte) Flags {
 	if len(args) == 2 {
 		return FlagShort

@@ -22,7 +22,8 @@ const (
 	errBit       = Error("ERR bit is not an integer or out of range")
 )
 
-// bitOffset reads an offset; where a field's width is given, #n is the n-th field. ok is false when it is none.
+// bitOffset parses a bit offset. If width is positive, the form #n means the offset of the n-th field of that width. ok
+// is false if the offset is invalid.
 func bitOffset(arg []byte, width int64) (offset int64, ok bool) {
 	times := int64(1)
 	if width > 0 && len(arg) > 0 && arg[0] == '#' {
@@ -64,7 +65,8 @@ func setbitCommand(c *Ctx, w *dataCall) {
 	c.replyInt(int64(old), err)
 }
 
-// grown is how many bytes more a string takes at most that gets that length by zero bytes, when so many fields are written.
+// grown returns an upper bound for the bytes that a string gains if it is zero-padded to length and the given number of
+// bit fields is written.
 func grown(tx *store.Tx, db int, key []byte, length, fields int64) (keys, bytes int64) {
 	row, _ := tx.Get(tx.DB(db), key)
 	return 0, datatype.Padding(key, &row, length, fields)
@@ -78,14 +80,14 @@ func setbitUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return grown(tx, db, args[1], offset/8+1, 1)
 }
 
-// bitRange is the part of a string that BITCOUNT and BITPOS look at.
+// bitRange is the range argument of BITCOUNT and BITPOS.
 type bitRange struct {
 	start, end int64
-	bits       bool // they count bits, else bytes
+	bits       bool // start and end are bit offsets rather than byte offsets.
 }
 
-// parseRange reads the range at an argument, which is all of the string where none is given, or answers with the error. An end is
-// read behind the unit, as in Redis.
+// parseRange parses the range that starts at Args[at], or replies with an error. The default is the whole string. As in
+// Redis, the unit is checked before the end.
 func (c *Ctx) parseRange(at int) (r bitRange, ok bool) {
 	r.end = -1
 	n := len(c.Args) - at
@@ -109,7 +111,7 @@ func (c *Ctx) parseRange(at int) (r bitRange, ok bool) {
 	return r, true
 }
 
-// unit reads BIT or BYTE, if it is there.
+// unit parses the optional BIT or BYTE argument, or replies with an error.
 func (r *bitRange) unit(c *Ctx, at int) bool {
 	r.bits = at < len(c.Args) && is(c.Args[at], "BIT")
 	if at < len(c.Args) && !r.bits && !is(c.Args[at], "BYTE") {
@@ -119,8 +121,8 @@ func (r *bitRange) unit(c *Ctx, at int) bool {
 	return true
 }
 
-// within returns the first and the last bit of the range in a string of n bytes; the first is behind the last if there
-// are none.
+// within returns the first and the last bit of the range in a string of n bytes. If the range is empty, first is
+// greater than last.
 func (r *bitRange) within(n int64) (first, last int64) {
 	unit := int64(8)
 	if r.bits {
@@ -179,7 +181,7 @@ func bitposCommand(c *Ctx, w *dataCall) {
 	case err != nil:
 		c.Fail(err)
 		return
-	case !ok: // all zeros, as far as one looks
+	case !ok: // A missing key counts as an endless string of zero bits.
 		c.Out.Int(-bit)
 		return
 	}
@@ -187,7 +189,7 @@ func bitposCommand(c *Ctx, w *dataCall) {
 	at := int64(-1)
 	if first <= last {
 		at = w.FindBit(c.Args[1], &row, byte(bit), first, last)
-		if at < 0 && bit == 0 && len(c.Args) < 5 { // the string goes on with zeros
+		if at < 0 && bit == 0 && len(c.Args) < 5 { // Without an explicit end, the string counts as padded with zeros.
 			at = last + 1
 		}
 	}
@@ -237,10 +239,10 @@ func bitopCommand(c *Ctx, w *dataCall) {
 		key := string(c.Args[3+i])
 		n := uses[key]
 		delete(uses, key)
-		if n == 0 || is(c.Args[1], "XOR") && n%2 == 0 { // it came before, or takes itself away
+		if n == 0 || is(c.Args[1], "XOR") && n%2 == 0 { // The key was already handled, or cancels itself out in an XOR.
 			continue
 		}
-		if c.Client.Gone() { // others may wait for what this holds
+		if c.Client.Gone() { // Give up, because other clients may be waiting for the locks.
 			c.Fail(errGone)
 			return
 		}
@@ -252,7 +254,7 @@ func bitopCommand(c *Ctx, w *dataCall) {
 			combine(result[at:at+len(part)], part)
 			at += len(part)
 		}
-		if is(c.Args[1], "AND") { // what is behind the source's end is zero
+		if is(c.Args[1], "AND") { // A shorter source counts as padded with zeros.
 			clear(result[at:])
 		}
 	}
@@ -263,7 +265,8 @@ func bitopCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(length)
 }
 
-// bitOperation returns what changes a part of a result by that of a source; nil if there is none of that name.
+// bitOperation returns the function that combines a piece of a source into the result of BITOP, or nil for an unknown
+// operation.
 func bitOperation(name []byte) (operation func(result, source []byte), not bool) {
 	switch {
 	case is(name, "AND"):
@@ -294,16 +297,16 @@ func bitOperation(name []byte) (operation func(result, source []byte), not bool)
 	return nil, false
 }
 
-// fieldCall is one of the calls of BITFIELD.
+// fieldCall is one GET, SET or INCRBY operation of BITFIELD.
 type fieldCall struct {
 	field    datatype.BitField
-	get, set bool // else it increments
+	get, set bool // If both are false, the operation is INCRBY.
 	operand  int64
 	overflow datatype.Overflow
 }
 
-// parseFields reads the calls, and returns how long the string has to be for what they write, 0 if they don't; code is
-// the error, or empty.
+// parseFields parses the operations of BITFIELD. length is the string length that their writes need, or 0 if they only
+// read. code is the error reply, or "".
 func parseFields(args [][]byte, readOnly bool) (calls []fieldCall, length int64, code Error) {
 	overflow := datatype.OverflowWrap
 	for i := 2; i < len(args); {
@@ -353,7 +356,7 @@ func parseFields(args [][]byte, readOnly bool) (calls []fieldCall, length int64,
 	return calls, length, ""
 }
 
-// fieldType reads i or u and the number of bits.
+// fieldType parses a bit field's type, such as i8 or u16.
 func fieldType(arg []byte) (f datatype.BitField, ok bool) {
 	if len(arg) < 2 || arg[0] != 'i' && arg[0] != 'u' {
 		return f, false
@@ -379,7 +382,7 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	key, space := c.Args[1], w.Space
-	if length == 0 { // nothing is written
+	if length == 0 { // The call only reads.
 		space = w.reading(c)
 	}
 	row, _, err := space.StringRow(key)
@@ -389,7 +392,7 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	}
 	space = w.uncounted()
 	if !c.Out.fits(len(calls) * headerBytesMax) {
-		return // before anything is written
+		return // The reply won't fit, so stop before anything is written.
 	}
 	longer, err := space.GrowString(key, length)
 	if err != nil {
@@ -399,13 +402,13 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	if longer {
 		row, _, _ = space.StringRow(key)
 	}
-	var edit datatype.StringEdit // of all of a string that lies in one row, or of what one field touches
+	var edit datatype.StringEdit // Covers the whole string if it is stored in one row, and otherwise one field's bytes.
 	whole := length > 0 && !row.Spread
 	if whole {
 		edit, _ = space.EditString(key, 0, datatype.StringLen(&row))
 	}
 	c.Out.Array(len(calls))
-	anyChanged, told := false, false // told: as in Redis also of changes that take each other back
+	anyChanged, told := false, false // As in Redis, changes that cancel each other still cause a keyspace event (told).
 	for i := range calls {
 		if !whole {
 			f := &calls[i].field
@@ -433,7 +436,8 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// call returns what one call answers, and whether it has changed the field; ok is false where it overflows and fails.
+// call applies the operation to value, and returns its reply and whether it changed the field. ok is false if it
+// overflows under OVERFLOW FAIL.
 func (f *fieldCall) call(value []byte) (n int64, changed, ok bool) {
 	old := f.field.Get(value)
 	if f.get {
@@ -453,7 +457,7 @@ func (f *fieldCall) call(value []byte) (n int64, changed, ok bool) {
 	return n, changed, ok
 }
 
-// bitfieldUses says what BITFIELD does with its key.
+// bitfieldUses returns the key flags of a BITFIELD call for COMMAND GETKEYSANDFLAGS.
 func bitfieldUses(args [][]byte) string {
 	if _, length, refusal := parseFields(args, false); refusal == "" && length == 0 {
 		return "RO access"

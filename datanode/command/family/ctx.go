@@ -9,78 +9,81 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Ctx is all that one call of a data command has to work with. It is good until Run returns. Nothing in it leads to a session, a lease or
-// another namespace: what a command needs of its client it asks of Client.
+// Ctx is the context of one call of a data command, and is valid until Spec.Run returns. It deliberately gives no
+// access to the session, the store or another namespace. A command reaches its client only through the Client
+// interface.
 type Ctx struct {
-	// Args are the command's words, Args[0] its name as it was sent. They must not be changed or kept.
+	// Args are the command's arguments. Args[0] is its name as the client sent it. They must not be modified or
+	// retained.
 	Args [][]byte
-	// Tx is the run's transaction in the client's namespace.
+	// Tx is the store transaction of the command's batch, in the client's namespace.
 	Tx *store.Tx
-	// Database is the number of the client's database, and DB that database in the transaction.
+	// Database is the number of the database that the client has selected, and DB is that database in Tx.
 	Database int
 	DB       store.DB
 	Out      *Reply
 	Client   Client
 	Env      *Env
-	// Spec is the called command's, and Flags are the call's, which may have more.
+	// Spec describes the command. Flags are the spec's flags plus those that depend on this call's arguments.
 	Spec  *Spec
 	Flags Flags
-	// Bounded says that the namespace has limits, and Longest how long a write may make a string; 0: as long as Redis allows.
+	// Bounded is true if the namespace has limits. Longest is the maximum length of a string after a write, in bytes,
+	// or 0 if only Redis' limit applies.
 	Bounded bool
 	Longest int64
 
-	// Scripted says that a script calls the command.
+	// Scripted is true if a script calls the command.
 	Scripted bool
-	// Waited says that the command has waited already: then a key of another type is none that it waits for.
+	// Waited is true if the command has already been blocked. It then skips keys of the wrong type instead of failing.
 	Waited bool
-	// Served says that another client's run calls the command, since it has written ServedKey, the only key that the command may
-	// look at.
+	// Served is true if the command is blocked, and is being called by another client's batch that has written
+	// ServedKey. The command may then read no other source key.
 	Served    bool
 	ServedKey string
 
-	// Looks counts what all of the run's commands look up.
+	// Looks counts the keyspace hits and misses of all commands of the batch.
 	Looks datatype.Looks
-	// Events notes what the run does to keys; nil: the namespace has nobody told of it.
+	// Events collects the batch's keyspace events. It is nil if the namespace has notifications off.
 	Events *datatype.Events
-	// Limited counts what was refused for a limit of the namespace.
+	// Limited counts the operations that a limit of the namespace has refused.
 	Limited int
 }
 
-// Client is what a data command may ask about its own client and namespace, and have them do.
+// Client is a data command's interface to its own client and namespace.
 type Client interface {
-	// Block has the client wait, for a command that has found nothing, and has written neither rows nor a reply. In a transaction
-	// nobody waits.
+	// Block blocks the client after the command has found nothing. The command must have written neither rows nor a
+	// reply. Inside MULTI, Block calls On.None instead.
 	Block(On)
-	// Gone reports whether the connection has ended: a long command gives up.
+	// Gone reports whether the connection has been closed, in which case a long command should give up.
 	Gone() bool
-	// Cursors are those of the namespace's scans.
+	// Cursors returns the namespace's table of scan cursors.
 	Cursors() *Cursors
-	// Room returns how many bytes a namespace that has limits may still take.
+	// Room returns how many more bytes the namespace may store. It is only for a namespace with limits.
 	Room() int64
-	// RefuseName returns why a namespace that has limits can't take a name of that length, or nothing.
+	// RefuseName returns the error reply if the namespace's limits don't allow a name of this length, and otherwise "".
 	RefuseName(name []byte) Error
-	// ReplyBytes is how much all clients' replies may take together.
+	// ReplyBytes returns the limit on the total size of all clients' buffers.
 	ReplyBytes() int64
 }
 
-// On is what a command waits for.
+// On describes the keys that a blocking command waits for.
 type On struct {
 	Keys [][]byte
-	// Also are keys that the command writes beside those.
+	// Also lists the other keys that the command writes, such as BLMOVE's destination.
 	Also    [][]byte
 	Type    store.Type
-	Timeout time.Duration // 0: without end
-	None    func(*Reply)  // answers in a transaction, where nobody waits
-	Args    [][]byte      // for the next attempts; nil: the command's own
-	// Gone: an attempt makes sense where the key is gone or of another type, too.
+	Timeout time.Duration // Zero means no timeout.
+	None    func(*Reply)  // Writes the reply for "nothing found" inside MULTI, where no command blocks.
+	Args    [][]byte      // The arguments for later attempts, or nil to reuse the command's own.
+	// Gone is true if the command must also be retried when a key is deleted or changes its type, as XREADGROUP must.
 	Gone bool
 }
 
-// mayRead reports whether a blocking command may look at a key: at any of its own, or, when it is served by another's run, at
-// the one that was written.
+// mayRead reports whether a blocking command may read one of its keys. When another client's batch serves the command,
+// only the key that this batch wrote is locked and may be read.
 func (c *Ctx) mayRead(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
 
-// seconds reads a timeout in seconds, or writes Redis' refusal. It is rounded up to milliseconds.
+// seconds parses a timeout in seconds and rounds it up to milliseconds, or replies with Redis' error.
 func (c *Ctx) seconds(b []byte) (time.Duration, bool) {
 	f, ok := datatype.ParseFloat(b)
 	switch ms := math.Ceil(f * 1000); {
@@ -96,12 +99,13 @@ func (c *Ctx) seconds(b []byte) (time.Duration, bool) {
 	return 0, false
 }
 
-// milliseconds is so long a time, or the longest that there is.
+// milliseconds converts ms to a Duration, and saturates instead of overflowing.
 func milliseconds(ms int64) time.Duration {
 	return time.Duration(min(ms, math.MaxInt64/int64(time.Millisecond))) * time.Millisecond
 }
 
-// Fail writes err as the command's only reply. What the command wrote to the transaction before stays: look first, then write.
+// Fail writes err as the command's reply. It doesn't undo the command's earlier writes, so a command must make all its
+// checks before it writes.
 func (c *Ctx) Fail(err error) {
 	if errors.Is(err, datatype.ErrTooLongHere) {
 		c.Limited++
@@ -109,15 +113,15 @@ func (c *Ctx) Fail(err error) {
 	c.Out.Error(ErrorText(err))
 }
 
-// fail answers with a fixed error.
+// fail replies with a constant error.
 func (c *Ctx) fail(e Error) { c.Out.Error(string(e)) }
 
-// failArity answers that the number of arguments is wrong, where the spec's arity can't tell.
+// failArity replies that the number of arguments is wrong, for the cases that the spec's arity doesn't catch.
 func (c *Ctx) failArity() {
 	c.Out.Error("ERR wrong number of arguments for '" + c.Spec.Name + "' command")
 }
 
-// integer reads an argument that must be a 64-bit integer, or answers with the error.
+// integer parses Args[i] as a 64-bit integer, or replies with an error.
 func (c *Ctx) integer(i int) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[i])
 	if !ok {

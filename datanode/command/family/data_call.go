@@ -9,25 +9,26 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// Env is what the data commands share. The zero value is ready.
+// Env holds the configuration and the memory pool that all data commands share. The zero value is ready to use.
 type Env struct {
-	// Limits say how long a collection stays one packed row; zero is datatype.DefaultLimits.
+	// Limits are the sizes up to which a collection is stored in a single row. The zero value means
+	// datatype.DefaultLimits.
 	Limits datatype.Limits
-	// Random returns a number below n, for the commands that pick; nil is math/rand/v2's.
+	// Random returns a random number in [0, n), for commands such as SPOP. If it is nil, math/rand/v2 is used.
 	Random func(n int64) int64
 
-	calls sync.Pool // of *work
+	calls sync.Pool // The elements are *dataCall.
 }
 
-// dataCall is what one data command has to work with besides its Ctx: the types, on the session's database,
-// and memory that was used before.
+// dataCall is the pooled working state of one data command: access to the data types in the client's database, and
+// reusable buffers.
 type dataCall struct {
 	datatype.Space
 	buffers datatype.Buffers
 	found   stringList
 }
 
-// stringList are strings that were collected before their number is known.
+// stringList collects strings for a reply whose length isn't known in advance.
 type stringList struct {
 	bytes []byte
 	ends  []int
@@ -48,21 +49,22 @@ func (w *stringList) at(i int) []byte {
 	return w.bytes[from:w.ends[i]]
 }
 
-// wordBytes is what a command needs for each string that it collects: its end, and perhaps a score and a place in an order.
+// wordBytes is the memory that a command needs per collected string: its end offset, and possibly a score and a sort
+// index.
 const wordBytes = 24
 
-// collect adds a string to what w has found, and reports whether a reply of it can still be sent. If not,
-// the connection ends at its output limit, and nothing more need be looked for.
+// collect appends a string to w.found, and reports whether a reply with all collected strings is still within the
+// output limit. If not, the connection will be closed, and the command should stop.
 func (c *Ctx) collect(w *dataCall, b []byte) bool {
 	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
 		size := len(f.bytes) + len(b) + wordBytes*f.len()
-		w.Tx.Hold(size + size/4) // append grows large slices by a quarter
+		w.Tx.Hold(size + size/4) // append grows a large slice by a quarter.
 	}
 	w.found.add(b)
 	return c.Out.fits(len(w.found.bytes) + bulkOverhead*w.found.len())
 }
 
-// stringListRetainBytes bounds what a words keeps for the next command.
+// stringListRetainBytes is the largest capacity that a stringList retains for the next command.
 const stringListRetainBytes = 64 << 10
 
 func (w *stringList) reset() {
@@ -73,7 +75,7 @@ func (w *stringList) reset() {
 	w.bytes, w.ends = w.bytes[:0], w.ends[:0]
 }
 
-// onData makes a command function out of one that works on rows.
+// onData adapts a function that needs a dataCall to the signature of Spec.Run.
 func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	return func(c *Ctx) {
 		env := c.Env
@@ -93,21 +95,23 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	}
 }
 
-// reading is the space of a command that also writes, for a key that it looks up to answer with.
+// reading returns a Space whose lookups count as keyspace hits and misses. A write command uses it for the keys that it
+// reads.
 func (w *dataCall) reading(c *Ctx) datatype.Space {
 	s := w.Space
 	s.Looks = &c.Looks
 	return s
 }
 
-// uncounted returns the space in which a command looks again at keys that it has looked up.
+// uncounted returns a Space whose lookups don't count as hits or misses, for keys that the command has already looked
+// up.
 func (w *dataCall) uncounted() datatype.Space {
 	s := w.Space
 	s.Looks = nil
 	return s
 }
 
-// Packing returns how long a collection stays one packed row.
+// Packing returns the sizes up to which a collection is stored in a single row.
 func (e *Env) Packing() *datatype.Limits {
 	if e.Limits == (datatype.Limits{}) {
 		return &datatype.DefaultLimits
@@ -115,7 +119,7 @@ func (e *Env) Packing() *datatype.Limits {
 	return &e.Limits
 }
 
-// random returns a number below n, which is positive.
+// random returns a random number in [0, n). n must be positive.
 func (e *Env) random(n int64) int64 {
 	if e.Random != nil {
 		return e.Random(n)
@@ -123,17 +127,17 @@ func (e *Env) random(n int64) int64 {
 	return rand.Int64N(n)
 }
 
-// allocate returns a slice of n elements, and charges it to the run first.
+// allocate charges a slice of n elements to the transaction's memory budget, and then allocates it.
 func allocate[T any](c *Ctx, n int) []T {
 	var element T
 	c.Tx.Use(n * int(unsafe.Sizeof(element)))
 	return make([]T, n)
 }
 
-// mapEntryBytes is what an entry of a map takes beside the bytes of its key, about.
+// mapEntryBytes is the approximate memory of a map entry, not counting the contents of its key.
 const mapEntryBytes = 48
 
-// bit is 1 for true, as commands answer.
+// bit returns 1 for true and 0 for false, as integer replies have it.
 func bit(b bool) int64 {
 	if b {
 		return 1
@@ -141,7 +145,7 @@ func bit(b bool) int64 {
 	return 0
 }
 
-// is reports whether b is the word, in whatever case.
+// is reports whether b equals word, ignoring case.
 func is(b []byte, word string) bool {
 	return len(b) == len(word) && strings.EqualFold(string(b), word)
 }

@@ -9,7 +9,7 @@ import (
 
 func databaseSpecs() []Spec {
 	return []Spec{
-		// DBSIZE is a run of its own: counters don't show what an unfinished run has written.
+		// DBSIZE must be a batch of its own, because the counters don't include a batch's uncommitted writes.
 		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
 			Help("none"),
 			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. Kvrocks recounts its keys on it; DBSIZE is always exact here.", Run: func(c *Ctx) { c.Out.OK() }},
@@ -37,8 +37,8 @@ func flushallCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// flushOptions takes ASYNC and SYNC, which mean the same: a flush takes constant time, and the rows go
-// behind it.
+// flushOptions validates the option of FLUSHDB and FLUSHALL, or replies with an error. ASYNC and SYNC are equivalent: a
+// flush takes constant time, and its rows are deleted in the background.
 func flushOptions(c *Ctx) bool {
 	if len(c.Args) == 1 || len(c.Args) == 2 && (is(c.Args[1], "SYNC") || is(c.Args[1], "ASYNC")) {
 		return true
@@ -67,7 +67,7 @@ func swapdbCommand(c *Ctx, w *dataCall) {
 	c.Out.OK()
 }
 
-// ParseDB reads the number of a database.
+// ParseDB parses a database number. If it is invalid, refusal is the error reply.
 func ParseDB(b []byte) (n int, refusal Error) {
 	i, ok := datatype.ParseInt(b)
 	switch {

@@ -1,17 +1,18 @@
-// Package family has the data commands: strings, keys, hashes, lists, sets, sorted sets, streams and the rest, each family in files of
-// its own.
+// Package family implements the data commands for strings, keys, hashes, lists, sets, sorted sets, streams and the
+// other types. Each family of commands has its own files.
 //
-// A data command gets a Ctx, and nothing else: its arguments, a transaction on its client's namespace, a Reply to write to, and a Client
-// that it can have wait. The package doesn't know sessions, leases, views or the executor, and package command, which knows them all,
-// imports this one. So no data command can reach another tenant, whatever its author forgets.
+// A data command gets only a Ctx: its arguments, a transaction in its client's namespace, a Reply to write to, and a
+// Client that it can block. This package knows nothing about sessions, store handles, views or the executor. Those are
+// in package command, which imports this package. So no mistake in a data command can reach another tenant's data.
 //
 // To add a command:
 //
-//  1. Write its row in the specs of its family's file: name, arity, flags, where its keys are and what is done with them (see At), the
-//     Redis version that has it first, and a summary. No other keys are locked, so a command may touch none.
-//  2. Write its function, which takes a Ctx and a work. The types of package datatype, which work embeds, know how values lie in rows.
-//     Read the arguments, look, and answer with an error before anything is written: what a command has written stays.
-//  3. Write its arguments in ../internal/reference/syntax.txt, for clients' hints, and run go test ./datanode/command -run TestCommandReference -update.
-//  4. Show what it answers in ../testdata/transcript, which is run against a redis-server too, and add a call to ../looks_test.go, which
-//     compares what counts as a hit or a miss of a key.
+//  1. Add its Spec in its family's file: the name, arity and flags, its keys and how it uses them (see At), the first
+//     Redis version that has it, and a summary. Only these keys are locked, so the command must not touch any others.
+//  2. Write its function, which takes a Ctx and a dataCall. The dataCall embeds a datatype.Space, which maps values to
+//     rows. Parse the arguments and make all checks before the first write, because an error reply doesn't undo writes.
+//  3. Add its syntax to ../internal/reference/syntax.txt for clients' hints, and run
+//     go test ./datanode/command -run TestCommandReference -update.
+//  4. Add examples to ../testdata/transcript, which also runs against redis-server. Add a call to
+//     ../stats_counters_test.go, which compares the keyspace hits and misses with those of Redis.
 package family

@@ -24,7 +24,7 @@ func dumpCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// restoreUnsent is what a dump has compressed.
+// restoreUnsent returns how many bytes RESTORE stores beyond the size of its payload, which may be compressed.
 func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	d, err := datatype.OpenDump(args[3])
 	if err != nil {
@@ -34,13 +34,13 @@ func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	return 0, max(0, d.Bytes()-int64(len(args[3])))
 }
 
-// restoreOptions are the words behind the dump; how long a key was idle and how often it was used is read, and not kept.
+// restoreOptions holds the options of RESTORE. IDLETIME and FREQ are validated, but not stored.
 type restoreOptions struct {
 	replace, absolute bool
 	idle, frequency   bool
 }
 
-// parse reads the options, or answers with the error.
+// parse reads the options, or replies with an error.
 func (o *restoreOptions) parse(c *Ctx) bool {
 	for i := 4; i < len(c.Args); i++ {
 		arg, more := c.Args[i], i+1 < len(c.Args)
@@ -103,7 +103,7 @@ func restoreCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if at != 0 && !o.absolute {
-		at += c.Tx.Now() // which may run over, as in Redis: then it is past
+		at += c.Tx.Now() // As in Redis, this may overflow, and the key then counts as expired.
 	}
 	if err := w.Restore(key, d, at); err != nil {
 		c.Fail(err)

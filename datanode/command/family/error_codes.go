@@ -2,22 +2,23 @@ package family
 
 import "strings"
 
-// ErrorCodes is how many codes of error replies are counted apart.
+// ErrorCodes is the number of error codes that have their own counters.
 const ErrorCodes = len(errorCodes)
 
-// ErrorCode returns the code with that number.
+// ErrorCode returns the error code with index i.
 func ErrorCode(i int) string { return errorCodes[i] }
 
-// codeBytesMax is more than the longest has.
+// codeBytesMax exceeds the length of the longest error code.
 const codeBytesMax = 32
 
-// errorCodes are the first words of error replies that are counted apart; the last one is of all others.
+// errorCodes lists the error codes, the first words of error replies, that have their own counters. The last entry
+// stands for all other codes.
 var errorCodes = [...]string{
 	"ERR", "BUSY", "BUSYKEY", "DAMAGED", "EXECABORT", "INVALIDOBJ", "LIMIT", "LOADING", "MAYBE", "MISCONF", "NOAUTH", "NOPERM", "NOPROTO", "NOSCRIPT", "NSREADONLY", "NSSUSPENDED",
 	"READONLY", "STALEVIEW", "TRYAGAIN", "WRONGPASS", "WRONGTYPE", "other",
 }
 
-// note counts an error reply, until the namespace's counters take it over.
+// note counts an error reply by its code. The executor later moves the counts to the namespace's counters.
 func (r *Reply) note(text string) {
 	if r.errors == nil {
 		r.errors = new([ErrorCodes]uint32)
@@ -33,7 +34,7 @@ func (r *Reply) note(text string) {
 	r.failed, r.fresh = true, true
 }
 
-// Errors returns how many errors were written of each code since Forget, nil for none.
+// Errors returns the number of error replies per code since the last call of Forget, or nil if there were none.
 func (r *Reply) Errors() *[ErrorCodes]uint32 {
 	if !r.failed {
 		return nil
@@ -41,14 +42,14 @@ func (r *Reply) Errors() *[ErrorCodes]uint32 {
 	return r.errors
 }
 
-// Erred reports whether an error was written since it was called last.
+// Erred reports whether an error reply was written since the last call of Erred.
 func (r *Reply) Erred() bool {
 	was := r.fresh
 	r.fresh = false
 	return was
 }
 
-// Forget drops the count: the replies were taken back.
+// Forget resets the counts of error replies, for example after the replies were discarded.
 func (r *Reply) Forget() {
 	if r.failed {
 		r.failed = false
@@ -56,7 +57,7 @@ func (r *Reply) Forget() {
 	}
 }
 
-// RawReply is Raw for one whole reply.
+// RawReply writes one complete, already encoded reply. Unlike Raw, it counts the reply if it is an error.
 func (r *Reply) RawReply(b []byte) {
 	if len(b) > 0 && b[0] == '-' {
 		r.note(string(b[1:min(len(b), codeBytesMax)]))

@@ -10,12 +10,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Error is an error whose text is the RESP error as it stands, code first.
+// Error is an error whose text is sent to the client unchanged. The text starts with the error code.
 type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// The errors that the commands of sessions and of the server answer with, too.
+// These errors are exported because session and server commands use them too.
 const (
 	ErrSyntax     = Error("ERR syntax error")
 	ErrNotInteger = Error("ERR value is not an integer or out of range")
@@ -66,7 +66,7 @@ const (
 
 var errLongName = Error(fmt.Sprintf("ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may have %d bytes", datatype.NameMax))
 
-// failures maps what the data types return to what a client reads.
+// failures maps the errors of package datatype to error replies.
 var failures = [...]struct {
 	err  error
 	text Error
@@ -89,8 +89,8 @@ var failures = [...]struct {
 	{datatype.ErrMemberTimes, errMemberTimes},
 }
 
-// ErrorText returns the RESP error for err: its own text when it is an Error, else the table's, else a text that says nothing
-// about other tenants.
+// ErrorText returns the error reply for err. An Error is its own reply, and known errors have fixed texts. Any other
+// error becomes a generic reply, because its details could reveal something about other tenants.
 func ErrorText(err error) string {
 	var e Error
 	if errors.As(err, &e) {
@@ -99,7 +99,7 @@ func ErrorText(err error) string {
 	if refused, ok := errors.AsType[*budget.Error](err); ok {
 		return refused.Error()
 	}
-	if errors.Is(err, store.ErrTooLarge) { // with the bound, where the error names it
+	if errors.Is(err, store.ErrTooLarge) { // Append the limit, if the error names it.
 		_, bound, _ := strings.Cut(err.Error(), store.ErrTooLarge.Error())
 		return string(errTooLarge) + bound
 	}

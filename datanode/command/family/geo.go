@@ -22,7 +22,7 @@ func geoSpecs() []Spec {
 	}
 }
 
-// position reads a longitude, in Args[at], and the latitude behind it, or answers with the error.
+// position parses the longitude in Args[at] and the latitude after it, or replies with an error.
 func (c *Ctx) position(at int) (p datatype.GeoPoint, ok bool) {
 	for i, f := range [...]*float64{&p.Lon, &p.Lat} {
 		if *f, ok = datatype.ParseFloat(c.Args[at+i]); !ok {
@@ -36,7 +36,7 @@ func (c *Ctx) position(at int) (p datatype.GeoPoint, ok bool) {
 	return p, p.Valid()
 }
 
-// fixed is a number with so many digits behind the point, as C prints it.
+// fixed formats a number with the given number of decimal places, as C's printf does.
 func fixed(f float64, digits int) string {
 	switch {
 	case math.IsNaN(f):
@@ -49,10 +49,10 @@ func fixed(f float64, digits int) string {
 	return strconv.FormatFloat(f, 'f', digits, 64)
 }
 
-// distance writes a distance in a unit.
+// distance replies with a distance, converted from meters to a unit that is unit meters long.
 func (c *Ctx) distance(meters, unit float64) { c.Out.BulkString(fixed(meters/unit, 4)) }
 
-// unit reads a unit of length, as meters, or answers with the error.
+// unit parses a unit of length and returns its size in meters, or replies with an error.
 func (c *Ctx) unit(at int) (meters float64, ok bool) {
 	switch arg := c.Args[at]; {
 	case is(arg, "m"):

@@ -8,35 +8,35 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// geoForm is which of the searching commands a call is of.
+// geoForm identifies one of the four geo search commands.
 type geoForm uint8
 
 const (
-	geoRadius geoForm = iota // GEORADIUS
+	geoRadius geoForm = iota
 	geoRadiusByMember
 	geoSearching
 	geoSearchStore
 )
 
-// geoSearch is a call of one of them.
+// geoSearch holds the arguments and the results of one geo search.
 type geoSearch struct {
 	form   geoForm
 	source datatype.ZSet
-	there  bool // the source
+	there  bool // The source key exists.
 	area   datatype.GeoArea
 
-	from, shape             bool // GEOSEARCH: they are given
-	fromMember, byBox       bool // how
+	from, shape             bool // GEOSEARCH has been given a FROM option, and a BY option.
+	fromMember, byBox       bool // These options were FROMMEMBER, and BYBOX.
 	withDist, withHash      bool
 	withCoord, any          bool
 	ascending, descending   bool
-	count                   int64 // 0: all
+	count                   int64 // Zero means no limit.
 	target                  []byte
 	stores, storesDistances bool
 
 	hits  topN[geoHit]
-	found int // positions within the area
-	bytes int // of members
+	found int // Number of members found within the area.
+	bytes int // Total size of the members in hits.
 }
 
 func georadiusCommand(c *Ctx, w *dataCall)         { geosearch(c, w, geoRadius) }
@@ -44,7 +44,8 @@ func georadiusbymemberCommand(c *Ctx, w *dataCall) { geosearch(c, w, geoRadiusBy
 func geosearchCommand(c *Ctx, w *dataCall)         { geosearch(c, w, geoSearching) }
 func geosearchstoreCommand(c *Ctx, w *dataCall)    { geosearch(c, w, geoSearchStore) }
 
-// geoKeys finds the source, and the target of GEORADIUS, which may be named anywhere behind the radius; the last one counts.
+// geoKeys finds the keys of GEORADIUS: the source, and the STORE or STOREDIST target. The target may be named anywhere
+// after the radius, and the last one counts.
 func geoKeys(args [][]byte, dst []int) []int {
 	dst = append(dst, 1)
 	if at := geoTarget(args); at > 0 {
@@ -63,7 +64,7 @@ func geoTarget(args [][]byte) (at int) {
 	return at
 }
 
-// georadiusUnsent is what the source holds, if that is stored.
+// georadiusUnsent returns an upper bound for what GEORADIUS stores if it has a target, which is the size of the source.
 func georadiusUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	at := geoTarget(args)
 	if at == 0 {
@@ -90,8 +91,8 @@ func geosearch(c *Ctx, w *dataCall, form geoForm) {
 	}
 }
 
-// open opens the source, and reads what GEORADIUS has in fixed places, or answers with the error. As in Redis, a member's
-// position is looked up before anything behind it is read.
+// open opens the source key and parses GEORADIUS' positional arguments, or replies with an error. As in Redis, the
+// center member is looked up before the later arguments are parsed.
 func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 	key := c.Args[1]
 	if g.form == geoSearchStore {
@@ -118,7 +119,7 @@ func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 	return true
 }
 
-// center takes a member's position, or answers with the error.
+// center sets the search's center to the position of the member in Args[at], or replies with an error.
 func (g *geoSearch) center(c *Ctx, at int) bool {
 	score, ok := g.source.Score(c.Args[at])
 	if !ok {
@@ -128,7 +129,7 @@ func (g *geoSearch) center(c *Ctx, at int) bool {
 	return ok
 }
 
-// circle reads a radius and its unit, or answers with the error.
+// circle reads a radius and its unit, or replies with an error.
 func (g *geoSearch) circle(c *Ctx, at int) (ok bool) {
 	if g.area.Radius, ok = datatype.ParseFloat(c.Args[at]); !ok {
 		c.fail("ERR need numeric radius")
@@ -143,7 +144,7 @@ func (g *geoSearch) circle(c *Ctx, at int) (ok bool) {
 	return ok
 }
 
-// box reads a width, a height and their unit, or answers with the error.
+// box reads a width, a height and their unit, or replies with an error.
 func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
 	if g.area.Width, ok = datatype.ParseFloat(c.Args[at]); !ok {
 		c.fail("ERR need numeric width")
@@ -162,7 +163,7 @@ func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
 	return ok
 }
 
-// parse reads the options, or answers with the error.
+// parse reads the options, or replies with an error.
 func (g *geoSearch) parse(c *Ctx) bool {
 	at := [...]int{geoRadius: 6, geoRadiusByMember: 5, geoSearching: 2, geoSearchStore: 3}[g.form]
 	for at < len(c.Args) {
@@ -195,7 +196,7 @@ func (g *geoSearch) parse(c *Ctx) bool {
 	return false
 }
 
-// option reads the option in Args[at] and returns how many words it takes, or answers with the error.
+// option reads the option in Args[at] and returns how many words it takes, or replies with an error.
 func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
 	arg, left := c.Args[at], len(c.Args)-at-1
 	switch {
@@ -229,7 +230,7 @@ func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
 	return 1, true
 }
 
-// searchOption is option for those that GEOSEARCH alone has.
+// searchOption is like option, for the options that only GEOSEARCH and GEOSEARCHSTORE have.
 func (g *geoSearch) searchOption(c *Ctx, at int) (words int, ok bool) {
 	arg, left := c.Args[at], len(c.Args)-at-1
 	switch {
@@ -261,10 +262,11 @@ func (g *geoSearch) searchOption(c *Ctx, at int) (words int, ok bool) {
 type geoHit struct {
 	member          []byte
 	distance, score float64
-	number          int // in the order in which they were found
+	number          int // Sequence number in the order of discovery.
 }
 
-// nearer is the order of the reply, and farther the other one: what lies equally far stays as it was found.
+// nearer sorts hits by ascending distance, and farther by descending distance. Hits at equal distance stay in the order
+// of discovery.
 
 func nearer(a, b geoHit) int {
 	return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.number, b.number))
@@ -274,8 +276,8 @@ func farther(a, b geoHit) int {
 	return cmp.Or(cmp.Compare(b.distance, a.distance), cmp.Compare(a.number, b.number))
 }
 
-// search walks the ranges of scores that cover the area. It holds what the reply will show: of a search for some of the nearest
-// or farthest no more than so many.
+// search scans the score ranges that cover the area. It retains only the hits that the reply needs, so with COUNT it
+// holds at most that many.
 func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	g.hits.compare = nearer
 	if g.descending {
@@ -302,14 +304,14 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	}
 }
 
-// take keeps a hit if it belongs to the result as far as it is known, and reports whether the search goes on.
+// take adds a hit if it is among the best so far, and reports whether the search should continue.
 func (g *geoSearch) take(c *Ctx, w *dataCall, hit geoHit) bool {
 	if !g.hits.accepts(hit) {
 		return true
 	}
 	var buf []byte
 	if g.hits.full() {
-		buf = g.hits.list[0].member // which makes way
+		buf = g.hits.list[0].member // Reuse the buffer of the hit that is evicted.
 	}
 	g.bytes += len(hit.member) - len(buf)
 	w.Tx.Hold(g.bytes + 2*g.hits.Len()*int(unsafe.Sizeof(hit)))
@@ -347,7 +349,7 @@ func (g *geoSearch) reply(c *Ctx) {
 	}
 }
 
-// store makes a sorted set of the result, which may replace the source.
+// store writes the result as a sorted set. The target may be the source key.
 func (g *geoSearch) store(c *Ctx, w *dataCall) {
 	event := "georadiusstore"
 	if g.form == geoSearchStore {

@@ -29,7 +29,7 @@ func hashSpecs() []Spec {
 	}
 }
 
-// openHash opens the hash at the command's key, or answers with the error.
+// openHash opens the hash at the command's key, or replies with an error.
 func openHash(c *Ctx, w *dataCall) (datatype.Hash, bool) {
 	h, err := w.Hash(c.Args[1])
 	if err != nil {
@@ -102,7 +102,7 @@ func hmgetCommand(c *Ctx, w *dataCall) {
 	c.Out.Array(len(c.Args) - 2)
 	for _, field := range c.Args[2:] {
 		if c.Out.Overflowed() {
-			return // the same field may be asked for any number of times
+			return // Repeated fields can make the reply arbitrarily large.
 		}
 		replyField(c, &h, field)
 	}
@@ -128,7 +128,8 @@ func hlenCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// saveIf saves a hash, and tells of it if the command has changed something: what had run out may have gone all the same.
+// saveIf saves a hash, and emits the keyspace event only if the command has changed it. Even an unchanged hash must be
+// saved, because expired fields may have been removed.
 func saveIf(h *datatype.Hash, changed bool, event string) {
 	if changed {
 		h.SaveAs(event)
@@ -200,7 +201,8 @@ func hincrbyCommand(c *Ctx, w *dataCall) {
 	c.replyInt(sum, err)
 }
 
-// hincrbyfloatUnsent is the sum, as for INCRBYFLOAT.
+// hincrbyfloatUnsent returns how much the field's value grows. The sum is stored without an exponent, so it can be much
+// longer than the arguments.
 func hincrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	h, err := datatype.Space{Tx: tx, DB: tx.DB(db), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}.Hash(args[1])
 	if err != nil {
@@ -238,7 +240,8 @@ func hincrbyfloatCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// hrandfieldCommand answers one field, up to count different ones, or -count ones that may repeat.
+// hrandfieldCommand replies with one random field, with up to count distinct fields, or, for a negative count, with
+// -count fields that may repeat.
 func hrandfieldCommand(c *Ctx, w *dataCall) {
 	o, ok := parseRandom(c, "WITHVALUES")
 	if !ok {

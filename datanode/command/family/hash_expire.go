@@ -20,10 +20,10 @@ const (
 	errFieldsWord  = Error("ERR Mandatory argument FIELDS is missing or not at the right position")
 	errFieldsCount = Error("ERR The `numfields` parameter must match the number of arguments")
 	errFieldsRange = Error("ERR Number of fields must be a positive integer")
-	errFieldsNone  = Error("ERR Parameter `numFields` should be greater than 0") // HEXPIRE's words for the same
+	errFieldsNone  = Error("ERR Parameter `numFields` should be greater than 0") // HEXPIRE's text for the same error.
 )
 
-// fields reads "FIELDS n field ..." from Args[at] on, or answers with the error. There are two arguments at least.
+// fields parses "FIELDS n field ..." starting at Args[at], or replies with an error. Args[at+1] must exist.
 func (c *Ctx) fields(at int, outOfRange Error) (fields [][]byte, ok bool) {
 	if !is(c.Args[at], "FIELDS") {
 		c.fail(errFieldsWord)
@@ -82,7 +82,7 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	saveIf(&h, changed, "hexpire")
 }
 
-// fieldTime reads when fields are to run out, in Unix milliseconds, or answers with the error.
+// fieldTime parses the fields' expiry time and returns it in Unix milliseconds, or replies with an error.
 func (c *Ctx) fieldTime(i int, unit expireUnit) (at int64, ok bool) {
 	if at, ok = c.integer(i); !ok {
 		return 0, false
@@ -110,8 +110,8 @@ func hpttlCommand(c *Ctx, w *dataCall)        { replyFieldTimes(c, w, c.Tx.Now()
 func hexpiretimeCommand(c *Ctx, w *dataCall)  { replyFieldTimes(c, w, 0, 1000) }
 func hpexpiretimeCommand(c *Ctx, w *dataCall) { replyFieldTimes(c, w, 0, 1) }
 
-// replyFieldTimes answers with the end of each field after a time, in a unit of that many milliseconds, rounded up; -1 for
-// one that stays, -2 for none.
+// replyFieldTimes replies with each field's expiry time minus after, in units of unit milliseconds and rounded up. The
+// reply is -1 for a field without an expiry, and -2 for a missing field.
 func replyFieldTimes(c *Ctx, w *dataCall, after, unit int64) {
 	eachField(c, w, func(h *datatype.Hash, field []byte) int64 {
 		switch ms, ok := h.Time(field); {
@@ -141,7 +141,7 @@ func hpersistCommand(c *Ctx, w *dataCall) {
 	saveIf(&h, persisted, "hpersist")
 }
 
-// eachField answers with what do returns for each of the fields in "key FIELDS n field ...", and returns the hash.
+// eachField calls do for each field in "key FIELDS n field ...", replies with the results, and returns the hash.
 func eachField(c *Ctx, w *dataCall, do func(h *datatype.Hash, field []byte) int64) (h datatype.Hash) {
 	h, ok := openHash(c, w)
 	if !ok {

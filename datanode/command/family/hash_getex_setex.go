@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// hashExSpecs are the commands of Redis 8 that read or write fields together with their expiry.
+// hashExSpecs returns the Redis 8 commands that read or write hash fields together with their expiry.
 func hashExSpecs() []Spec {
 	return []Spec{
 		{Name: "hgetdel", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Members: At("4..-1"), Since: "8.0.0", Summary: "Reads fields and deletes them.", Run: onData(hgetdelCommand)},
@@ -18,7 +18,7 @@ func hashExSpecs() []Spec {
 
 // fieldOptions are the arguments of HSETEX and HGETEX. They may come in any order, as in Redis 8.4 and later.
 type fieldOptions struct {
-	fields          [][]byte // for HSETEX, each followed by its value
+	fields          [][]byte // For HSETEX, each field is followed by its value.
 	absent, present bool     // FNX, FXX
 	keepTTL         bool
 	persist         bool
@@ -26,7 +26,7 @@ type fieldOptions struct {
 	at              int64 // Unix milliseconds
 }
 
-// parse reads the arguments behind the key, or answers with the error. set says that they are HSETEX's.
+// parse parses the arguments after the key, or replies with an error. set is true for HSETEX, and false for HGETEX.
 func (o *fieldOptions) parse(c *Ctx, set bool) bool {
 	step, noExpiry := 1, "PERSIST"
 	if set {
@@ -67,7 +67,7 @@ func (o *fieldOptions) parse(c *Ctx, set bool) bool {
 	return o.fields != nil
 }
 
-// parseFields reads "FIELDS n field ..." at Args[at], with step arguments for each field, or answers with the error.
+// parseFields reads "FIELDS n field ..." at Args[at], with step arguments for each field, or replies with an error.
 func (o *fieldOptions) parseFields(c *Ctx, at, step int) bool {
 	if o.fields != nil {
 		c.fail("ERR FIELDS keyword specified multiple times")
@@ -89,7 +89,7 @@ func (o *fieldOptions) parseFields(c *Ctx, at, step int) bool {
 	return o.fields != nil
 }
 
-// expiryEvent names what setting the expiry does to fields: a time that has passed deletes them.
+// expiryEvent returns the keyspace event for setting the expiry. A time in the past deletes the fields.
 func (o *fieldOptions) expiryEvent(c *Ctx) string {
 	if o.at <= c.Tx.Now() {
 		return "hdel"
@@ -160,14 +160,15 @@ func hgetexCommand(c *Ctx, w *dataCall) {
 	saveIf(&h, changed, event)
 }
 
-// hgetexGrows is what the expiry times take that HGETEX adds. Reading, and refreshing an expiry, go on in a full namespace.
+// hgetexGrows returns the bytes that HGETEX adds by giving fields their first expiry. Reading a field or changing an
+// existing expiry adds nothing, and so is allowed in a full namespace.
 func hgetexGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
-	const timeRowsBytes = 32 // beside the field's name, which both rows of an expiry have
+	const timeRowsBytes = 32 // Size of an expiry's two rows, not counting the field name in each.
 	fields := args[4:]
 	switch n, _ := datatype.ParseInt(args[3]); {
 	case expireWord(args[2]) != expireUnknown && len(args) > 6:
 		fields = args[6:]
-	case n > 0 && n == int64(len(fields)-2): // the option follows the fields
+	case n > 0 && n == int64(len(fields)-2): // The option follows the fields.
 		fields = fields[:n]
 	default:
 		return 0, nil

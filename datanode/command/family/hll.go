@@ -19,7 +19,8 @@ func hllSpecs() []Spec {
 	}
 }
 
-// A HyperLogLog takes no more than its dense form, whatever is put into it.
+// pfaddUnsent returns how much a HyperLogLog can grow. It never exceeds its dense encoding, however many elements are
+// added.
 
 func pfaddUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	row, _ := tx.Get(tx.DB(db), args[1])
@@ -62,7 +63,8 @@ func pfaddCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(bit(changed))
 }
 
-// pfcountCommand notes the count of one key in it, as Redis does, where the call may write.
+// pfcountCommand implements PFCOUNT. Like Redis, it caches the count of a single key in the value, but only if the call
+// may write.
 func pfcountCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) > 2 {
 		var merged datatype.HLLRegisters
@@ -87,14 +89,14 @@ func pfcountCommand(c *Ctx, w *dataCall) {
 
 func noteCount(w *dataCall, key []byte, n uint64) {
 	space := w.Space
-	space.Looks = nil // it has been looked up
+	space.Looks = nil // The lookup has already been counted.
 	if h, err := space.EditHLL(key); err == nil {
 		h.SetCached(n)
 		h.Save()
 	}
 }
 
-// mergeHLLs merges the command's keys, or answers with the error.
+// mergeHLLs merges the command's keys, or replies with an error.
 func mergeHLLs(c *Ctx, space datatype.Space, into *datatype.HLLRegisters) bool {
 	for _, key := range c.Args[1:] {
 		h, ok, err := space.HLL(key)
@@ -158,7 +160,7 @@ func pfdebugCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// replyRegisters answers with all registers, and makes the HyperLogLog dense, as Redis does.
+// replyRegisters replies with all registers, and converts the HyperLogLog to the dense encoding, as Redis does.
 func replyRegisters(c *Ctx, h *datatype.HLLEdit) {
 	var registers datatype.HLLRegisters
 	if err := h.Merge(&registers); err != nil {
@@ -187,8 +189,8 @@ func decodeHLL(c *Ctx, h *datatype.HLLEdit) {
 	c.Out.BulkString(strings.TrimSuffix(string(text), " "))
 }
 
-// pfselftestCommand checks registers against plain bytes, and estimates against what was put in. It takes some ten
-// milliseconds, and always does the same.
+// pfselftestCommand checks the packed registers against a plain array, and the estimates against the true counts. It is
+// deterministic, and takes about ten milliseconds.
 func pfselftestCommand(c *Ctx) {
 	random := rand.New(rand.NewPCG(1, 2))
 	if err := datatype.TestHLL(random.Uint64); err != nil {

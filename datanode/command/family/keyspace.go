@@ -52,7 +52,7 @@ func typeCommand(c *Ctx, w *dataCall) {
 	c.Out.Simple(datatype.TypeName(row.Type))
 }
 
-// parseConditions reads the options of EXPIRE behind the time, or answers with the error.
+// parseConditions reads the options of EXPIRE behind the time, or replies with an error.
 func parseConditions(c *Ctx) (when datatype.Condition, ok bool) {
 	for _, arg := range c.Args[3:] {
 		switch {
@@ -119,8 +119,8 @@ func pttlCommand(c *Ctx, w *dataCall)        { replyExpiry(c, w, c.Tx.Now(), 1) 
 func expiretimeCommand(c *Ctx, w *dataCall)  { replyExpiry(c, w, 0, 1000) }
 func pexpiretimeCommand(c *Ctx, w *dataCall) { replyExpiry(c, w, 0, 1) }
 
-// replyExpiry answers with the key's end after a time, in a unit of that many milliseconds; -1 for a key
-// without end, -2 for no key.
+// replyExpiry replies with the key's expiry time minus after, in units of unit milliseconds. The reply is -1 for a key
+// without an expiry, and -2 for a missing key.
 func replyExpiry(c *Ctx, w *dataCall, after, unit int64) {
 	row, ok := w.Row(c.Args[1])
 	switch {
@@ -134,7 +134,8 @@ func replyExpiry(c *Ctx, w *dataCall, after, unit int64) {
 	}
 }
 
-// renameGrows is by how much the new name is longer. What it replaces makes room for that.
+// renameGrows returns how much longer the new key name is than the old name. It returns 0 if the new key exists,
+// because overwriting that key frees at least as much.
 func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
 	longer := len(args[2]) - len(args[1])
 	if longer <= 0 || absent(tx, db, args[1]) == 1 || absent(tx, db, args[2]) == 0 {
@@ -168,7 +169,7 @@ func rename(c *Ctx, w *dataCall, onlyNew bool) {
 	}
 }
 
-// copyOptions reads COPY's options; code is the error, or empty.
+// copyOptions parses the options of COPY. code is the error reply, or "".
 func copyOptions(args [][]byte, db int) (target int, replace bool, code Error) {
 	target = db
 	for i := 3; i < len(args); i++ {
@@ -187,7 +188,7 @@ func copyOptions(args [][]byte, db int) (target int, replace bool, code Error) {
 	return target, replace, ""
 }
 
-// copyUnsent is what is copied, if it will be.
+// copyUnsent returns the keys and bytes that COPY would add, or zeros if it won't copy anything.
 func copyUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	row, ok := tx.Get(tx.DB(db), args[1])
 	target, replace, code := copyOptions(args, db)

@@ -30,7 +30,7 @@ func listSpecs() []Spec {
 	}
 }
 
-// openList opens the list at the command's key, or answers with the error.
+// openList opens the list at the command's key, or replies with an error.
 func openList(c *Ctx, w *dataCall) (datatype.List, bool) {
 	l, err := w.List(c.Args[1])
 	if err != nil {
@@ -58,7 +58,7 @@ func push(c *Ctx, w *dataCall, front, create bool) {
 	l.SaveAs(pushEvent(front))
 }
 
-// pushEvent and takeEvent are Redis' words for what happens at an end of a list.
+// pushEvent and takeEvent return the names of the keyspace events for a push to, and a pop from, one end of a list.
 func pushEvent(front bool) string {
 	if front {
 		return "lpush"
@@ -103,18 +103,18 @@ func pop(c *Ctx, w *dataCall, front bool) {
 	}
 }
 
-// popOne answers with the element at an end, and removes it.
+// popOne removes the element at one end of the list, and replies with it.
 func popOne(c *Ctx, l *datatype.List, front bool) {
 	value, _ := l.Pop(front)
 	c.Out.Bulk(value)
-	if c.Out.Overflowed() { // the connection ends, and nothing was taken
+	if c.Out.Overflowed() { // The client won't get the reply, so put the element back.
 		l.Push(front, bytes.Clone(value))
 		return
 	}
 	l.SaveAs(takeEvent(front))
 }
 
-// take answers with up to count elements from an end, and removes them.
+// take removes up to count elements from one end of the list, and replies with them.
 func take(c *Ctx, l *datatype.List, front bool, count int64) {
 	count = min(count, l.Len())
 	c.Out.Array(int(count))
@@ -127,7 +127,7 @@ func take(c *Ctx, l *datatype.List, front bool, count int64) {
 	}
 }
 
-// listEnd reads LEFT or RIGHT, or answers with the error.
+// listEnd reads LEFT or RIGHT, or replies with an error.
 func (c *Ctx) listEnd(at int) (front, ok bool) {
 	switch {
 	case is(c.Args[at], "LEFT"):
@@ -139,7 +139,7 @@ func (c *Ctx) listEnd(at int) (front, ok bool) {
 	return false, false
 }
 
-// integerAtLeast reads an integer of at least least, or answers with the error.
+// integerAtLeast parses an integer that must not be less than least, or replies with e.
 func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[at])
 	if !ok || n < least {
@@ -151,7 +151,8 @@ func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
 
 func lmpopCommand(c *Ctx, w *dataCall) { lmpop(c, w, 1, nil) }
 
-// lmpop pops from the first list that isn't empty. The keys' number is at first; with a timeout, one is waited for.
+// lmpop pops from the first list that isn't empty. Args[first] is the number of keys. If timeout is not nil and all
+// lists are empty, the command blocks.
 func lmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
 	n, ok := c.integerAtLeast(first, 1, errNumKeys)
 	if !ok {
@@ -201,7 +202,7 @@ func lmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
 	}
 }
 
-// firstList opens the first of the lists that isn't empty, or answers with an error; key is nil if there is none.
+// firstList opens the first of the lists that isn't empty, or replies with an error; key is nil if there is none.
 func firstList(c *Ctx, w *dataCall, keys [][]byte) (l datatype.List, key []byte, ok bool) {
 	for _, key := range keys {
 		if !c.mayRead(key) {
@@ -234,8 +235,8 @@ func lmoveCommand(c *Ctx, w *dataCall) {
 
 func rpoplpushCommand(c *Ctx, w *dataCall) { move(c, w, false, true, nil) }
 
-// move takes an element off an end of one list, and puts it on an end of another or of the same. With a timeout, one is
-// waited for.
+// move pops an element from one end of a list, and pushes it to one end of another list or the same list. If timeout is
+// not nil and the source is empty, the command blocks.
 func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 	on := On{Keys: c.Args[1:2], Also: c.Args[2:3], Type: store.TypeList, None: (*Reply).Null}
 	if timeout != nil {
@@ -273,7 +274,7 @@ func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 		c.Fail(err)
 		return
 	}
-	value, _ := source.Pop(from) // it lies where it was read: the first change copies what it changes
+	value, _ := source.Pop(from) // value stays valid, because changes to a list are copy-on-write.
 	c.Out.Bulk(value)
 	source.Save()
 	last := source.Len() == 0
@@ -291,7 +292,7 @@ func llenCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// lindexCommand looks at the index only where there is a list, as Redis does.
+// lindexCommand implements LINDEX. As in Redis, it parses the index only if the list exists.
 func lindexCommand(c *Ctx, w *dataCall) {
 	l, ok := openList(c, w)
 	if !ok {
@@ -333,7 +334,7 @@ func lsetCommand(c *Ctx, w *dataCall) {
 	c.Out.OK()
 }
 
-// listRange reads the range of LRANGE and LTRIM and opens the list, or answers with the error.
+// listRange reads the range of LRANGE and LTRIM and opens the list, or replies with an error.
 func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 	start, ok := c.integer(2)
 	if !ok {
@@ -349,10 +350,10 @@ func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 	return l, from, n, ok
 }
 
-// shortElements are few enough to be read while others wait.
+// shortElements is the most elements that LRANGE may read in a cross-connection batch, where other clients wait for it.
 const shortElements = 128
 
-// shortRange is the More of LRANGE.
+// shortRange is the Spec.More function of LRANGE. It gives FlagShort to a call with a small range.
 func shortRange(args [][]byte) Flags {
 	from, ok := datatype.ParseInt(args[2])
 	to, good := datatype.ParseInt(args[3])
@@ -426,19 +427,19 @@ func lremCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(n)
 }
 
-// intOverhead is the least that RESP takes for an integer, in bytes.
+// intOverhead is the minimum size of a RESP integer, in bytes.
 const intOverhead = len(":0\r\n")
 
 // posOptions are LPOS' options.
 type posOptions struct {
-	reverse bool  // RANK is negative
-	skip    int64 // matches before the first that counts
+	reverse bool  // RANK is negative.
+	skip    int64 // Number of matches to skip.
 	counted bool
-	count   int64 // matches; 0: all
-	maxLen  int64 // elements to look at; 0: all
+	count   int64 // Number of matches to return, or 0 for all.
+	maxLen  int64 // Number of elements to compare, or 0 for all.
 }
 
-// parsePos reads the options, or answers with the error.
+// parsePos reads the options, or replies with an error.
 func parsePos(c *Ctx) (o posOptions, ok bool) {
 	for at := 3; at < len(c.Args); at += 2 {
 		arg := c.Args[at]

@@ -2,7 +2,7 @@ package family
 
 import "github.com/atolldb/atoll/datanode/store"
 
-// The list commands that wait for an element.
+// listBlockSpecs returns the blocking list commands.
 
 func listBlockSpecs() []Spec {
 	const pops = FlagWrite | FlagBlocking

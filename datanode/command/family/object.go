@@ -12,7 +12,8 @@ func objectSpecs() []Spec {
 	}
 }
 
-// onDataWithoutEvents is onData for a command that nobody is told of: as in Redis, to ask about a key that isn't there is no miss of it.
+// onDataWithoutEvents is like onData, but suppresses keyspace events. As in Redis, OBJECT on a missing key causes no
+// keymiss event.
 func onDataWithoutEvents(run func(*Ctx, *dataCall)) func(*Ctx) {
 	return onData(func(c *Ctx, w *dataCall) {
 		w.Events = nil
@@ -28,10 +29,10 @@ func objectEncodingCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// A value on disk is shared by nobody.
+// objectRefcountCommand always replies 1 for an existing key, because values on disk are never shared.
 func objectRefcountCommand(c *Ctx, w *dataCall) { replyIfThere(c, w, 1) }
 
-// When a key was read last isn't kept: clients that ask learn that it was now.
+// objectIdletimeCommand always replies 0 for an existing key, because access times aren't stored.
 func objectIdletimeCommand(c *Ctx, w *dataCall) { replyIfThere(c, w, 0) }
 
 func replyIfThere(c *Ctx, w *dataCall, n int64) {

@@ -5,14 +5,14 @@ import (
 	"slices"
 )
 
-// randomOptions are the arguments behind the key of HRANDFIELD and ZRANDMEMBER.
+// randomOptions holds the arguments after the key of HRANDFIELD and ZRANDMEMBER.
 type randomOptions struct {
 	count   int64
-	counted bool // a count was given: the reply is an array
-	with    bool // values or scores too
+	counted bool // A count was given, so the reply is an array.
+	with    bool // WITHVALUES or WITHSCORES was given.
 }
 
-// parseRandom reads them, or answers with the error. word is what asks for values or scores.
+// parseRandom parses the arguments after the key, or replies with an error. word is WITHVALUES or WITHSCORES.
 func parseRandom(c *Ctx, word string) (o randomOptions, ok bool) {
 	if len(c.Args) == 2 {
 		return randomOptions{count: 1}, true
@@ -36,30 +36,31 @@ func parseRandom(c *Ctx, word string) (o randomOptions, ok bool) {
 	return o, true
 }
 
-// Picks that may repeat are made in batches, since a count of -9e18 is a legal argument. A batch walks the
-// collection once, so it has as many picks as the collection has elements, within these bounds.
+// With a negative count, elements are picked in batches, because a count of -9e18 is legal. Each batch scans the
+// collection once, so its size is the collection's size, clamped to these bounds.
 const (
 	pickBatchMin = 1024
 	pickBatchMax = 1 << 20
 )
 
-// pickBytes is what one pick of a batch takes: its place in three lists, and in a map.
+// pickBytes is the memory per pick in a batch: one element in each of three slices, and a map entry.
 const pickBytes = 3*8 + mapEntryBytes
 
-// randomSource is how random elements are found.
+// randomSource gives access to a collection from which random elements are picked.
 type randomSource struct {
-	n int64 // elements
+	n int64 // Number of elements.
 	// walk calls its function for every element, always in the same order.
 	walk func(func(name, value []byte) bool)
-	// pick returns some element of a spread collection, or not ok for one that has run out; nil of others.
+	// pick returns a random element by a seek. ok is false if it hit an expired element. pick is nil for a collection
+	// that is stored in a single row.
 	pick func() (name, value []byte, ok bool)
 }
 
-// pickSteps is how many elements a walk passes in the time of one pick.
+// pickSteps is the cost of one pick, measured in elements that a scan passes in the same time.
 const pickSteps = 64
 
-// pickEach is gather with one pick for each element, where that is quicker than a walk; ok is false if it isn't, or wasn't: each pick looks at
-// the rows that the run has written.
+// pickEach is the variant of gather that seeks once for each element. ok is false if a scan would be faster, or if the
+// seeks turn out to be slow because each has to search the transaction's own writes.
 func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
 	if r.pick == nil || count > max(r.n/pickSteps, 1) {
 		return nil, false
@@ -86,7 +87,7 @@ func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int6
 	return order, true
 }
 
-// replyRandom answers with random elements of a collection. reply writes the second half of an element.
+// replyRandom replies with random elements of a collection. reply writes an element's value or score.
 func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply func(value []byte)) {
 	n := r.n
 	if n == 0 || o.count == 0 {
@@ -131,8 +132,8 @@ func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply fun
 	}
 }
 
-// gather collects count elements in w.found, names and, if asked for, values in turn, and returns which of
-// them to answer with, in order.
+// gather picks count random elements into w.found, each name followed by its value if that was requested. It returns
+// the elements' indexes in the order of the reply.
 func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) []int {
 	w.found.reset()
 	if order, ok := r.pickEach(c, w, o, count); ok {
@@ -169,7 +170,7 @@ func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) 
 	return order
 }
 
-// sample returns count different numbers below n, each set of them equally likely (Floyd's algorithm).
+// sample returns count distinct numbers below n, with every subset equally likely (Floyd's algorithm).
 func sample(c *Ctx, n, count int64) []int64 {
 	picks := make([]int64, 0, count)
 	if count == n {

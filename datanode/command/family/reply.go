@@ -11,47 +11,47 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Reply writes RESP into a connection's output buffer, in the session's protocol. Past its limit it
-// drops what is written and says so with Overflowed; the connection then ends.
+// Reply is a connection's output buffer, with methods that encode replies in the session's RESP version. Once its limit
+// is exceeded, it drops further writes and Overflowed returns true. The connection is then closed.
 type Reply struct {
 	buf     []byte
-	proto   int // 2 or 3
-	limit   int // bytes; 0 is none
-	room    int // bytes that need no asking
+	proto   int // The RESP version, 2 or 3.
+	limit   int // Maximum size in bytes, or 0 for no limit.
+	room    int // Size in bytes up to which the buffer may fill without calling grow.
 	grow    func() bool
 	over    bool
-	memory  budget.Meter // of the buffer, if ChargeTo has given it an account
-	refused error        // why the budget had no room
-	large   bool         // the last reply nearly filled what there is room for
+	memory  budget.Meter // Charges the buffer to the account given to ChargeTo, if any.
+	refused error        // The memory budget's error, if it caused the overflow.
+	large   bool         // The last replies sent exceeded half of replyRoom.
 
-	announced int // bytes; see Announce
+	announced int // Bytes that Announce is currently asking for.
 
-	failed bool // errors holds something
-	fresh  bool // an error was written that no command was asked about by erred
+	failed bool // errors has a count that isn't zero.
+	fresh  bool // An error was written since the last call of Erred.
 	errors *[ErrorCodes]uint32
 }
 
-// headerBytesMax is more than RESP writes around a value, in bytes.
+// headerBytesMax is an upper bound for the RESP framing around one value, in bytes.
 const headerBytesMax = 32
 
 const (
-	// replyRoom is what a Reply may hold before it asks, in bytes.
+	// replyRoom is the number of bytes that a Reply may hold without asking for memory.
 	replyRoom = 64 << 10
-	// replyLarge is from where on it asks for a quarter more instead of twice as much: else a reply of little more
-	// than half of what there is room for would be refused.
+	// replyLarge is the size above which a buffer grows by a quarter instead of doubling. Otherwise a reply that needs
+	// just over half of the available memory would be refused.
 	replyLarge = 16 << 20
-	// replyPooled is the size of the buffers that all replies share which are large, but not very.
+	// replyPooled is the size of the pooled buffers for medium-sized replies.
 	replyPooled = 4 * replyRoom
 )
 
-// replies has buffers for replies that an idle connection wouldn't keep. To make them anew each time, step by step, costs more than
-// to fill them.
+// replies pools the buffers that are too large for an idle connection to retain. Growing such a buffer from scratch for
+// each reply would cost more than filling it.
 var replies = sync.Pool{New: func() any { return new([replyPooled]byte) }}
 
-// NewReply returns a Reply in RESP2 that keeps at most limit bytes (0: any number).
+// NewReply returns a RESP2 Reply that holds at most limit bytes. A limit of 0 means no limit.
 func NewReply(limit int) *Reply { return &Reply{proto: 2, limit: limit, room: firstRoom(limit)} }
 
-// Like returns an empty Reply in the same protocol, which keeps as much.
+// Like returns an empty Reply with the same protocol and limit.
 func (r *Reply) Like() *Reply {
 	return &Reply{proto: r.proto, limit: r.limit, room: firstRoom(r.limit)}
 }
@@ -63,11 +63,12 @@ func firstRoom(limit int) int {
 	return replyRoom
 }
 
-// OnGrow has ask called whenever the Reply is to hold much more than before, which Held then tells; if it
-// answers false, the Reply has overflowed.
+// OnGrow registers ask, which is called before the buffer grows substantially. During the call, Held returns the new
+// size. If ask returns false, the Reply overflows.
 func (r *Reply) OnGrow(ask func() bool) { r.grow = ask }
 
-// Announce asks the function of OnGrow for n bytes that the Reply's owner is about to allocate, and returns its answer. Held includes them meanwhile.
+// Announce asks the function registered with OnGrow whether the Reply's owner may allocate n more bytes, and returns
+// its answer. Held includes these bytes during the call.
 func (r *Reply) Announce(n int) bool {
 	r.announced = n
 	ok := r.grow == nil || r.grow()
@@ -75,11 +76,12 @@ func (r *Reply) Announce(n int) bool {
 	return ok
 }
 
-// ChargeTo has the Reply charge its buffer to a before it grows, for a reply that is in no connection's buffers. If a has no room, the Reply
-// overflows, and Err returns the reason. Reset releases the charge, and so does the next ChargeTo: call it with nil when the Reply is done.
+// ChargeTo makes the Reply charge its buffer to account a before it grows. It is for a Reply that isn't counted among a
+// connection's buffers. If the account has no room, the Reply overflows, and Err returns the reason. Reset releases the
+// charge, and so does the next ChargeTo. Call ChargeTo(nil) when the Reply is no longer needed.
 func (r *Reply) ChargeTo(a *budget.Account) { r.memory.Reset(a) }
 
-// Err returns the *budget.Error for which the Reply has overflowed, or nil.
+// Err returns the *budget.Error that made the Reply overflow, or nil.
 func (r *Reply) Err() error { return r.refused }
 
 // Held returns the size of the buffer, in bytes.
@@ -108,7 +110,7 @@ func (r *Reply) Overflowed() bool { return r.over }
 // Large reports whether the last replies that were sent took tens of kilobytes or more.
 func (r *Reply) Large() bool { return r.large }
 
-// Reset empties the buffer, and lets go of one that is larger than keep bytes, which it reports.
+// Reset empties the buffer. If its capacity exceeds keep bytes, Reset frees it and returns true.
 func (r *Reply) Reset(keep int) (letGo bool) {
 	r.over, r.refused, r.room = false, nil, firstRoom(r.limit)
 	r.memory.Reset(r.memory.Account())
@@ -123,7 +125,7 @@ func (r *Reply) Reset(keep int) (letGo bool) {
 	return false
 }
 
-// replace takes another buffer.
+// replace switches to the buffer b, and returns the old buffer to the pool if it has the pooled size.
 func (r *Reply) replace(b []byte) {
 	if cap(r.buf) == replyPooled {
 		replies.Put((*[replyPooled]byte)(r.buf[:replyPooled]))
@@ -131,7 +133,7 @@ func (r *Reply) replace(b []byte) {
 	r.buf = b
 }
 
-// Skip drops the first n bytes, which were sent. What follows stays where it is: it may be large.
+// Skip drops the first n bytes, which have been sent. It doesn't move the rest, which may be large.
 func (r *Reply) Skip(n int) {
 	if n < len(r.buf) {
 		r.buf = r.buf[n:]
@@ -140,20 +142,21 @@ func (r *Reply) Skip(n int) {
 	r.buf, r.large = r.buf[:0], n > replyRoom/2
 }
 
-// Rewind drops what was written from at on, which includes everything that has overflowed.
+// Rewind drops everything from offset at on, and clears the overflow state.
 func (r *Reply) Rewind(at int) {
 	r.Truncate(at)
 	r.over, r.refused = false, nil
 }
 
-// EndWith replaces what was written from at on, of which some was dropped, by an error, for which there is always room.
+// EndWith replaces everything from offset at on with an error reply, even if that exceeds the limit. It is used after
+// an overflow.
 func (r *Reply) EndWith(at int, text string) {
 	r.Rewind(at)
 	r.note(text)
 	r.buf = redcon.AppendError(r.buf, text)
 }
 
-// Take gives the buffer to the caller.
+// Take returns the buffer, which then belongs to the caller, and leaves the Reply empty.
 func (r *Reply) Take() []byte {
 	b := r.buf
 	r.buf, r.large = nil, len(b) > replyRoom/2
@@ -175,7 +178,7 @@ func (r *Reply) fits(n int) bool {
 	return r.extend(n)
 }
 
-// Reserve makes room for n more bytes that are being collected elsewhere, and reports whether there is any.
+// Reserve makes room for n more bytes that the caller is collecting elsewhere, and reports whether they fit.
 func (r *Reply) Reserve(n int) bool { return r.fits(n) }
 
 // extend makes room for n more payload bytes.
@@ -208,16 +211,17 @@ func (r *Reply) extend(n int) bool {
 	if r.room == replyPooled-headerBytesMax {
 		larger = replies.Get().(*[replyPooled]byte)[:]
 	} else {
-		larger = make([]byte, r.room+headerBytesMax) // append would take more than was asked for
+		larger = make([]byte, r.room+headerBytesMax) // append would allocate more than was granted.
 	}
 	r.replace(appendPieces(larger[:0], r.buf))
 	return true
 }
 
-// bulkOverhead is the least that RESP writes around a bulk string, in bytes.
+// bulkOverhead is the minimum RESP framing around a bulk string, in bytes.
 const bulkOverhead = len("$0\r\n\r\n")
 
-// fitsBulks reports whether n more bulk strings, if only empty ones, stay within the limit.
+// fitsBulks reports whether n bulk strings could fit within the limit if they were all empty. If not, the Reply
+// overflows.
 func (r *Reply) fitsBulks(n int64) bool {
 	if r.limit > 0 && n > int64(r.limit/bulkOverhead) {
 		r.over = true
@@ -257,11 +261,11 @@ func (r *Reply) Bulk(b []byte) {
 	}
 }
 
-// pieceMax is how much is copied at once, in bytes: while it copies, a goroutine can't be stopped, and the collector has everybody wait
-// until all are.
+// pieceMax is the most bytes that are copied at once. A goroutine can't be preempted during a copy, so a large copy
+// would prolong the garbage collector's stop-the-world pause for all clients.
 const pieceMax = 256 << 10
 
-// appendPieces is append for what may be large.
+// appendPieces is like append, but copies at most pieceMax bytes at a time.
 func appendPieces(dst, b []byte) []byte {
 	for len(b) > pieceMax {
 		dst, b = append(dst, b[:pieceMax]...), b[pieceMax:]
@@ -269,8 +273,8 @@ func appendPieces(dst, b []byte) []byte {
 	return append(dst, b...)
 }
 
-// appendLength appends the head of a bulk string. Most have fewer than a thousand bytes, and in a long reply strconv would take a
-// seventh of the time.
+// appendLength appends the header of a bulk string. It formats lengths below 1,000 by hand, because strconv would take
+// a seventh of the time of a long reply.
 func appendLength(dst []byte, n int) []byte {
 	digit := func(n int) byte { return '0' + byte(n%10) }
 	switch {
@@ -335,7 +339,7 @@ func (r *Reply) NullArray() {
 // Array starts an array of n elements.
 func (r *Reply) Array(n int) {
 	if r.large && r.buf == nil && n > 2 && (r.limit == 0 || r.limit >= replyPooled) {
-		r.extend(replyRoom + 1) // it will be as large as the one before
+		r.extend(replyRoom + 1) // The reply is likely to be as large as the last one.
 	}
 	r.head('*', n)
 }
@@ -377,8 +381,8 @@ func (r *Reply) head(kind byte, n int) {
 	r.buf = append(r.buf, '\r', '\n')
 }
 
-// insertArray puts the header of an array of n elements before what was written from at on: for those whose number is
-// known when they are written. It moves them.
+// insertArray inserts the header of an array of n elements at offset at, and moves the later bytes. It is for arrays
+// whose length is known only after their elements are written.
 func (r *Reply) insertArray(at, n int) { r.insert(at, '*', n) }
 
 // insertMap is insertArray for a map of n pairs.
@@ -396,12 +400,12 @@ func (r *Reply) insert(at int, kind byte, n int) {
 	r.PutBefore(at, end)
 }
 
-// PutBefore moves what was written from end on to before what was written from at on.
+// PutBefore moves the bytes from offset end on to offset at, in front of the bytes that were there.
 func (r *Reply) PutBefore(at, end int) {
 	if r.over {
 		return
 	}
-	var short [2 * headerBytesMax]byte // most of what is moved fits in
+	var short [2 * headerBytesMax]byte // This usually avoids an allocation.
 	moved := append(short[:0], r.buf[end:]...)
 	copy(r.buf[at+len(moved):], r.buf[at:end])
 	copy(r.buf[at:], moved)
@@ -422,7 +426,7 @@ func (r *Reply) Double(f float64) {
 	}
 }
 
-// Decimal writes a number without an exponent, with up to 17 digits behind the point: a bulk string in RESP2.
+// Decimal writes a number without an exponent and with up to 17 decimal places. In RESP2 it is a bulk string.
 func (r *Reply) Decimal(f float64) {
 	var b [64]byte
 	text := bytes.TrimSuffix(bytes.TrimRight(strconv.AppendFloat(b[:0], f, 'f', 17, 64), "0"), []byte("."))
@@ -497,7 +501,7 @@ func (r *Reply) BigNumber(digits string) {
 	}
 }
 
-// Raw writes bytes that are RESP of the session's protocol already.
+// Raw writes bytes that are already encoded in the session's RESP version.
 func (r *Reply) Raw(b []byte) {
 	if r.fits(len(b)) {
 		r.buf = append(r.buf, b...)

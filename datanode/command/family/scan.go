@@ -40,19 +40,19 @@ func randomkeyCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// scanDefault is how many elements a scan looks at without COUNT.
+// scanDefault is the default COUNT of the SCAN commands.
 const scanDefault = 10
 
-// scanOptions are the arguments behind the cursor.
+// scanOptions holds the arguments after the cursor.
 type scanOptions struct {
 	datatype.Pattern
 	count   int64
 	ofType  string
 	hasType bool
-	names   bool // of a hash's fields alone
+	names   bool // NOVALUES: return only the field names of a hash.
 }
 
-// parseScanOptions reads Args[at] and what follows, or answers with the error.
+// parseScanOptions reads Args[at] and what follows, or replies with an error.
 func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 	o = scanOptions{count: scanDefault, Pattern: datatype.NewPattern([]byte("*"))}
 	for ; at < len(c.Args); at++ {
@@ -90,7 +90,7 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 	return o, true
 }
 
-// parseCursor reads the number of a cursor as strtoul does, but that it refuses negative ones.
+// parseCursor parses a cursor as C's strtoul does, except that it refuses negative numbers.
 func parseCursor(b []byte) (number int64, ok bool) {
 	digits := b
 	if len(b) > 0 && (b[0] == '+' || b[0] == '-') {
@@ -106,7 +106,7 @@ func parseCursor(b []byte) (number int64, ok bool) {
 	return number, ok && number > 0 && b[0] != '-'
 }
 
-// cursor reads the number of the cursor in Args[at], or answers with the error.
+// cursor reads the number of the cursor in Args[at], or replies with an error.
 func (c *Ctx) cursor(at int) (number int64, ok bool) {
 	number, ok = parseCursor(c.Args[at])
 	if !ok {
@@ -115,7 +115,8 @@ func (c *Ctx) cursor(at int) (number int64, ok bool) {
 	return number, ok
 }
 
-// resume returns where the scan of a cursor goes on, nil for its start, or answers with the error.
+// resume returns the name after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
+// with an error.
 func (c *Ctx) resume(number int64, kind scanKind, key []byte) (last []byte, ok bool) {
 	if number == 0 {
 		return nil, true
@@ -127,7 +128,8 @@ func (c *Ctx) resume(number int64, kind scanKind, key []byte) (last []byte, ok b
 	return p.last, ok
 }
 
-// nextCursor makes the cursor of a scan that goes on behind last; nil is the end of the scan.
+// nextCursor returns a new cursor that continues after the name last. If last is nil, the scan is complete, and the
+// cursor is 0.
 func (c *Ctx) nextCursor(kind scanKind, key, last []byte) int64 {
 	if last == nil {
 		return 0
@@ -135,7 +137,7 @@ func (c *Ctx) nextCursor(kind scanKind, key, last []byte) int64 {
 	return int64(c.Client.Cursors().add(position{kind: kind, db: c.Database, key: store.HashKey(c.Database, key), last: last}))
 }
 
-// replyScan answers with the cursor and what was found.
+// replyScan replies with the cursor and the strings in w.found.
 func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.Array(2)
 	c.Out.BulkInt(cursor)
@@ -145,7 +147,8 @@ func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	}
 }
 
-// reply answers with what the scan has found, and with the cursor of what is behind last.
+// reply replies with the scan's results and a cursor that continues after last, or with an error if the pattern took
+// too long to match.
 func (o *scanOptions) reply(c *Ctx, w *dataCall, kind scanKind, key, last []byte) {
 	if o.Tired {
 		c.Fail(ErrPattern)
@@ -154,7 +157,7 @@ func (o *scanOptions) reply(c *Ctx, w *dataCall, kind scanKind, key, last []byte
 	replyScan(c, w, c.nextCursor(kind, key, last))
 }
 
-// nameAfter is the smallest name after last, or the start.
+// nameAfter returns the smallest name that sorts after last, or nil if last is nil.
 func nameAfter(last []byte) []byte {
 	if last == nil {
 		return nil
@@ -162,8 +165,8 @@ func nameAfter(last []byte) []byte {
 	return append(last[:len(last):len(last)], 0)
 }
 
-// scanCommand looks at COUNT keys in the order of their bytes, from behind the last one that was looked at:
-// whatever comes and goes meanwhile, a key that is there all the time is passed exactly once.
+// scanCommand implements SCAN. It examines COUNT keys in byte order, starting after the last key of the previous call.
+// So a key that exists during the whole scan is returned exactly once, whatever else is added or deleted.
 func scanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(1)
 	if !ok {
@@ -187,8 +190,8 @@ func scanCommand(c *Ctx, w *dataCall) {
 	o.reply(c, w, scanKeys, nil, last)
 }
 
-// scan collects up to count elements of a walk, or to the next one that a cursor can remember, and returns
-// the name of the last one that was looked at, nil when the walk came to its end.
+// scan examines count elements and collects those that match. It goes further if the last name is too long to store in
+// a cursor. It returns the last name examined, or nil at the end of the collection.
 func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value []byte, row store.Row) bool), pairs bool) (last []byte) {
 	var seen int64
 	walk(func(name, value []byte, row store.Row) bool {
@@ -196,7 +199,7 @@ func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value
 		if o.Tired {
 			return false
 		}
-		if match && o.hasType { // which Redis looks up
+		if match && o.hasType { // Redis looks the key up to check its type, which counts as a hit.
 			c.Looks.Hits++
 			match = datatype.TypeName(row.Type) == o.ofType
 		}
@@ -214,7 +217,8 @@ func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value
 	return last
 }
 
-// A packed collection is answered whole, at once. A spread one is walked in an order that stays.
+// hscanCommand implements HSCAN. A hash that is stored in a single row is returned in one call. A larger hash is
+// scanned in a stable order.
 
 func hscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
@@ -273,16 +277,16 @@ func sscanCommand(c *Ctx, w *dataCall) {
 	})
 }
 
-// scanTarget is a collection under a scan.
+// scanTarget describes the collection that HSCAN, SSCAN or ZSCAN scans.
 type scanTarget struct {
 	kind          scanKind
 	cursor        int64
 	empty, spread bool
-	pairs         bool // its elements have a name and a value
+	pairs         bool // Each element has a name and a value.
 }
 
 func scanCollection(c *Ctx, w *dataCall, s scanTarget, each func(last []byte, fn func(name, value []byte) bool)) {
-	if s.empty { // as in Redis, before the options are looked at, and wherever the cursor is
+	if s.empty { // As in Redis, the options and the cursor aren't checked for a missing key.
 		replyScan(c, w, 0)
 		return
 	}

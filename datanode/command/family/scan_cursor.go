@@ -6,20 +6,20 @@ import (
 	"sync"
 )
 
-// A scan's cursor is a number that stands for where the scan goes on. Numbers are handed out by one table
-// for each namespace, so a tenant can't see another's, and can't push one out either. A number is
-// below 2^53, since clients read it as a double, and carries a random part, so that a number from before a
-// restart is unknown and not another scan's.
+// A cursor is a number that refers to a stored position, the name after which the scan continues. Each namespace has
+// its own table of cursors, so a tenant can neither use nor evict another tenant's. A cursor is below 2^53, because
+// some clients parse it as a double. It has a random part, so that a cursor from before a restart is rejected instead
+// of continuing a different scan.
 const (
-	cursorsMax     = 1024      // of a namespace
-	cursorBytesMax = 256 << 10 // of a namespace: the positions, which are keys or members
-	cursorNameMax  = 16 << 10  // bytes of one: a scan goes on behind a longer name, to one that it can remember
-	cursorsUsedMax = 256       // that were continued already, kept for a client that repeats a call
+	cursorsMax     = 1024      // Cursors per namespace.
+	cursorBytesMax = 256 << 10 // Total size of a namespace's stored positions.
+	cursorNameMax  = 16 << 10  // Longest stored position. A scan doesn't stop at a longer name.
+	cursorsUsedMax = 256       // Used cursors that are retained in case a client repeats a call.
 	cursorSeqBits  = 32
 	cursorSaltMax  = 1<<(53-cursorSeqBits) - 1
 )
 
-// scanKind is what a cursor belongs to: a cursor of one scan is unknown to another.
+// scanKind identifies the command that a cursor belongs to. Other scan commands reject the cursor.
 type scanKind uint8
 
 const (
@@ -29,23 +29,23 @@ const (
 	scanSet
 )
 
-// position is where a scan goes on: behind last.
+// position is the point at which a scan continues.
 type position struct {
 	kind scanKind
 	db   int
-	key  uint64 // of the collection: its lock hash, since a key may be long, and the cursor is its tenant's own
-	last []byte // the key, field or member that was looked at last
+	key  uint64 // Hash of the collection's key, which may be long. A collision only affects the same tenant.
+	last []byte // The last key, field or member that the scan examined.
 }
 
-// Cursors are the scans of one namespace. Fresh cursors wait to be continued; used ones go first when
-// room is needed.
+// Cursors is the table of one namespace's scan cursors. When it is full, cursors that have already been used are
+// evicted before fresh ones.
 type Cursors struct {
 	salt uint64
 
 	mu          sync.Mutex
 	seq         uint32
 	open        map[uint64]*list.Element
-	fresh, used list.List // of *cursor, the oldest in front
+	fresh, used list.List // The elements are *cursor, oldest first.
 	bytes       int
 }
 
@@ -60,13 +60,13 @@ type cursor struct {
 	position
 }
 
-// add remembers a position and returns its number.
+// add stores a position and returns its cursor.
 func (t *Cursors) add(p position) uint64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.seq++
 	number := t.salt<<cursorSeqBits | uint64(t.seq)
-	t.drop(t.open[number]) // the sequence has come round
+	t.drop(t.open[number]) // The number may still be in use if the sequence has wrapped around.
 	t.open[number] = t.fresh.PushBack(&cursor{number: number, position: p})
 	t.bytes += len(p.last)
 	for len(t.open) > cursorsMax || t.bytes > cursorBytesMax && len(t.open) > 1 {
@@ -79,7 +79,7 @@ func (t *Cursors) add(p position) uint64 {
 	return number
 }
 
-// find returns the position of a number, which must be one of this scan.
+// find returns a cursor's position. It fails if the cursor is unknown, or belongs to another command, database or key.
 func (t *Cursors) find(number uint64, kind scanKind, db int, key uint64) (position, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -23,7 +23,7 @@ func setSpecs() []Spec {
 	}
 }
 
-// openSet opens the set at the command's key, or answers with the error.
+// openSet opens the set at the command's key, or replies with an error.
 func openSet(c *Ctx, w *dataCall) (datatype.Set, bool) {
 	s, err := w.Set(c.Args[1])
 	if err != nil {
@@ -88,14 +88,14 @@ func smismemberCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// smoveUnsent is the target, where there is none.
+// smoveUnsent counts one new key if SMOVE would create its destination.
 func smoveUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	_, from := tx.Get(tx.DB(db), args[1])
 	_, to := tx.Get(tx.DB(db), args[2])
 	return bit(from && !to), 0
 }
 
-// smoveCommand looks at the target only if there is a source, as Redis does.
+// smoveCommand implements SMOVE. As in Redis, it checks the destination only if the source exists.
 func smoveCommand(c *Ctx, w *dataCall) {
 	from, ok := openSet(c, w)
 	if !ok {
@@ -146,10 +146,10 @@ func spopCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	if counted && count > 0 && count == s.Len() {
-		c.Looks.Hits++ // as in Redis, which answers with the set's union with nothing
+		c.Looks.Hits++ // Redis pops a whole set by calling SUNION, which counts as a hit.
 	}
 	if !popInto(c, w, &s, count) {
-		return // the connection ends at its output limit, and nothing was taken
+		return // The reply exceeds the output limit, so nothing is popped.
 	}
 	switch {
 	case counted:
@@ -162,7 +162,7 @@ func spopCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// popInto moves count random members into w.found, and reports whether a reply can hold them.
+// popInto moves count random members into w.found, and reports whether they fit in a reply.
 func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 	switch {
 	case count == 0:
@@ -227,7 +227,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 	return r
 }
 
-// openSets opens the sets at some keys, or answers with the error.
+// openSets opens the sets at some keys, or replies with an error.
 func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
 	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.reading(c)
 	var repeated seenKeys
@@ -237,17 +237,19 @@ func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
 			c.Fail(err)
 			return nil, false
 		}
-		if i == 0 || len(keys) == 2 || !repeated.addSeen(key) { // the first may be one that is taken away from itself
+		// Skip repeated keys, except a repeat of the first, which SDIFF subtracts from itself.
+		if i == 0 || len(keys) == 2 || !repeated.addSeen(key) {
 			sets = append(sets, set)
 		}
 	}
 	return sets, true
 }
 
-// seenKeys are the keys that a command has named: a million times the same would cost as much as a million sets.
+// seenKeys is the set of keys that a command has named so far. It keeps a key that is repeated a million times from
+// costing as much as a million sets.
 type seenKeys map[string]struct{}
 
-// addSeen reports whether the key came before.
+// addSeen adds the key, and reports whether it was already in the set.
 func (r *seenKeys) addSeen(key []byte) bool {
 	if _, ok := (*r)[string(key)]; ok {
 		return true

@@ -17,10 +17,11 @@ func setOperationSpecs() []Spec {
 	}
 }
 
-// setOperation calls fn for the members of a result until it returns false.
+// setOperation calls fn for each member of the result of an operation on sets, until fn returns false.
 type setOperation func(sets []datatype.Set, fn func(member []byte) bool)
 
-// intersect walks the smallest set. What the others are asked is in memory or a read each.
+// intersect iterates over the smallest set, and looks each member up in the other sets. A lookup costs at most one
+// read.
 func intersect(sets []datatype.Set, fn func(member []byte) bool) {
 	sets = bySize(sets)
 	sets[0].Each(func(member []byte) bool {
@@ -33,10 +34,11 @@ func intersect(sets []datatype.Set, fn func(member []byte) bool) {
 	})
 }
 
-// unionFew members keep the order in which they came, as in Redis, and are remembered for that.
+// unionFew is the total number of members up to which a union preserves their order, as Redis does. That requires
+// remembering the members seen.
 const unionFew = 4 << 10
 
-// union calls fn once for a member of any set.
+// union calls fn once for each distinct member of the sets.
 func union(sets []datatype.Set, fn func(member []byte) bool) {
 	all, sources := int64(0), make([]datatype.Members, len(sets))
 	for i := range sets {
@@ -100,7 +102,8 @@ func sinterstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, intersect, "sinte
 func sunionstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, union, "sunionstore") }
 func sdiffstoreCommand(c *Ctx, w *dataCall)  { storeSets(c, w, difference, "sdiffstore") }
 
-// storeSets writes the result while it finds it. The target may be one of the sets: it is replaced at the end.
+// storeSets writes the result's members as the operation produces them. The destination may be one of the sources, so
+// it is replaced only at the end.
 func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 	sets, ok := openSets(c, w, c.Args[2:])
 	if !ok {
@@ -118,7 +121,8 @@ func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 	c.Out.Int(target.Len())
 }
 
-// replaces makes room at a key for a result of so many elements. If that is none, the key ends, and the command has its answer.
+// replaces removes the old value of a destination key, to make way for a result of n elements. If n is 0, it deletes
+// the key, replies 0 and returns false.
 func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
 	if n == 0 {
 		w.RemoveKey(key)
@@ -129,7 +133,8 @@ func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
 	return true
 }
 
-// The most that a result can take: all sources, the smallest, or the first; and its key, where there is none.
+// storeAll and the next two functions return upper bounds for what SUNIONSTORE, SINTERSTORE and SDIFFSTORE add: the
+// size of all sources, of the smallest, or of the first. They count one key if the destination doesn't exist.
 
 func storeAll(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, key := range args[2:] {

@@ -16,14 +16,15 @@ func sortSpecs() []Spec {
 	}
 }
 
-// sortPattern names a value for each element: the element itself, or a key, or a hash's field, with the element in its name.
+// sortPattern is a BY or GET pattern of SORT. It maps an element to itself, or to the value of a key or hash field,
+// where the element replaces the "*" in the key's name.
 type sortPattern struct {
-	element               bool // "#"
-	reads                 bool // it has a "*"; without one there is no value
+	element               bool // The pattern is "#", which stands for the element itself.
+	reads                 bool // The pattern has a "*". Otherwise it yields no value.
 	before, behind, field []byte
 }
 
-// parsePattern reads a pattern as Redis does, which looks for the marks up to a zero byte.
+// parsePattern parses a pattern as Redis does, which searches for "*" and "->" only up to the first zero byte.
 func parsePattern(p []byte) sortPattern {
 	text := p
 	if before, _, ok := bytes.Cut(p, []byte{0}); ok {
@@ -43,7 +44,7 @@ func parsePattern(p []byte) sortPattern {
 	return s
 }
 
-// value returns what the pattern names for an element, good until the end of the run.
+// value returns the pattern's value for an element. The result is valid until the transaction ends.
 func (p *sortPattern) value(space datatype.Space, buf *[]byte, element []byte) ([]byte, bool) {
 	switch {
 	case p.element:
@@ -63,18 +64,19 @@ func (p *sortPattern) value(space datatype.Space, buf *[]byte, element []byte) (
 	return h.Get(p.field)
 }
 
-// sortCall is a call of SORT.
+// sortCall holds the options of SORT.
 type sortCall struct {
 	descending, alpha bool
-	unsorted          bool // BY a pattern without "*"
+	unsorted          bool // A BY pattern has no "*", which disables sorting.
 	by                *sortPattern
 	gets              []sortPattern
-	getsRead          bool  // a GET pattern names keys
-	offset, limit     int64 // as they are given; a negative limit is none
-	target            int   // the argument, 0 if nothing is stored
+	getsRead          bool  // A GET pattern reads other keys.
+	offset, limit     int64 // The arguments of LIMIT. A negative limit means all elements.
+	target            int   // Index of the STORE key in the arguments, or 0.
 }
 
-// parseSort reads a call's options; code is the error, or empty. The GET patterns are collected only if there is a run to charge them to.
+// parseSort parses the options of SORT. code is the error reply, or "". The GET patterns are collected only if tx is
+// not nil, because their memory must be charged to it.
 func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Error) {
 	s.limit = -1
 	for i := 2; i < len(args); i++ {
@@ -100,7 +102,7 @@ func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Err
 			i++
 			by := parsePattern(args[i])
 			s.by = &by
-			s.unsorted = s.unsorted || !by.reads // also if another pattern follows, as in Redis
+			s.unsorted = s.unsorted || !by.reads // As in Redis, a later BY pattern doesn't undo this.
 		case is(arg, "GET") && left >= 1:
 			i++
 			get := parsePattern(args[i])
@@ -115,12 +117,13 @@ func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Err
 	return s, ""
 }
 
-// reads reports whether the call reads keys that it doesn't name.
+// reads reports whether the call's patterns read keys that aren't among its arguments.
 func (s *sortCall) reads() bool {
 	return s.getsRead || s.by != nil && s.by.reads && !s.unsorted
 }
 
-// sortFlags has a call that reads keys that it doesn't name take the namespace for itself.
+// sortFlags makes a SORT whose patterns read other keys lock the whole namespace, because those keys aren't known in
+// advance.
 func sortFlags(args [][]byte) Flags {
 	if s, code := parseSort(nil, args, false); code == "" && s.reads() {
 		return FlagExclusive
@@ -136,7 +139,8 @@ func sortKeys(args [][]byte, dst []int) []int {
 	return dst
 }
 
-// sortUnsent is what all elements take, or all values that are named by them. Each may get a row.
+// sortUnsent returns an upper bound for what SORT STORE adds: the size of all elements, or of the values that GET finds
+// for them, plus the overhead of one row each.
 func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	const row = 16
 	s, code := parseSort(tx, args, false)
@@ -159,7 +163,7 @@ func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return absent(tx, db, args[s.target]), bytes
 }
 
-// sorter is a call at work.
+// sorter is the working state of one SORT.
 type sorter struct {
 	sortCall
 	space datatype.Space
@@ -167,24 +171,24 @@ type sorter struct {
 	set   datatype.Set
 	zset  datatype.ZSet
 	kind  store.Type
-	size  int64 // elements
+	size  int64 // Number of elements in the source.
 	key   []byte
 
 	items topN[sortItem]
-	bytes int // of their elements
+	bytes int // Total size of the elements in items.
 	seen  int
 }
 
-// sortItem is an element with what it is sorted by.
+// sortItem is an element with its sort key.
 type sortItem struct {
 	element []byte
 	score   float64
-	weight  []byte // ALPHA with BY
-	weighs  bool   // there is one
+	weight  []byte // The sort key if both ALPHA and BY are given.
+	weighs  bool   // The BY pattern has yielded a weight.
 	number  int
 }
 
-// open opens what is to be sorted; what isn't there is an empty list.
+// open opens the key to sort. A missing key counts as an empty list.
 func (o *sorter) open(key []byte) (err error) {
 	row, _ := o.space.Tx.Get(o.space.DB, key)
 	switch o.kind = row.Type; o.kind {
@@ -202,7 +206,7 @@ func (o *sorter) open(key []byte) (err error) {
 	return err
 }
 
-// each calls fn for n elements from a place on, in the order that they have, until it returns false.
+// each calls fn for n elements in the collection's own order, starting at index from, until fn returns false.
 func (o *sorter) each(descending bool, from, n int64, fn func(element []byte) bool) {
 	switch o.kind {
 	case store.TypeZSet:
@@ -226,7 +230,7 @@ func (o *sorter) each(descending bool, from, n int64, fn func(element []byte) bo
 	}
 }
 
-// values calls fn for what an element stands for in the result.
+// values calls fn with the element itself or, if there are GET patterns, with each pattern's value for it.
 func (o *sorter) values(element []byte, fn func(value []byte, ok bool)) {
 	if len(o.gets) == 0 {
 		fn(element, true)
@@ -247,7 +251,8 @@ func sortCommand(c *Ctx, w *dataCall) {
 		c.Fail(err)
 		return
 	}
-	if o.unsorted && o.kind == store.TypeSet && (o.target > 0 || c.Scripted) { // what is stored, or what a script does, must not depend on the set's internal order
+	// A stored result or a script must not depend on the set's internal order.
+	if o.unsorted && o.kind == store.TypeSet && (o.target > 0 || c.Scripted) {
 		o.unsorted, o.alpha, o.by = false, true, nil
 	}
 	start := min(max(o.offset, 0), o.size)
@@ -290,13 +295,15 @@ func sortCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// sortEventsMax bounds the events that a SORT may cause, in bytes: each key that it misses is one, and its patterns make them long.
+// sortEventsMax limits the total size of the keyspace events of one SORT, in bytes. Each missing key causes a keymiss
+// event, and a pattern can make the key names long.
 const sortEventsMax = 8 << 20
 
-// sortItemBytes is what a sortItem takes beside the element itself.
+// sortItemBytes is the memory of a sortItem, not counting the element's contents.
 const sortItemBytes = 72
 
-// fits reports whether what the run holds is within what one may.
+// fits charges the sorter's memory to the transaction, and reports whether the elements, the written rows and the
+// events are within their limits.
 func (o *sorter) fits() bool {
 	o.space.Tx.Hold(o.bytes + cap(o.items.list)*sortItemBytes)
 	if e := o.space.Events; e != nil && e.Size() > sortEventsMax {
@@ -305,7 +312,8 @@ func (o *sorter) fits() bool {
 	return o.bytes <= store.MaxRunBytes && o.space.Tx.Size() <= store.MaxRunBytes
 }
 
-// sort puts the first elements in order, or answers with the error; all are looked at. shown is how many of them the result has.
+// sort examines all elements and leaves the lowest ones, first in number, sorted in o.items, or replies with an error.
+// shown is how many of these are in the result.
 func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	o.items.compare = o.compare
 	if first < o.size {
@@ -315,7 +323,8 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 		o.space.Tx.Hold(int(min(first, o.size)) * sortItemBytes)
 		o.items.preallocate(o.size)
 	}
-	whole := o.target == 0 && len(o.gets) == 0 && first == o.size && shown == first // what is held is the reply
+	// The reply will consist of exactly the retained elements.
+	whole := o.target == 0 && len(o.gets) == 0 && first == o.size && shown == first
 	numbers, more := true, true
 	o.each(false, 0, o.size, func(element []byte) bool {
 		item, ok := o.weigh(element)
@@ -344,7 +353,7 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	return false
 }
 
-// weigh looks up what an element is sorted by; ok is false if that is no number where it has to be.
+// weigh looks up an element's sort key. ok is false if the sort is numeric and the key isn't a number.
 func (o *sorter) weigh(element []byte) (item sortItem, ok bool) {
 	item.element, item.number = element, o.seen
 	weight := element
@@ -363,7 +372,7 @@ func (o *sorter) weigh(element []byte) (item sortItem, ok bool) {
 	return item, true
 }
 
-// compare is the order of the result. What is the same to Redis stays as it was.
+// compare defines the order of the result. Elements that Redis considers equal keep their original order.
 func (o *sorter) compare(a, b sortItem) int {
 	var order int
 	switch {
@@ -380,7 +389,7 @@ func (o *sorter) compare(a, b sortItem) int {
 	return cmp.Or(order, cmp.Compare(a.number, b.number))
 }
 
-// store makes a list of the result, which may replace what was sorted.
+// store writes the result as a list. The destination may be the source key.
 func (o *sorter) store(c *Ctx, w *dataCall, walk func(func(element []byte) bool)) {
 	key := c.Args[o.target]
 	list := w.FreshList(key)

@@ -2,73 +2,77 @@ package family
 
 import "github.com/atolldb/atoll/datanode/store"
 
-// Flags are the facts about a command that the gates, the cutting of runs and COMMAND INFO read.
+// Flags are the properties of a command that the executor's prechecks, its batching and COMMAND INFO use.
 type Flags uint32
 
 const (
-	// FlagWrite marks a command that may change rows. Every command that touches rows has this or
-	// FlagReadOnly: without either it gets no transaction.
+	// FlagWrite marks a command that may modify the store. Every command that uses the store has this flag or
+	// FlagReadOnly. Without either, it gets no transaction.
 	FlagWrite Flags = 1 << iota
-	// FlagReadOnly marks a command that reads rows and changes none.
+	// FlagReadOnly marks a command that reads the store and doesn't modify it.
 	FlagReadOnly
 	// FlagDenyOOM marks a write that can make a namespace larger.
 	FlagDenyOOM
-	// FlagFast marks a command of constant or logarithmic time in Redis. Here ZRANK, ZREVRANK, ZCOUNT and
-	// ZLEXCOUNT walk, and HLEN may, and clients still see Redis' flags: FlagShort says what is short here.
+	// FlagFast marks a command that takes constant or logarithmic time in Redis. It is what clients see, although in
+	// Atoll ZRANK, ZREVRANK, ZCOUNT, ZLEXCOUNT and HLEN may scan rows. FlagShort marks the commands that are cheap in
+	// Atoll.
 	FlagFast
-	// FlagAdmin marks a command of operators, as Redis shows it.
+	// FlagAdmin marks a command that Redis flags as admin. It grants and denies nothing: Scope decides who may call a
+	// command.
 	FlagAdmin
-	// FlagLoading, FlagStale, FlagNoAuth and FlagNoScript are shown by COMMAND INFO for clients that
-	// ask; Atoll answers LOADING to every command before it has a view and data.
+	// FlagLoading, FlagStale, FlagNoAuth and FlagNoScript are Redis' flags, which COMMAND INFO shows. Regardless of
+	// FlagLoading, Atoll answers LOADING until it has the cluster's metadata and its data.
 	FlagLoading
 	FlagStale
 	FlagNoAuth
 	FlagNoScript
-	// FlagSession marks a command that reads or changes the session or the server and no rows: it
-	// runs alone, outside a transaction.
+	// FlagSession marks a command that reads or changes the session or the server, but not the store. It runs by
+	// itself, without a transaction.
 	FlagSession
-	// FlagExclusive marks a command that takes its namespace's gate: it is a run of its own.
+	// FlagExclusive marks a command that locks its whole namespace. It runs as a batch of its own.
 	FlagExclusive
 	// FlagBlocking marks a command that may wait for another client.
 	FlagBlocking
-	// FlagNetwork marks a command that waits for another process: it runs alone, under no lock and
-	// without holding a generation.
+	// FlagNetwork marks a command that waits for another process. It runs by itself, without locks or a store handle.
 	FlagNetwork
-	// FlagShort marks a command on rows that takes hardly longer than its arguments are long: it may share a run with
-	// those of other connections, which then wait for it.
+	// FlagShort marks a data command whose cost is roughly proportional to the size of its arguments. It may share a
+	// batch with other connections' commands, which then wait for it.
 	FlagShort
 	// FlagInMulti marks a command that is executed at once between MULTI and EXEC, where others are queued.
 	FlagInMulti
-	// FlagNoMulti marks a command that is refused there.
+	// FlagNoMulti marks a command that is refused between MULTI and EXEC.
 	FlagNoMulti
-	// FlagWatch marks a command that neither reads nor changes rows, and is called under their locks.
+	// FlagWatch marks a command that needs the locks of its keys although it is neither a read nor a write, such as
+	// WATCH.
 	FlagWatch
-	// FlagShared marks a command that changes no rows but what the namespace's other connections meet: like a write,
-	// a read-only token may not call it.
+	// FlagShared marks a command that doesn't write to the store, but affects the namespace's other connections. Like a
+	// write, it is denied to read-only tokens.
 	FlagShared
-	// FlagPubSub marks a command on channels, as Redis shows it.
+	// FlagPubSub marks a command that Redis flags as pubsub.
 	FlagPubSub
-	// FlagSubscribed marks a command that a RESP2 connection may call while it listens for messages.
+	// FlagSubscribed marks a command that a subscribed RESP2 connection may call.
 	FlagSubscribed
-	// FlagNotes marks a reading command that notes what it has found in the rows, where its call may write.
+	// FlagNotes marks a read command that caches its result in the value if the call may write, as PFCOUNT does.
 	FlagNotes
-	// FlagPaid marks a connection command that no handshake needs, and that answers with more than it was sent or looks at
-	// other connections: rates are asked of it, as of any other.
+	// FlagPaid marks a connection command that counts against the namespace's rate limits, from which other connection
+	// commands are exempt. It is for commands that no handshake needs, and that have large replies or inspect other
+	// connections.
 	FlagPaid
-	// FlagScript marks a command that runs a script, which may call any other that has no FlagNoScript: what the script says of itself
-	// decides whether the call writes.
+	// FlagScript marks a command that runs a script. The script may call any command without FlagNoScript. Its declared
+	// flags decide whether the call counts as a write.
 	FlagScript
-	// FlagCounts marks a FlagSession command that tells how much the rows are: on a replica it waits, as a read does, for what the session has written.
+	// FlagCounts marks a FlagSession command that reports the amount of stored data. On a replica it waits, like a
+	// read, until the session's own writes are applied.
 	FlagCounts
-	// FlagStreams marks a command that sends its reply while it runs. What was answered before it is sent first.
+	// FlagStreams marks a command that sends its reply while it runs. Earlier replies are sent before it starts.
 	FlagStreams
 )
 
-// Scope says who may call a command. Its zero value is nobody.
+// Scope says which sessions may call a command. The zero value allows none.
 type Scope uint8
 
 const (
-	// ScopeDeny is the scope of a spec that names none: the command is refused to everyone.
+	// ScopeDeny refuses the command to every session. It is the scope of a spec that sets none.
 	ScopeDeny Scope = iota
 	// ScopeConnection is for every connection, before AUTH too.
 	ScopeConnection
@@ -78,57 +82,65 @@ const (
 	ScopeAdmin
 )
 
-// Spec is everything that is known about one command.
+// Spec describes one command: its syntax, its properties and its implementation.
 type Spec struct {
-	// Name is in lower case; that of a subcommand is the second word alone.
+	// Name is in lower case. For a subcommand it is only the second word.
 	Name string
-	// Arity counts the arguments with the name (for a subcommand: with both words); negative: at least.
-	Arity   int
-	Flags   Flags
-	Scope   Scope
-	Keys    Keys
-	Names   Keys   // the arguments that the command may add as names of members, fields, groups or consumers; scores and options among them are short
-	Members Keys   // the arguments that the command looks up as members or fields of its first key, as far as places tell; they are fetched ahead
-	Group   string // as in COMMAND DOCS: string, hash, sorted-set, generic, connection, server, ...
-	Since   string // the Redis version that has it first
-	Summary string // one line
-	Args    string // what follows the name, from syntax.txt
-	// Run is called for the command. It is nil for a container, and for the subcommand HELP.
+	// Arity is the number of arguments, including the command's name and a subcommand's name. As in Redis, -n means at
+	// least n.
+	Arity int
+	Flags Flags
+	Scope Scope
+	Keys  Keys
+	// Names locates the arguments that may become names of members, fields, groups or consumers, whose length is
+	// limited. It may include scores and options, which are short anyway.
+	Names Keys
+	// Members locates the arguments that the command looks up as members or fields of its first key, as far as their
+	// positions are fixed. Their rows are prefetched.
+	Members Keys
+	Group   string // The group in COMMAND DOCS, such as string, sorted-set or server.
+	Since   string // The first Redis version that has the command.
+	Summary string // A one-line description.
+	Args    string // The syntax of the arguments, from syntax.txt.
+	// Run executes the command. It is nil for a command that only groups subcommands, and for the subcommand HELP.
 	Run func(*Ctx)
-	// Unsent, for commands that make more than they are sent, returns how many bytes more they would add, and, with CountsKeys, how many
-	// keys they would make, where not each of their keys may be one.
+	// Unsent is for commands that can store more than the size of their arguments. It returns the additional bytes, for
+	// the quota check. If CountsKeys is true, it also returns the number of keys that the call would create. Otherwise
+	// each key argument counts as a possible new key.
 	Unsent     func(tx *store.Tx, db int, args [][]byte) (keys, bytes int64)
 	CountsKeys bool
-	// Other, for commands that touch their keys in another database than the session's too, returns that, unless the arguments make no sense.
+	// Other is for commands such as MOVE, which also use their keys in a second database. It returns that database. ok
+	// is false if the arguments name none or are invalid.
 	Other func(args [][]byte) (db int, ok bool)
-	// Grows, for commands that go on in a full namespace unless they make it larger, returns how many bytes they would add, and
-	// the arguments that nothing is called yet.
+	// Grows is for commands that are allowed in a full namespace as long as they add nothing. It returns the bytes that
+	// the call would add, and the arguments that would become new names.
 	Grows func(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte)
-	// Exchange, for exclusive commands that put other data in the place of whole databases, returns by how many keys and bytes the namespace
-	// would change. Either may be negative.
+	// Exchange is for exclusive commands that replace whole databases. It returns the change in the namespace's keys
+	// and bytes. Either may be negative.
 	Exchange func(tx *store.Tx, args [][]byte) (keys, bytes int64)
-	// More, for commands whose flags depend on their arguments, returns those that a call has besides.
+	// More is for commands whose flags depend on their arguments. It returns the call's additional flags.
 	More func(args [][]byte) Flags
-	// UsesOf, for commands whose use of their key depends on their arguments, returns Redis' words for it.
+	// UsesOf is for commands whose use of their key depends on their arguments. It returns Redis' key flags, such as
+	// "RW update".
 	UsesOf func(args [][]byte) string
-	// Waits, for a FlagBlocking command that doesn't always, says whether it may wait.
+	// Waits is for FlagBlocking commands that block only with certain options. It reports whether this call may block.
 	Waits func(args [][]byte) bool
-	// Subs are the subcommands of a container. A container with Run runs it when no subcommand fits.
+	// Subs are the command's subcommands. If Run is set too, it is called when no subcommand matches.
 	Subs []Spec
 }
 
-// Help is the subcommand of every container that lists them.
+// Help returns the spec of the HELP subcommand, which lists a command's subcommands.
 func Help(since string) Spec {
 	return Spec{Name: "help", Arity: 2, Flags: FlagLoading | FlagStale | FlagSession, Scope: ScopeTenant, Since: since,
 		Summary: "Lists the subcommands."}
 }
 
-// Blocks reports whether a call may wait for others.
+// Blocks reports whether a call with these arguments may block.
 func (s *Spec) Blocks(args [][]byte) bool {
 	return s.Flags&FlagBlocking != 0 && (s.Waits == nil || s.Waits(args))
 }
 
-// ArityOK reports whether n arguments, the name among them, fit the spec.
+// ArityOK reports whether n arguments, including the command's name, match the spec's arity.
 func (s *Spec) ArityOK(n int) bool {
 	if s.Arity >= 0 {
 		return n == s.Arity

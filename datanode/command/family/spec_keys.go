@@ -9,43 +9,47 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// Keys says which arguments of a command are keys, and what is done with them. A run locks these keys and no others, and clients are told
-// the same by COMMAND.
+// Keys describes which arguments of a command are keys, and how the command uses them. A batch locks exactly these
+// keys, and COMMAND reports the same keys to clients.
 type Keys struct {
-	// First, Last and Step are as in COMMAND INFO: positions count from the name at 0, a negative Last from the end, First 0 is no key.
+	// First, Last and Step are as in COMMAND INFO. The command's name has position 0, and a negative Last counts from
+	// the end. First is 0 if there is no key at a fixed position.
 	First, Last, Step int
 	// Uses are Redis' key specifications.
 	Uses []KeyUse
-	// NotKey says that they are names of something else, which clusters find the node by.
+	// NotKey is true if the arguments aren't keys, but Redis Cluster routes by them, as it does by shard channels.
 	NotKey bool
-	// Find, where the keys aren't a plain range, appends their positions to dst. It is called after the arity gate, and returns dst unchanged
-	// for arguments that make no sense.
+	// Find is set if the keys aren't a plain range, and appends their positions to dst. It is called after the arity
+	// check, and returns dst unchanged if the arguments are invalid.
 	Find func(args [][]byte, dst []int) []int
 }
 
-// KeyUse is where some of a command's keys are, and what is done with them.
+// KeyUse is one of Redis' key specifications: it locates some of a command's keys, and says how they are used.
 type KeyUse struct {
-	Flags   []string // Redis' words for the use
+	Flags   []string // Redis' key flags, such as "RW" and "update".
 	Unknown bool
-	Word    string // behind which they begin, if it comes at From or later; else they begin at From
+	Word    string // The keys follow this keyword, searched for from position From on. If it is empty, they start at From.
 	From    int
-	Number  bool // they stand behind their number, which is there
-	Last    int  // from the first key on, or negative from the end
+	Number  bool // The keys are preceded by their count.
+	Last    int  // The last key, relative to the first key or, if negative, to the end.
 	Step    int
-	Limit   int // above 1: they are the first part of so many
+	Limit   int // If greater than 1, only the first 1/Limit of the remaining arguments are keys.
 }
 
-// At reads where the keys are and what is done with them: "1 OW update; 2..-1 RO access". Each place has Redis' words for the use behind
-// it, and is
+// At parses a description of a command's keys, such as "1 OW update; 2..-1 RO access". Each part is a position followed
+// by Redis' key flags. A position has one of these forms:
 //
-//	2         the argument
-//	2..5      it and those up to another, negative from the end; 2..-1%2 has every other one, 2..-1/2 the first half
-//	2#        the keys behind their number, which is there; 2%2# has a value behind each
-//	STORE>6   the argument behind a word that comes at 6 or later, and so on as above
-//	?         nobody can say
+//	2         argument 2
+//	2..5      arguments 2 to 5; a negative end counts from the last argument
+//	2..-1%2   every second argument from 2 on
+//	2..-1/2   the first half of the arguments from 2 on
+//	2#        argument 2 is the number of keys, which follow it
+//	2%2#      the same, with a value after each key
+//	STORE>6   the argument after the keyword STORE, searched for from argument 6 on; the suffixes above apply too
+//	?         the position is unknown
 //
-// Where a word or nobody tells the place, FoundBy must name a function that finds the keys. At panics where the text makes no sense: the
-// table is a constant of the program.
+// If a position has a keyword or is unknown, FoundBy must supply a function that finds the keys. At panics if the text
+// is malformed, because the command table is compiled into the program.
 func At(text string) (k Keys) {
 	numbered := false
 	for part := range strings.SplitSeq(text, "; ") {
@@ -72,13 +76,14 @@ func At(text string) (k Keys) {
 	return k
 }
 
-// FoundBy has a function find the keys.
+// FoundBy returns k with find as the function that locates the keys.
 func (k Keys) FoundBy(find func(args [][]byte, dst []int) []int) Keys {
 	k.Find = find
 	return k
 }
 
-// numbered finds the keys of a command that is told the number of some. If there aren't as many, it has none.
+// numbered finds the keys of a command that has a numkeys argument. It finds none if there are fewer arguments than
+// numkeys says.
 func (k Keys) numbered(args [][]byte, dst []int) []int {
 	all := dst
 	for i := range k.Uses {
@@ -141,7 +146,7 @@ func (u *KeyUse) place(text string) (err error) {
 	return err
 }
 
-// Positions appends where the keys are among args; none if args make no sense.
+// Positions appends the positions of the specification's keys to dst. It appends nothing if the arguments are invalid.
 func (u *KeyUse) Positions(args [][]byte, dst []int) []int {
 	at := u.From
 	if u.Word != "" {
@@ -169,7 +174,7 @@ func (u *KeyUse) Positions(args [][]byte, dst []int) []int {
 	return dst
 }
 
-// numberedKeys finds the keys behind their number, which is in args[at]. Each key has step arguments.
+// numberedKeys appends the positions of the keys that follow their count in args[at]. Each key takes up step arguments.
 func numberedKeys(args [][]byte, at, step int, dst []int) []int {
 	n, ok := datatype.ParseInt(args[at])
 	if !ok || n <= 0 || n > int64((len(args)-at-1)/step) {

@@ -9,7 +9,7 @@ import (
 
 func streamSpecs() []Spec {
 	return []Spec{
-		// An XADD that trims takes longer the first time, if there is much to trim.
+		// XADD counts as short, although the first call that trims a long stream takes longer.
 		{Name: "xadd", Arity: -5, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Appends an entry to a stream, and can trim the stream.", Run: onData(xaddCommand)},
 		{Name: "xdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Deletes entries by id.", Run: onData(xdelCommand)},
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},
@@ -43,7 +43,7 @@ func (r *Reply) streamID(id datatype.StreamID) {
 	r.Bulk(id.AppendText(b[:0]))
 }
 
-const maxDigits = 21 // of an id's half, with what stands behind it
+const maxDigits = 21 // Digits in one half of a stream id, plus a separator.
 
 // entry writes an entry: its id, and its fields and values.
 func (r *Reply) entry(id datatype.StreamID, f datatype.Fields) {
@@ -55,7 +55,7 @@ func (r *Reply) entry(id datatype.StreamID, f datatype.Fields) {
 	}
 }
 
-// exactID reads an id, for which - and + don't stand, or answers with the error.
+// exactID parses a stream id that must not be "-" or "+", or replies with an error.
 func (c *Ctx) exactID(at int) (datatype.StreamID, bool) {
 	id, ok := datatype.ParseExactStreamID(c.Args[at], 0)
 	if !ok {
@@ -64,7 +64,7 @@ func (c *Ctx) exactID(at int) (datatype.StreamID, bool) {
 	return id, ok
 }
 
-// exactIDs checks all arguments from one on, or answers with the error.
+// exactIDs checks that all arguments from Args[at] on are stream ids, or replies with an error.
 func (c *Ctx) exactIDs(at int) bool {
 	for ; at < len(c.Args); at++ {
 		if _, ok := c.exactID(at); !ok {
@@ -74,7 +74,7 @@ func (c *Ctx) exactIDs(at int) bool {
 	return true
 }
 
-// intervalFrom reads the lower end of a range, with ( an open one, or answers with the error.
+// intervalFrom parses the lower bound of a range, or replies with an error. A leading "(" makes the bound exclusive.
 func (c *Ctx) intervalFrom(at int) (datatype.StreamID, bool) {
 	return c.interval(at, 0, datatype.StreamID.Next, errIntervalFrom)
 }
@@ -104,7 +104,7 @@ func (c *Ctx) interval(at int, missing uint64, inside func(datatype.StreamID) (d
 	return id, ok
 }
 
-// openStream opens the stream at the command's key, or answers with the error.
+// openStream opens the stream at the command's key, or replies with an error.
 func openStream(c *Ctx, s datatype.Space, key []byte) (datatype.Stream, bool) {
 	st, err := s.Stream(key)
 	if err != nil {
@@ -113,17 +113,17 @@ func openStream(c *Ctx, s datatype.Space, key []byte) (datatype.Stream, bool) {
 	return st, err == nil
 }
 
-// trimLimit is how many entries an approximate trimming takes at most, where nothing else is said.
+// trimLimit is the default LIMIT of approximate trimming: the most entries that one call removes.
 const trimLimit = 100 * datatype.TrimStep
 
 // streamAddOptions are the options of XADD and XTRIM.
 type streamAddOptions struct {
 	datatype.Trim
 	trims, limited, onlyThere bool
-	at                        int // of XADD's id
+	at                        int // Position of XADD's id in the arguments.
 }
 
-// parse reads the options, or answers with the error.
+// parse reads the options, or replies with an error.
 func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 	for o.at = 2; o.at < len(c.Args); o.at++ {
 		arg, more := c.Args[o.at], len(c.Args)-o.at-1
@@ -161,7 +161,7 @@ func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 	return o.validate(c, add)
 }
 
-// parseTrim reads MAXLEN or MINID with what belongs to it.
+// parseTrim parses MAXLEN or MINID with its arguments, or replies with an error.
 func (o *streamAddOptions) parseTrim(c *Ctx) bool {
 	if o.trims {
 		c.fail(errTrimTwice)
@@ -187,7 +187,7 @@ func (o *streamAddOptions) parseTrim(c *Ctx) bool {
 	return ok
 }
 
-// validate reports whether the options go together, or answers with the error.
+// validate reports whether the options go together, or replies with an error.
 func (o *streamAddOptions) validate(c *Ctx, add bool) bool {
 	switch {
 	case o.Limit != 0 && !o.trims:
@@ -306,7 +306,8 @@ func xlenCommand(c *Ctx, w *dataCall) {
 func xrangeCommand(c *Ctx, w *dataCall)    { streamRange(c, w, 2, 3) }
 func xrevrangeCommand(c *Ctx, w *dataCall) { streamRange(c, w, 3, 2) }
 
-// streamRange answers with the entries between the ids in two arguments, backwards if the later one comes first.
+// streamRange replies with the entries from the id in Args[at] to the id in Args[end]. The order is reversed if end
+// precedes at, as in XREVRANGE.
 func streamRange(c *Ctx, w *dataCall, at, end int) {
 	from, ok := c.intervalFrom(at)
 	if !ok {
@@ -340,7 +341,7 @@ func streamRange(c *Ctx, w *dataCall, at, end int) {
 	}
 }
 
-// entries writes up to count entries (below 1: all) of a range, and returns how many.
+// entries writes up to count entries of a range, or all if count is below 1, and returns the number written.
 func entries(c *Ctx, s *datatype.Stream, from, to datatype.StreamID, reverse bool, count int64) (n int) {
 	s.Each(from, to, reverse, func(id datatype.StreamID, f datatype.Fields) bool {
 		c.Out.entry(id, f)
@@ -394,7 +395,7 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 	switch {
 	case !s.There():
 		c.fail(errNoSuchKey)
-	case id.Less(s.MaxDeleted): // since 7.2
+	case id.Less(s.MaxDeleted): // Redis has this check since version 7.2.
 		c.fail("ERR The ID specified in XSETID is smaller than current max_deleted_entry_id")
 	case some && id.Less(top):
 		c.fail("ERR The ID specified in XSETID is smaller than the target stream top item")
@@ -408,7 +409,7 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// cText is what of an argument Redis prints in an error.
+// cText returns an argument up to its first zero byte, which is how Redis' C code sees it.
 func cText(b []byte) string {
 	if i := bytes.IndexByte(b, 0); i >= 0 {
 		b = b[:i]

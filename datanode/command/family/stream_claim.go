@@ -15,18 +15,19 @@ const (
 	errAutoCount    = Error("ERR COUNT must be > 0")
 )
 
-// claim is what XCLAIM and XAUTOCLAIM do with one entry after the other.
+// claim holds the state that XCLAIM and XAUTOCLAIM need to claim entries.
 type claim struct {
 	s        *datatype.Stream
 	g        *datatype.Group
 	consumer *datatype.Consumer
 	minIdle  int64
-	at       uint64 // when it counts as delivered
-	retries  int64  // how often it was, -1: once more
+	at       uint64 // The delivery time to record, in Unix milliseconds.
+	retries  int64  // The delivery count to record, or -1 to derive it from the old count.
 	justID   bool
 }
 
-// take makes an entry pending of the consumer, and writes it. old is nil if it wasn't pending.
+// take assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
+// pending.
 func (o *claim) take(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
 	count := uint64(1)
 	if old != nil {
@@ -47,9 +48,9 @@ func (o *claim) take(c *Ctx, id datatype.StreamID, old *datatype.Pending, f data
 	o.consumer.Active()
 }
 
-// claimOptions are the arguments of XCLAIM behind the ids.
+// claimOptions holds the arguments of XCLAIM after the ids.
 type claimOptions struct {
-	ids       int // how many arguments from 5 on are ids
+	ids       int // Number of ids, which start at Args[5].
 	delivered int64
 	timed     bool
 	retries   int64
@@ -141,7 +142,8 @@ func xclaimCommand(c *Ctx, w *dataCall) {
 	s.Save()
 }
 
-// one claims an entry if it may, and reports whether it did. One that was deleted is no longer pending.
+// one claims an entry if it qualifies, and reports whether it did. An entry that was deleted from the stream is removed
+// from the pending list.
 func (o *claim) one(c *Ctx, id datatype.StreamID, force bool) bool {
 	p, pending := o.g.Get(id)
 	f, there := o.s.Get(id)
@@ -161,7 +163,8 @@ func (o *claim) one(c *Ctx, id datatype.StreamID, force bool) bool {
 	return true
 }
 
-// autoClaimDefault is COUNT of XAUTOCLAIM, which looks at up to ten times as many entries.
+// autoClaimDefault is the default COUNT of XAUTOCLAIM, which examines up to autoClaimScanFactor times COUNT pending
+// entries.
 const (
 	autoClaimDefault    = 100
 	autoClaimScanFactor = 10
@@ -218,10 +221,10 @@ func xautoclaimCommand(c *Ctx, w *dataCall) {
 	s.Save()
 }
 
-// autoClaimUnit is what Redis divides the largest count by: the size of an id.
+// autoClaimUnit is the size of a stream id. Redis divides the largest integer by it to get the maximum COUNT.
 const autoClaimUnit = 16
 
-// auto claims what has been pending for long enough from an entry on.
+// auto claims up to count pending entries that have been idle long enough, starting at the id from.
 func (o *claim) auto(c *Ctx, w *dataCall, from datatype.StreamID, count int64) {
 	looks := count * autoClaimScanFactor
 	if count > math.MaxInt64/autoClaimScanFactor {

@@ -29,22 +29,22 @@ const (
 	errGroupRead = Error("ERR value for ENTRIESREAD must be positive or -1")
 )
 
-// failNoGroup answers that a key or its group isn't there.
+// failNoGroup replies that the key or the consumer group doesn't exist.
 func (c *Ctx) failNoGroup() {
 	c.Out.Error("NOGROUP No such key '" + cText(c.Args[1]) + "' or consumer group '" + cText(c.Args[2]) + "'")
 }
 
-// failNoGroupOf answers that there is no such group, to subcommands.
+// failNoGroupOf replies to a subcommand of XGROUP or XINFO that the consumer group doesn't exist.
 func (c *Ctx) failNoGroupOf() {
 	c.Out.Error("NOGROUP No such consumer group '" + cText(c.Args[3]) + "' for key name '" + cText(c.Args[2]) + "'")
 }
 
-// FailSubcommand answers that a subcommand's arguments make no sense.
+// FailSubcommand replies that the subcommand of container is unknown, or has the wrong number of arguments.
 func (c *Ctx) FailSubcommand(container string) {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + cText(c.Args[1]) + "'. Try " + container + " HELP.")
 }
 
-// groupOptions are those of XGROUP CREATE and SETID.
+// groupOptions holds the options of XGROUP CREATE and XGROUP SETID.
 type groupOptions struct {
 	make bool
 	read int64
@@ -74,7 +74,8 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 	return true
 }
 
-// openGroup opens the stream and group of an XGROUP subcommand, which must be there, or answers with the error.
+// openGroup opens the stream and the group that an XGROUP subcommand names, or replies with an error if either is
+// missing.
 func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	if !ok {
@@ -88,7 +89,7 @@ func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
 	if !ok {
 		c.failNoGroupOf()
 	}
-	return &s, g, ok // the group has its stream's address
+	return &s, g, ok // The group points to s, so s must not be copied.
 }
 
 func xgroupCreateCommand(c *Ctx, w *dataCall) {
@@ -161,7 +162,7 @@ func xgroupDestroyCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// createconsumerUnsent is the second copy of the name: a consumer has two rows.
+// createconsumerUnsent counts the consumer's name a second time, because it is stored in two rows.
 func createconsumerUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	return 0, int64(len(args[4]))
 }
@@ -227,7 +228,7 @@ func xackCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(acknowledged)
 }
 
-// pendingQuery is what XPENDING asks for behind the group.
+// pendingQuery holds the arguments of XPENDING after the group.
 type pendingQuery struct {
 	minIdle, count int64
 	from, to       datatype.StreamID
@@ -235,7 +236,7 @@ type pendingQuery struct {
 	ofConsumer     bool
 }
 
-// parse reads the arguments, or answers with the error.
+// parse reads the arguments, or replies with an error.
 func (q *pendingQuery) parse(c *Ctx) (ok bool) {
 	n, at := len(c.Args), 3
 	if n < 6 || n > 9 {

@@ -11,7 +11,7 @@ func xinfoSpecs() []Spec {
 	}
 }
 
-// openInfo opens the stream that XINFO asks about, or answers with the error.
+// openInfo opens the stream that XINFO asks about, or replies with an error.
 func openInfo(c *Ctx, w *dataCall) (datatype.Stream, bool) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	if ok && !s.There() {
@@ -21,7 +21,7 @@ func openInfo(c *Ctx, w *dataCall) (datatype.Stream, bool) {
 	return s, ok
 }
 
-// field writes the name of a field of a map.
+// intField writes a map field's name and its integer value.
 func (r *Reply) intField(name string, n int64) {
 	r.BulkString(name)
 	r.Int(n)
@@ -32,7 +32,7 @@ func (r *Reply) idField(name string, id datatype.StreamID) {
 	r.streamID(id)
 }
 
-// groupCounts writes how many entries a group has read, and how many it hasn't.
+// groupCounts writes a group's entries-read and lag fields.
 func groupCounts(c *Ctx, g *datatype.Group) {
 	c.Out.BulkString("entries-read")
 	if read := g.Read(); read != datatype.ReadUnknown {
@@ -66,7 +66,8 @@ func xinfoGroupsCommand(c *Ctx, w *dataCall) {
 	})
 }
 
-// xinfoConsumersCommand answers as Redis 7.2, which tells apart when a consumer has asked and when it got something.
+// xinfoConsumersCommand replies like Redis 7.2, which distinguishes a consumer's last attempt (idle) from its last
+// successful read (inactive).
 func xinfoConsumersCommand(c *Ctx, w *dataCall) {
 	s, ok := openInfo(c, w)
 	if !ok {
@@ -94,7 +95,7 @@ func xinfoConsumersCommand(c *Ctx, w *dataCall) {
 	})
 }
 
-// fullDefault is how many entries XINFO STREAM FULL shows of each list.
+// fullDefault is the default COUNT of XINFO STREAM FULL.
 const fullDefault = 10
 
 func xinfoStreamCommand(c *Ctx, w *dataCall) {
@@ -140,8 +141,8 @@ func xinfoStreamCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// streamFigures writes the seven fields that both forms have. There is no tree: its keys are how many nodes Redis
-// would need at least.
+// streamFigures writes the seven fields that XINFO STREAM has with and without FULL. Atoll has no radix tree, so it
+// reports the smallest tree that Redis would need.
 func streamFigures(c *Ctx, s *datatype.Stream) {
 	nodes := (s.Len() + datatype.TrimStep - 1) / datatype.TrimStep
 	c.Out.intField("length", s.Len())
@@ -153,7 +154,7 @@ func streamFigures(c *Ctx, s *datatype.Stream) {
 	c.Out.idField("recorded-first-entry-id", s.First)
 }
 
-// streamFull writes up to count entries (0: all) of the stream and of each list of what is pending.
+// streamFull writes up to count entries of the stream and of each pending list, or all entries if count is 0.
 func streamFull(c *Ctx, s *datatype.Stream, count int64) {
 	c.Out.BulkString("entries")
 	start := c.Out.Len()

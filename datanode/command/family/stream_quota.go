@@ -6,11 +6,12 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// groupFree is how many bytes each group of a stream may take in a full namespace, beside as many as the stream's entries: a queue gets
-// smaller only by those who read it. The last quarter of that is for consumers that take over from others.
+// groupFree is the number of bytes per consumer group that a stream may use even in a full namespace, in addition to as
+// many bytes as its entries take. Without this allowance, consumers couldn't read a queue in order to shrink it. The
+// last quarter of the allowance is reserved for consumers that take over from others.
 const groupFree = 256
 
-// groupQuota is how many bytes a call may add to a stream's groups.
+// groupQuota is the number of bytes that a call may add to a stream's consumers and to its pending lists.
 type groupQuota struct{ consumers, pending int64 }
 
 func (c *Ctx) groupQuota(s *datatype.Stream) groupQuota {
@@ -23,11 +24,12 @@ func (c *Ctx) groupQuota(s *datatype.Stream) groupQuota {
 	return groupQuota{max(free, own-int64(groups)), max(free, own-own/4-int64(groups))}
 }
 
-// entries returns how many may become pending: one at least, since a group that has none could free nothing.
+// entries returns how many entries may become pending. It is at least 1, because a group that can't read any entry
+// could never free space.
 func (r groupQuota) entries() int64 { return max(1, r.pending/datatype.PendingBytes) }
 
-// checkGroupQuota reports whether a group has a consumer, or may get it, and may have more entries pending, or answers with the error. It
-// is asked before anything is written.
+// checkGroupQuota reports whether the quota allows the group to create the consumer, if it is new, and to add more
+// pending entries. If not, it replies with an error. It must be called before anything is written.
 func (c *Ctx) checkGroupQuota(s *datatype.Stream, g *datatype.Group, consumer []byte, more int64) bool {
 	if !c.Bounded {
 		return true

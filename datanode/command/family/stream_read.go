@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// streamKeys finds the keys of XREAD and XREADGROUP, which are the first half of what stands behind STREAMS.
+// streamKeys finds the keys of XREAD and XREADGROUP, which are the first half of the arguments after STREAMS.
 func streamKeys(args [][]byte, dst []int) []int {
 	at, _ := findStreams(args)
 	if n := len(args) - at; at > 0 && n%2 == 0 {
@@ -19,13 +19,14 @@ func streamKeys(args [][]byte, dst []int) []int {
 	return dst
 }
 
-// streamsWait says whether XREAD or XREADGROUP are asked to wait.
+// streamsWait reports whether XREAD or XREADGROUP has the BLOCK option.
 func streamsWait(args [][]byte) bool {
 	_, blocks := findStreams(args)
 	return blocks
 }
 
-// findStreams returns where the keys start, 0 if nowhere, and whether BLOCK stands before them.
+// findStreams returns the position of the first key, or 0 if there is no STREAMS keyword, and whether BLOCK precedes
+// the keys.
 func findStreams(args [][]byte) (at int, blocks bool) {
 	for i := 1; i < len(args); i++ {
 		switch {
@@ -57,41 +58,44 @@ const (
 	errNoGroupArg = Error("ERR Missing GROUP option for XREADGROUP")
 )
 
-// streamRead is one XREAD or XREADGROUP with its arguments read and its ids resolved: what it can answer at one time,
-// and, did it wait, at a later one.
+// streamRead holds the parsed arguments of one XREAD or XREADGROUP, with its ids resolved.
 type streamRead struct {
 	grouped         bool
 	group, consumer []byte
 	noAck           bool
-	count           int64 // below 1: all
+	count           int64 // Below 1 means no limit.
 	blocks          bool
-	blockMS         int64 // 0: for ever
+	blockMS         int64 // Zero means no timeout.
 	keys            [][]byte
-	after           []datatype.StreamID // of each key; newEntries is >
-	start           int                 // of the reply
-	entries         int64               // that a group's reply has
+	after           []datatype.StreamID // For each key, the id to read after. newEntries stands for ">".
+	start           int                 // Offset of the reply in the output buffer.
+	entries         int64               // Number of entries in XREADGROUP's reply so far.
 }
 
 const (
-	// groupEntriesMax is how many entries XREADGROUP answers with, whatever COUNT is: each is pending from then on, and the run holds its rows.
+	// groupEntriesMax limits the entries in a reply of XREADGROUP, whatever COUNT says. Each entry becomes pending, and
+	// the transaction holds those rows in memory.
 	groupEntriesMax = 100_000
-	// groupReplyShare of client-memory may be such a reply, beyond which it ends with the entry that it is at.
+	// A reply of XREADGROUP ends after the entry with which it reaches 1/groupReplyShare of the client-memory setting.
 	groupReplyShare = 8
 )
 
-// full reports whether a group's reply had better end. Each key has one entry at least, or who reads its history would take it for empty.
+// full counts an entry that was just written, and reports whether XREADGROUP's reply should end. Each key still gets at
+// least one entry, or a client that reads its pending entries would conclude that there are none.
 func (r *streamRead) full(c *Ctx) bool {
 	r.entries++
 	return r.entries >= groupEntriesMax || int64(c.Out.Len()-r.start) >= c.Client.ReplyBytes()/groupReplyShare
 }
 
-// newEntries stands for the entries that nobody of a group has got. No entry comes behind the id that it is.
+// newEntries represents the id ">", which asks for entries that the group has not delivered yet. It is the largest id,
+// so no real entry can follow it.
 var newEntries = datatype.MaxStreamID
 
 func xreadCommand(c *Ctx, w *dataCall)      { readStreams(c, w, &streamRead{}) }
 func xreadgroupCommand(c *Ctx, w *dataCall) { readStreams(c, w, &streamRead{grouped: true}) }
 
-// readStreams answers, or has the session wait if it is to. What $ stands for stays what it was when the call came.
+// readStreams replies with the available entries, or blocks the client if there are none and BLOCK was given. While it
+// is blocked, "$" keeps the value that it had when the command arrived.
 func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	at, ok := r.parse(c)
 	if !ok || !r.resolve(c, w.reading(c), at) {
@@ -107,7 +111,8 @@ func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	}
 }
 
-// resolved returns a call's arguments with the ids that $ stands for, nil if there is none. The ids start at an argument.
+// resolved returns a copy of args in which each "$" is replaced by its id, or nil if there is no "$". The ids start at
+// args[at].
 func (r *streamRead) resolved(args [][]byte, at int) [][]byte {
 	if !slices.ContainsFunc(args[at:], func(id []byte) bool { return cText(id) == "$" }) {
 		return nil
@@ -121,7 +126,7 @@ func (r *streamRead) resolved(args [][]byte, at int) [][]byte {
 	return args
 }
 
-// parse reads the options, and returns where the keys start, or answers with the error.
+// parse reads the options, and returns where the keys start, or replies with an error.
 func (r *streamRead) parse(c *Ctx) (at int, ok bool) {
 	for i := 1; i < len(c.Args); i++ {
 		arg, more := c.Args[i], len(c.Args)-i-1
@@ -174,7 +179,7 @@ func (r *streamRead) parse(c *Ctx) (at int, ok bool) {
 	return 0, false
 }
 
-// blockTime reads how long to wait, in milliseconds, or answers with the error.
+// blockTime reads how long to wait, in milliseconds, or replies with an error.
 func (c *Ctx) blockTime(at int) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[at])
 	switch {
@@ -190,8 +195,8 @@ func (c *Ctx) blockTime(at int) (int64, bool) {
 	return 0, false
 }
 
-// resolve reads the ids, which start at an argument, and finds what $ stands for and that all groups are there, or
-// answers with the error.
+// resolve parses the ids that start at Args[at], resolves "$", and checks that the group exists in every stream, or
+// replies with an error.
 func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 	r.after = make([]datatype.StreamID, len(r.keys))
 	for i, key := range r.keys {
@@ -219,7 +224,7 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 		case word == "+" && r.grouped:
 			c.fail(errReadTop)
 			return false
-		case word == "+": // the last entry, or else the first that comes
+		case word == "+": // Read the last entry or, if the stream is empty, the next new entry.
 			r.after[i] = s.Last
 			if top, ok := s.Top(); ok {
 				r.after[i], _ = top.Prev()
@@ -238,10 +243,11 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 	return true
 }
 
-// skipsWrongType reports whether a key of another type is none that the call waits for.
+// skipsWrongType reports whether a key of the wrong type is skipped instead of causing an error, which is the case for
+// an XREAD that has been blocked.
 func (r *streamRead) skipsWrongType(c *Ctx) bool { return !r.grouped && c.Waited }
 
-// answer writes the reply if there is anything to answer with, and reports whether there was.
+// answer writes the reply if there are entries or an error to reply with, and reports whether it did.
 func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	start, streams := c.Out.Len(), 0
 	r.start, r.entries = start, 0
@@ -286,7 +292,7 @@ func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	return true
 }
 
-// plain writes the entries behind an id, if there are any.
+// plain writes XREAD's entries after an id, and reports whether there were any.
 func (r *streamRead) plain(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	from, ok := after.Next()
 	if !ok {
@@ -298,8 +304,8 @@ func (r *streamRead) plain(c *Ctx, s *datatype.Stream, after datatype.StreamID) 
 	return n > 0
 }
 
-// fits reports whether what may become pending can be written by one run, or answers with the error: nothing has been
-// written yet. What it may be at most is nearly always little enough; else it is counted.
+// fits reports whether the pending entries that the call would create fit in one transaction, or replies with an error.
+// Nothing has been written yet. A cheap upper bound nearly always suffices, and only otherwise are the entries counted.
 func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 	var sum uint64
 	for i, key := range r.keys {
@@ -357,11 +363,12 @@ func undelivered(s *datatype.Stream, g *datatype.Group, limit uint64) (n uint64)
 	return n
 }
 
-// ofGroup writes what the consumer gets of a stream, and reports whether that is anything; its history always is.
+// ofGroup writes XREADGROUP's entries for one stream, and reports whether the stream belongs in the reply. A read of
+// the consumer's pending entries always does, even if it is empty.
 func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	g, ok := s.Group(r.group)
 	if !ok || r.blocks && after == newEntries && undelivered(s, g, 1) == 0 {
-		return false // it will wait, and must not have written
+		return false // The command will block, so it must not write anything.
 	}
 	consumer := seenConsumer(g, r.consumer)
 	start, n := c.Out.Len(), 0
@@ -376,7 +383,8 @@ func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID
 	return n > 0 || after != newEntries
 }
 
-// seenConsumer returns a consumer, which it makes if there is none, as Redis 7.2 does whatever comes of it.
+// seenConsumer returns the named consumer and updates its seen time. Like Redis 7.2, it creates a missing consumer even
+// if nothing will be delivered.
 func seenConsumer(g *datatype.Group, name []byte) *datatype.Consumer {
 	consumer, ok := g.Consumer(name)
 	if !ok {
@@ -386,7 +394,7 @@ func seenConsumer(g *datatype.Group, name []byte) *datatype.Consumer {
 	return consumer
 }
 
-// deliver writes the entries that the group has not delivered yet, and makes them pending of the consumer.
+// deliver writes the entries that the group has not delivered yet, and adds them to the consumer's pending list.
 func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer) (n int) {
 	from, ok := g.Last.Next()
 	if !ok {
@@ -403,7 +411,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 		n := int64(len(ids))
 		return n != r.count && n != most && !r.full(c) && !c.Out.Overflowed()
 	})
-	if c.Out.Overflowed() { // nobody gets them
+	if c.Out.Overflowed() { // The client won't get the entries, so they must not become pending.
 		return 0
 	}
 	for _, id := range ids {
@@ -412,7 +420,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 			continue
 		}
 		var old *datatype.Pending
-		if p, ok := g.Get(id); ok { // the group was set back
+		if p, ok := g.Get(id); ok { // XGROUP SETID has moved the group back, so the entry is already pending.
 			old = &p
 		}
 		g.Deliver(id, consumer, old, now, 1)
@@ -421,7 +429,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	return len(ids)
 }
 
-// history writes the entries behind an id that are pending of the consumer.
+// history writes the consumer's pending entries after an id.
 func (r *streamRead) history(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, after datatype.StreamID) (n int) {
 	from, ok := after.Next()
 	if !ok {
@@ -433,7 +441,7 @@ func (r *streamRead) history(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 			c.Out.entry(id, f)
 			p, _ := g.Get(id)
 			g.Deliver(id, consumer, &p, now, p.Count+1)
-		} else { // it was deleted
+		} else { // The entry was deleted from the stream.
 			c.Out.Array(2)
 			c.Out.streamID(id)
 			c.Out.NullArray()

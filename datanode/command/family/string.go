@@ -36,8 +36,8 @@ func stringSpecs() []Spec {
 	}
 }
 
-// replyValue writes the string at a key, or its absence, or the error, and says whether it was one of the
-// first two.
+// replyValue replies with the string at key, or with nil if the key is missing. It returns false if it has replied with
+// an error instead.
 func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 	space := w.reading(c)
 	row, ok, err := space.StringRow(key)
@@ -53,7 +53,7 @@ func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 	return true
 }
 
-// replyPart writes the bytes of the string at key from one place to before another.
+// replyPart replies with the bytes [from, to) of the string at key.
 func replyPart(c *Ctx, space datatype.Space, key []byte, row *store.Row, from, to int64) {
 	if row.Spread {
 		c.Out.BulkOf(to-from, space.Parts(key, row, from, to))
@@ -99,11 +99,11 @@ func getrangeCommand(c *Ctx, w *dataCall) {
 	replyPart(c, w.Space, c.Args[1], &row, from, to)
 }
 
-// setrangeUnsent is the padding before the offset.
+// setrangeUnsent returns the size of the zero padding that SETRANGE adds before the offset.
 func setrangeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	offset, _ := datatype.ParseInt(args[2])
 	if offset > datatype.MaxStringBytes-int64(len(args[3])) || len(args[3]) == 0 {
-		return 0, 0 // it pads nothing
+		return 0, 0 // The command will fail or write nothing.
 	}
 	return grown(tx, db, args[1], offset, 1)
 }
@@ -124,7 +124,7 @@ func setrangeCommand(c *Ctx, w *dataCall) {
 	c.replyInt(n, err)
 }
 
-// replyInt answers with a number or the error instead of it.
+// replyInt replies with n, or with err if that is not nil.
 func (c *Ctx) replyInt(n int64, err error) {
 	if err != nil {
 		c.Fail(err)
@@ -145,7 +145,7 @@ func mgetCommand(c *Ctx, w *dataCall) {
 	c.Out.Array(len(c.Args) - 1)
 	for _, key := range c.Args[1:] {
 		if c.Out.Overflowed() {
-			return // the same key may be asked for any number of times
+			return // Repeated keys can make the reply arbitrarily large.
 		}
 		if row, ok, err := w.StringRow(key); ok && err == nil {
 			replyPart(c, w.Space, key, &row, 0, datatype.StringLen(&row))
@@ -215,7 +215,7 @@ func msetexCommand(c *Ctx, w *dataCall) {
 		}
 		w.LendString(key, pair[1], at)
 		if o.expire != expireNone {
-			w.Tell("expire", key) // before "set", unlike SET
+			w.Tell("expire", key) // Unlike in SET, this event precedes "set".
 		}
 		w.Tell("set", key)
 		if o.expire != expireNone && at <= w.Tx.Now() {
@@ -268,7 +268,8 @@ func increment(c *Ctx, w *dataCall, delta int64) {
 	c.replyInt(n, err)
 }
 
-// incrbyfloatUnsent is the sum, which is written without an exponent and so may have thousands of digits.
+// incrbyfloatUnsent returns how much the value grows. The sum is stored without an exponent, and so may have thousands
+// of digits.
 func incrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	var value []byte
 	if row, ok := tx.Get(tx.DB(db), args[1]); ok && !row.Spread {
@@ -277,9 +278,9 @@ func incrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) 
 	return 0, floatGrowth(value, args[2])
 }
 
-// floatGrowth returns how much longer than a value its sum with an increment is.
+// floatGrowth returns how many bytes longer value becomes when increment is added to it.
 func floatGrowth(value, increment []byte) int64 {
-	sum, _ := datatype.FloatSum(nil, value, increment) // an error is the command's to answer
+	sum, _ := datatype.FloatSum(nil, value, increment) // The command itself reports any error.
 	return int64(max(0, len(sum)-len(value)))
 }
 
@@ -293,26 +294,26 @@ func incrbyfloatCommand(c *Ctx, w *dataCall) {
 	c.Out.Bulk(sum)
 }
 
-// setOptions are what SET and GETEX take behind key and value.
+// setOptions holds the options of SET and GETEX.
 type setOptions struct {
 	absent, present  bool // NX, XX
 	when             condition
 	get              bool
 	keepTTL, persist bool
 	expire           expireUnit
-	expireArg        int // where the time stands
+	expireArg        int // Position of the expiry time in the arguments.
 }
 
-// expireUnit says how a time is given.
+// expireUnit identifies the option that gives an expiry time.
 type expireUnit uint8
 
 const (
 	expireNone    expireUnit = iota
-	expireEX                 // seconds from now
-	expirePX                 // milliseconds from now
-	expireEXAT               // Unix seconds
-	expirePXAT               // Unix milliseconds
-	expireUnknown            // not a word of an expiry
+	expireEX                 // Seconds from now.
+	expirePX                 // Milliseconds from now.
+	expireEXAT               // Unix seconds.
+	expirePXAT               // Unix milliseconds.
+	expireUnknown            // The argument is not an expiry option.
 )
 
 func expireWord(arg []byte) expireUnit {
@@ -329,7 +330,7 @@ func expireWord(arg []byte) expireUnit {
 	return expireUnknown
 }
 
-// parseSetOptions reads the options from Args[at] on; set says whether they are SET's or GETEX's.
+// parseSetOptions parses the options from args[at] on. set is true for SET, and false for GETEX.
 func parseSetOptions(args [][]byte, at int, set bool) (o setOptions, ok bool) {
 	for ; at < len(args); at++ {
 		arg := args[at]
@@ -359,7 +360,7 @@ func parseSetOptions(args [][]byte, at int, set bool) (o setOptions, ok bool) {
 	return o, true
 }
 
-// expiry reads the time in Args[i] as Unix milliseconds, or answers with the error.
+// expiry reads the time in Args[i] as Unix milliseconds, or replies with an error.
 func (c *Ctx) expiry(i int, unit expireUnit) (int64, bool) {
 	n, ok := c.integer(i)
 	if !ok {
@@ -386,13 +387,14 @@ func (c *Ctx) failExpiry() bool {
 	return false
 }
 
-// set makes a string of the value at key, without expiry. The value stays as it is until the run ends, as arguments do.
+// set stores value as a string without an expiry. It doesn't copy value, which must stay unchanged until the
+// transaction ends, as a command's arguments do.
 func (w *dataCall) set(key, value []byte) {
 	w.LendString(key, value, 0)
 	w.Tell("set", key)
 }
 
-// setUntil is set with an expiry in Unix milliseconds. One that has passed deletes the key.
+// setUntil is like set, with an expiry time in Unix milliseconds. A time in the past deletes the key.
 func (w *dataCall) setUntil(key, value []byte, at int64) {
 	w.LendString(key, value, at)
 	w.Tell("set", key)
@@ -404,7 +406,7 @@ func (w *dataCall) setUntil(key, value []byte, at int64) {
 
 func setCommand(c *Ctx, w *dataCall) {
 	key := c.Args[1]
-	if len(c.Args) == 3 { // by far the most frequent form
+	if len(c.Args) == 3 { // Fast path for a SET without options, by far the most common form.
 		w.set(key, c.Args[2])
 		c.Out.OK()
 		return
@@ -495,7 +497,8 @@ func getexCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// setUses says what SET does with its key: it reads it for GET and for a condition on its value alone.
+// setUses returns the key flags of a SET call for COMMAND GETKEYSANDFLAGS. SET reads the old value only with GET, IFEQ
+// or IFNE.
 func setUses(args [][]byte) string {
 	options := args[min(3, len(args)):]
 	switch {

@@ -1,6 +1,7 @@
 package family
 
-// conditionSpecs are the commands that change a string if it is what their caller thinks, so that a lock needs no script.
+// conditionSpecs returns the commands that change a string only if it has an expected value. They let clients implement
+// locks without scripts.
 func conditionSpecs() []Spec {
 	return []Spec{
 		{Name: "cad", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Kvrocks' form of DELIFEQ, which answers -1 for a missing key.", Run: onData(cadCommand)},
@@ -10,7 +11,7 @@ func conditionSpecs() []Spec {
 	}
 }
 
-// condition is what the string at a key must be for a command to change it.
+// condition is a test that a key's string value must pass for a command to change it.
 type condition struct {
 	compare comparison
 	value   []byte
@@ -20,9 +21,9 @@ type condition struct {
 type comparison uint8
 
 const (
-	whenever  comparison = iota // there is no condition
+	whenever  comparison = iota // There is no condition.
 	whenEqual                   // IFEQ
-	whenOther                   // IFNE: a missing key is one, too
+	whenOther                   // IFNE, which a missing key passes too.
 )
 
 func (w condition) given() bool { return w.compare != whenever }
@@ -37,7 +38,7 @@ func conditionWord(arg []byte) comparison {
 	return whenever
 }
 
-// meets reports whether what is at key meets the condition. What isn't a string is an error.
+// meets reports whether the value at key meets the condition. A value that isn't a string is an error.
 func (w *dataCall) meets(key []byte, when condition) (bool, error) {
 	if !when.given() {
 		return true, nil
@@ -69,7 +70,7 @@ func delexCommand(c *Ctx, w *dataCall) {
 
 func delifeqCommand(c *Ctx, w *dataCall) { c.removeWhen(w, condition{whenEqual, c.Args[2]}) }
 
-// removeWhen deletes the key that a command names first if it meets the condition, and answers with 1 if it was there.
+// removeWhen deletes the key in Args[1] if it meets the condition, and replies with the number of keys deleted.
 func (c *Ctx) removeWhen(w *dataCall, when condition) {
 	meets, err := w.meets(c.Args[1], when)
 	if err != nil {
@@ -79,7 +80,8 @@ func (c *Ctx) removeWhen(w *dataCall, when condition) {
 	c.Out.Int(bit(meets && w.RemoveKey(c.Args[1])))
 }
 
-// delexUses says what DELEX does with its key: it reads it for a condition alone.
+// delexUses returns the key flags of a DELEX call for COMMAND GETKEYSANDFLAGS. DELEX reads the value only if it has a
+// condition.
 func delexUses(args [][]byte) string {
 	if len(args) > 2 {
 		return "RW delete"
@@ -87,7 +89,7 @@ func delexUses(args [][]byte) string {
 	return "RM delete"
 }
 
-// missingKey is what Kvrocks' commands answer where there is no key.
+// missingKey is the reply of the Kvrocks commands CAS and CAD for a key that doesn't exist.
 const missingKey = -1
 
 func cadCommand(c *Ctx, w *dataCall) {

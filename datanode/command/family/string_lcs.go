@@ -4,10 +4,10 @@ import "github.com/atolldb/atoll/datanode/datatype"
 
 const errLCSMemory = Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 
-// lcsOptions are LCS' words behind the keys.
+// lcsOptions holds the options of LCS.
 type lcsOptions struct {
 	length, index, withLength bool
-	least                     int64 // bytes of a match that is shown
+	least                     int64 // MINMATCHLEN: the minimum length of a reported match.
 }
 
 func (o *lcsOptions) parse(c *Ctx) bool {

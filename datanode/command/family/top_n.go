@@ -5,18 +5,19 @@ import (
 	"slices"
 )
 
-// topN keeps the first n by an order of all that it is shown, or all. Until it is sorted, the last of them is in front.
+// topN retains the n smallest of the items that are added, or all items if n is 0. With a limit, list is a heap with
+// the largest item first until sort is called.
 type topN[T any] struct {
 	list    []T
-	n       int64 // 0: all
+	n       int64 // Zero means no limit.
 	compare func(a, b T) int
 }
 
-// topNPreallocMax is for how many a list has room from the start. Beyond it grows.
+// topNPreallocMax is the largest capacity that preallocate reserves. Beyond it, the list grows on demand.
 const topNPreallocMax = 1 << 24
 
-// preallocate makes room for what b will be shown. A list that grew to a million would be copied again and again, each time as a whole. Meanwhile
-// Go can't stop that goroutine for its garbage collector, and everybody waits.
+// preallocate reserves capacity for the given number of items. A list that grew to millions of items would be copied
+// repeatedly. Go can't preempt such a copy, so it would prolong the garbage collector's pauses for all clients.
 func (b *topN[T]) preallocate(shown int64) {
 	if b.n > 0 {
 		shown = min(shown, b.n)
@@ -24,12 +25,12 @@ func (b *topN[T]) preallocate(shown int64) {
 	b.list = make([]T, 0, min(shown, topNPreallocMax))
 }
 
-// accepts reports whether x belongs to the first n of what has been shown.
+// accepts reports whether x is among the n smallest items so far.
 func (b *topN[T]) accepts(x T) bool { return !b.full() || b.compare(x, b.list[0]) < 0 }
 
 func (b *topN[T]) full() bool { return b.n > 0 && int64(len(b.list)) == b.n }
 
-// add keeps x, which is wanted, in the place of the last one if there are n.
+// add inserts x, for which accepts must be true. If the list is full, x replaces the largest item.
 func (b *topN[T]) add(x T) {
 	switch {
 	case b.full():
@@ -42,13 +43,13 @@ func (b *topN[T]) add(x T) {
 	}
 }
 
-// sort puts what is kept in order. Nothing is added after it.
+// sort sorts the retained items. No item may be added afterwards.
 func (b *topN[T]) sort() { slices.SortFunc(b.list, b.compare) }
 
-// The methods of a heap, whose first element is the last of the order.
+// These methods implement heap.Interface for a max-heap.
 
 func (b *topN[T]) Len() int           { return len(b.list) }
 func (b *topN[T]) Less(i, j int) bool { return b.compare(b.list[i], b.list[j]) > 0 }
 func (b *topN[T]) Swap(i, j int)      { b.list[i], b.list[j] = b.list[j], b.list[i] }
 func (b *topN[T]) Push(x any)         { b.list = append(b.list, x.(T)) }
-func (b *topN[T]) Pop() any           { panic("family: nothing is popped from best") }
+func (b *topN[T]) Pop() any           { panic("family: topN.Pop is not used") }

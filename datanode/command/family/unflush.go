@@ -12,8 +12,9 @@ const (
 	errFlushGone  = Error("ERR no flush with this number is kept: UNFLUSH LIST has those that are")
 )
 
-// unflushCommand answers LIST with an array for each flush: its number, when it was, up to when it is kept, and for each database its number, keys and bytes.
-// Else it brings a flush back, and answers with the same of that one.
+// unflushCommand implements UNFLUSH, which undoes a FLUSHDB or FLUSHALL. UNFLUSH LIST replies with an array for each
+// flush that can be undone: its number, its time, the time until which its data is retained, and each database's
+// number, keys and bytes. Otherwise the command restores one flush, and replies with that flush's array.
 func unflushCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
 		list := w.Tx.Aside()
@@ -29,7 +30,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	switch err := w.Tx.Adopt(chosen.Databases); {
-	case errors.Is(err, store.ErrNotAside): // a command before it in the same transaction has brought it back
+	case errors.Is(err, store.ErrNotAside): // An earlier command of the same transaction has already restored it.
 		c.fail(errFlushGone)
 	default:
 		replyDetached(c, chosen)
@@ -59,7 +60,7 @@ func chooseFlush(tx *store.Tx, args [][]byte) (*store.Aside, Error) {
 	return nil, errFlushGone
 }
 
-// unflushExchange is what comes back, less what the same databases have now.
+// unflushExchange returns the keys and bytes that UNFLUSH restores, minus those that the same databases hold now.
 func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64) {
 	chosen, refusal := chooseFlush(tx, args)
 	if refusal != "" {

@@ -26,7 +26,7 @@ func zsetSpecs() []Spec {
 	}
 }
 
-// openZSet opens the sorted set at the command's key, or answers with the error.
+// openZSet opens the sorted set at the command's key, or replies with an error.
 func openZSet(c *Ctx, w *dataCall) (datatype.ZSet, bool) {
 	z, err := w.ZSet(c.Args[1])
 	if err != nil {
@@ -35,7 +35,7 @@ func openZSet(c *Ctx, w *dataCall) (datatype.ZSet, bool) {
 	return z, err == nil
 }
 
-// zaddOptions are ZADD's words before the first score.
+// zaddOptions holds the options of ZADD, which precede the first score.
 type zaddOptions struct {
 	absent, present bool // NX, XX
 	greater, less   bool // GT, LT
@@ -43,7 +43,7 @@ type zaddOptions struct {
 	increment       bool // INCR
 }
 
-// parseZadd reads the options and returns where the first score stands; it answers with an error itself.
+// parseZadd parses the options and returns the position of the first score, or replies with an error.
 func parseZadd(c *Ctx) (o zaddOptions, first int, ok bool) {
 	first = 2
 words:
@@ -127,7 +127,7 @@ func zadd(c *Ctx, w *dataCall, o zaddOptions, first int) {
 	}
 }
 
-// zaddResult is what became of one member.
+// zaddResult is the outcome of ZADD for one member.
 type zaddResult struct {
 	score                   float64
 	added, updated, refused bool
@@ -269,7 +269,8 @@ func replyRank(c *Ctx, w *dataCall, reverse bool) {
 func zpopminCommand(c *Ctx, w *dataCall) { zpop(c, w, false) }
 func zpopmaxCommand(c *Ctx, w *dataCall) { zpop(c, w, true) }
 
-// popEvent is how Redis calls the removal from the end with the lowest scores, or the other one.
+// popEvent returns the name of the keyspace event for a pop of the lowest scores or, if reverse is true, of the
+// highest.
 func popEvent(reverse bool) string {
 	if reverse {
 		return "zpopmax"
@@ -313,7 +314,7 @@ func zpop(c *Ctx, w *dataCall, reverse bool) {
 		return !c.Out.Overflowed()
 	})
 	if c.Out.Overflowed() {
-		return // the connection ends, and nothing was taken
+		return // The reply exceeds the output limit, so the pop isn't saved.
 	}
 	z.SaveAs(popEvent(reverse))
 }

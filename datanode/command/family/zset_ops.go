@@ -23,8 +23,8 @@ func zsetOperationSpecs() []Spec {
 	}
 }
 
-// numberedUnsent is what all the sources hold: the result is no larger. A set's members get scores, and where they have
-// rows of their own two of those.
+// numberedUnsent returns an upper bound for what ZUNIONSTORE and similar commands add, which is the size of all
+// sources. A plain set counts more than twice, because in a sorted set each member gains a score and may take two rows.
 func numberedUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, at := range numberedKeys(args, 2, 1, nil) {
 		row, _ := tx.Get(tx.DB(db), args[at])
@@ -37,11 +37,12 @@ func numberedUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return absent(tx, db, args[1]), bytes
 }
 
-// source is what a result is made of: a sorted set, or a set, whose members have the score 1.
+// source is an input of an operation on sorted sets. It is a sorted set, or a plain set whose members count as having
+// score 1.
 type source struct {
 	zset   datatype.ZSet
 	set    datatype.Set
-	plain  bool // it is a set
+	plain  bool // The source is a plain set.
 	weight float64
 }
 
@@ -52,7 +53,8 @@ func (s *source) len() int64 {
 	return s.zset.Len()
 }
 
-// score returns a member's score times the weight, which may be no number: as in Redis, that is for the aggregate.
+// score returns a member's score multiplied by the weight. The product may be NaN, which, as in Redis, the aggregate
+// function handles.
 func (s *source) score(member []byte) (float64, bool) {
 	if s.plain {
 		return s.weight, s.set.Has(member)
@@ -76,7 +78,7 @@ func (s *source) each(fn func(member []byte, score float64) bool) {
 	s.zset.Walk(s.zset.All(), false, 0, -1, func(member []byte, score float64) bool { return fn(member, weighted(score, s.weight)) })
 }
 
-// weighted is as in Redis: what is no number is 0.
+// weighted returns score times weight. As in Redis, NaN becomes 0.
 func weighted(score, weight float64) float64 {
 	if product := score * weight; !math.IsNaN(product) {
 		return product
@@ -91,7 +93,7 @@ func aggregateSum(a, b float64) float64 {
 	return 0
 }
 
-// aggregateMin and aggregateMax pass over a score that is no number.
+// aggregateMin and aggregateMax ignore b if it is NaN.
 func aggregateMin(a, b float64) float64 {
 	if b < a {
 		return b
@@ -106,11 +108,11 @@ func aggregateMax(a, b float64) float64 {
 	return a
 }
 
-// zsetOperation is a call of one of the commands that make one sorted set of several.
+// zsetOperation holds the arguments of a command that combines sorted sets, such as ZUNION, ZINTER or ZDIFF.
 type zsetOperation struct {
 	combine    func(o *zsetOperation, fn func(member []byte, score float64) bool)
-	weighs     bool // it takes WEIGHTS and AGGREGATE
-	counts     bool // it answers how many there are, and takes LIMIT
+	weighs     bool // The command accepts WEIGHTS and AGGREGATE.
+	counts     bool // The command replies with a count and accepts LIMIT, as ZINTERCARD does.
 	sources    []source
 	aggregate  func(a, b float64) float64
 	withScores bool
@@ -134,8 +136,8 @@ func zdiffstoreCommand(c *Ctx, w *dataCall) {
 	storeZSets(c, w, &zsetOperation{combine: zdiff}, "zdiffstore")
 }
 
-// parse opens the sources, whose number is in Args[at], and reads the options, or answers with the error. As in Redis, a
-// source of another type is noticed before an option.
+// parse opens the sources, whose count is in Args[at], and parses the options, or replies with an error. As in Redis, a
+// source of the wrong type is reported before an invalid option.
 func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
 	n, ok := c.integer(at)
 	if !ok {
@@ -216,7 +218,7 @@ func (o *zsetOperation) aggregation(word []byte) bool {
 	return true
 }
 
-// sort puts the smallest source first, which also says in which order scores are added up.
+// sort orders the sources by size, smallest first. This also fixes the order in which scores are summed.
 func (o *zsetOperation) sort() {
 	slices.SortStableFunc(o.sources, func(a, b source) int { return cmp.Compare(a.len(), b.len()) })
 }
@@ -235,7 +237,7 @@ func zinter(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	})
 }
 
-// zunion calls fn with a member once all the sources that have it are added up.
+// zunion calls fn for each distinct member, with its score aggregated over all sources that contain it.
 func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	o.sort()
 	sources := make([]datatype.Members, len(o.sources))
@@ -301,8 +303,8 @@ func storeZSets(c *Ctx, w *dataCall, o *zsetOperation, event string) {
 	storeScored(c, w, c.Args[1], event, func(add func([]byte, float64) bool) { o.combine(o, add) })
 }
 
-// storeScored makes the sorted set at key of what find finds, each member once, and answers with its size. The key may be one of those where
-// that is found: it is replaced at the end.
+// storeScored stores the members that find produces as the sorted set at key, and replies with its size. find must
+// produce each member only once. The key may be one of the sources, so it is replaced only at the end.
 func storeScored(c *Ctx, w *dataCall, key []byte, event string, find func(add func(member []byte, score float64) bool)) {
 	z := w.FreshZSet(key)
 	find(func(member []byte, score float64) bool {

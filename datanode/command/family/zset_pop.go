@@ -5,7 +5,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// The sorted sets' commands that pop from the first one that isn't empty, and those that wait for one.
+// zsetPopSpecs returns ZMPOP and the blocking sorted set commands.
 
 func zsetPopSpecs() []Spec {
 	const pops = FlagWrite | FlagFast | FlagBlocking
@@ -41,7 +41,7 @@ func bzpop(c *Ctx, w *dataCall, reverse bool) {
 		return !c.Out.Overflowed()
 	})
 	if c.Out.Overflowed() {
-		return // the connection ends, and nothing was taken
+		return // The reply exceeds the output limit, so the pop isn't saved.
 	}
 	z.SaveAs(popEvent(reverse))
 }
@@ -50,7 +50,8 @@ func bzmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 2, c.Args[1]) }
 
 func zmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 1, nil) }
 
-// zmpop pops from the first sorted set that isn't empty. The keys' number is at first; with a timeout, one is waited for.
+// zmpop pops from the first sorted set that isn't empty. Args[first] is the number of keys. If timeout is not nil and
+// all sets are empty, the command blocks.
 func zmpop(c *Ctx, w *dataCall, first int64, timeout []byte) {
 	n, ok := c.integerAtLeast(int(first), 1, errNumKeys)
 	if !ok {
@@ -105,12 +106,12 @@ func zmpop(c *Ctx, w *dataCall, first int64, timeout []byte) {
 		return !c.Out.Overflowed()
 	})
 	if c.Out.Overflowed() {
-		return // the connection ends, and nothing was taken
+		return // The reply exceeds the output limit, so the pop isn't saved.
 	}
 	z.SaveAs(popEvent(reverse))
 }
 
-// firstZSet opens the first of the sorted sets that isn't empty, or answers with an error; key is nil if there is none.
+// firstZSet opens the first of the sorted sets that isn't empty, or replies with an error; key is nil if there is none.
 func firstZSet(c *Ctx, w *dataCall, keys [][]byte) (z datatype.ZSet, key []byte, ok bool) {
 	for _, key := range keys {
 		if !c.mayRead(key) {

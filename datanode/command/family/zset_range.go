@@ -16,7 +16,7 @@ func zrangeSpecs() []Spec {
 	}
 }
 
-// rangeKind says what the bounds of a range are.
+// rangeKind says whether a range's bounds are ranks, scores or member names.
 type rangeKind uint8
 
 const (
@@ -25,12 +25,12 @@ const (
 	byLex
 )
 
-// rangeOptions are the arguments behind the bounds.
+// rangeOptions holds the arguments after the bounds of a range.
 type rangeOptions struct {
 	kind          rangeKind
 	reverse       bool
 	withScores    bool
-	stores        bool // ZRANGESTORE's
+	stores        bool // The command is ZRANGESTORE.
 	offset, limit int64
 }
 
@@ -51,8 +51,8 @@ func zrevrangebylexCommand(c *Ctx, w *dataCall) {
 	zrange(c, w, rangeOptions{limit: -1, kind: byLex, reverse: true}, false)
 }
 
-// parse reads the options from Args[at] on, or answers with the error; free says that the form and the direction of the
-// range are among them.
+// parse parses the options from Args[at] on, or replies with an error. If free is true, BYSCORE, BYLEX and REV are
+// allowed too.
 func (o *rangeOptions) parse(c *Ctx, at int, free bool) bool {
 	kind, reverse := free, free
 	for i := at; i < len(c.Args); i++ {
@@ -86,14 +86,14 @@ func (o *rangeOptions) parse(c *Ctx, at int, free bool) bool {
 		c.fail("ERR syntax error, WITHSCORES not supported in combination with BYLEX")
 	default:
 		if o.kind == byRank {
-			o.offset = 0 // LIMIT n -1 is let through, and does nothing
+			o.offset = 0 // Redis accepts LIMIT n -1 for a range of ranks, and ignores it.
 		}
 		return true
 	}
 	return false
 }
 
-// rangeBounds are the two bounds of a range, read but not yet applied to a set.
+// rangeBounds holds the parsed bounds of a range, not yet resolved against a sorted set.
 type rangeBounds struct {
 	kind        rangeKind
 	start, stop int64
@@ -101,7 +101,7 @@ type rangeBounds struct {
 	lex         datatype.LexRange
 }
 
-// parseBounds reads Args[at] and the next, or answers with the error. A reversed range of scores or members
+// parseBounds reads Args[at] and the next, or replies with an error. A reversed range of scores or members
 // has its upper bound first.
 func parseBounds(c *Ctx, at int, kind rangeKind, reverse bool) (b rangeBounds, ok bool) {
 	b.kind = kind
@@ -156,7 +156,7 @@ func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {
 		replyMembers(c, o, z.Count(span), func(fn func([]byte, float64) bool) { z.Walk(span, o.reverse, 0, -1, fn) })
 		return
 	}
-	// How many there are is known only after the walk, which should be done once.
+	// The array's length is known only after the scan, so collect the members instead of scanning twice.
 	var scores []float64
 	z.Walk(span, o.reverse, o.offset, o.limit, func(member []byte, score float64) bool {
 		if o.withScores {
@@ -177,8 +177,8 @@ func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {
 	})
 }
 
-// replyMembers answers with n members, and their scores if asked for: pairs in RESP3, one after the other in
-// RESP2.
+// replyMembers replies with n members, and their scores if requested. Each member and its score form a nested pair in
+// RESP3, and are consecutive elements in RESP2.
 func replyMembers(c *Ctx, o rangeOptions, n int64, walk func(func([]byte, float64) bool)) {
 	nested := o.withScores && c.Out.Proto() >= 3
 	if o.withScores && !nested {
