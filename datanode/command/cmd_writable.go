@@ -93,9 +93,9 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 		return
 	}
 	if err == nil {
-		err = errors.New("it gave no answer")
+		err = errors.New("the primary sent no reply")
 	}
-	c.ex.log.Debug("the primary can't be asked whether it takes writes", "primary", g.GetPrimary(), "err", err)
+	c.ex.log.Debug("cannot ask the primary whether it accepts writes", "primary", g.GetPrimary(), "err", err)
 	c.Out.Error(fmt.Sprintf("READONLY the primary %q can't be reached from this replica: start it, or make this node the primary with what it has: "+
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }

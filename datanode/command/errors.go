@@ -11,10 +11,10 @@ var (
 	// ErrLoading means that the node has no view of the cluster's metadata yet, or no data to serve.
 	ErrLoading = errors.New("no view or no data yet")
 	// ErrNotForwarded means that the request was never sent to the primary or the metadata leader, so it had no effect.
-	ErrNotForwarded = errors.New("the other node was not asked")
+	ErrNotForwarded = errors.New("the request was not sent to the other node")
 	// ErrSessionsUnsupported means that the primary runs an older release without forwarded sessions. The request had
 	// no effect.
-	ErrSessionsUnsupported = errors.New("the primary takes no sessions of replicas")
+	ErrSessionsUnsupported = errors.New("the primary does not support forwarded sessions")
 	// ErrRevoked means that the session's token is revoked, although this node's view doesn't show that yet. The
 	// request had no effect.
 	ErrRevoked = errors.New("the token is revoked")

@@ -66,7 +66,7 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 		note.notLogged += n
 		return
 	}
-	e.log.Info("a client has emptied its namespace, or a database of it", "command", cmd.Name, "namespace", s.auth.view.Namespace(s.auth.grant.NamespaceID).Name,
+	e.log.Info("a client flushed its namespace or one of its databases", "command", cmd.Name, "namespace", s.auth.view.Namespace(s.auth.grant.NamespaceID).Name,
 		"db", s.DB, "token", s.auth.grant.TokenID, "client", s.Peer.Remote, "not_logged", note.notLogged)
 	note.logged, note.notLogged = now, 0
 }

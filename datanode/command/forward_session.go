@@ -253,7 +253,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		}
 		s.refuse(&planned{cmd: p.cmd, refusal: string(refusal)})
 	case !e.repeatable(s, p, args, err):
-		e.log.Warn("a forwarded command broke off", "command", p.cmd.full, "err", err)
+		e.log.Warn("a forwarded command got no reply from the primary", "command", p.cmd.full, "err", err)
 		if exec {
 			s.discardMulti()
 		}

@@ -160,13 +160,13 @@ func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 // blocked. If the memory budget refuses, charge returns false and replies with the error. Inside MULTI the error is
 // kept for EXEC, which discards the whole transaction.
 func (g *ForwardedSession) charge(args [][]byte) bool {
-	s, frame := g.s, waiterOverhead
+	s, overhead := g.s, waiterOverhead
 	if s.multi.open {
-		frame = queuedArgOverhead
+		overhead = queuedArgOverhead
 	}
 	err := g.refusal
 	if err == nil {
-		err = s.forwarded.memory.Reach(s.multi.held() + argumentMemory(args, frame))
+		err = s.forwarded.memory.Reach(s.multi.held() + argumentMemory(args, overhead))
 	}
 	switch {
 	case err == nil:

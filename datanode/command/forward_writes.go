@@ -230,7 +230,7 @@ func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 	if errors.Is(err, ErrNotForwarded) {
 		text = errNoPrimary
 	} else if f.answered < len(f.plan) && !f.s.conn.closed.Load() {
-		e.log.Warn("a forwarded write broke off", "answered", f.answered, "calls", len(f.plan), "err", err)
+		e.log.Warn("a forwarded write got no reply from the primary", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}
 	for ; f.answered < len(f.plan); f.answered++ {
 		if text == errMaybe && onlyReads(f.plan[f.answered].cmd, f.cmds[f.answered].Args) {

@@ -180,9 +180,9 @@ func (s *Session) chargeNamespace() {
 }
 
 // argumentMemory returns the total size of args, plus overhead bytes for each argument.
-func argumentMemory(args [][]byte, frame int) (n int) {
+func argumentMemory(args [][]byte, overhead int) (n int) {
 	for _, a := range args {
-		n += len(a) + frame
+		n += len(a) + overhead
 	}
 	return n
 }

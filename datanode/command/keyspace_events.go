@@ -150,7 +150,7 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 		return
 	}
 	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
-	tell := func(k *store.SweptKey, event string) {
+	publish := func(k *store.SweptKey, event string) {
 		if ns.Notify.Tells(event) {
 			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, k.Key, event)
 		}
@@ -158,12 +158,12 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	for i := range swept.Keys {
 		k := &swept.Keys[i]
 		if !k.Fields {
-			tell(k, datatype.EventExpired)
+			publish(k, datatype.EventExpired)
 			continue
 		}
-		tell(k, datatype.EventFieldsExpired)
+		publish(k, datatype.EventFieldsExpired)
 		if k.Gone {
-			tell(k, "del")
+			publish(k, "del")
 		}
 	}
 }

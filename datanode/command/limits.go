@@ -243,10 +243,10 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	return true
 }
 
-// exemptFromRates reports whether a request of size bytes for this command is exempt from the rate limits. ECHO is not
-// exempt, because of its reply. Commands that are allowed without a token are exempt at any size, because they belong
-// to no namespace. SCRIPT KILL and FUNCTION KILL are exempt so that a tenant whose scripts have exhausted a rate can
-// still stop them.
+// exemptFromRates reports whether a request of size bytes for this command is exempt from the rate limits. A large ECHO
+// is not exempt, because its reply is large too. Commands that are allowed without a token are exempt at any size,
+// because they belong to no namespace. SCRIPT KILL and FUNCTION KILL are exempt so that a tenant whose scripts have
+// exhausted a rate can still stop them.
 func (c *command) exemptFromRates(size int) bool {
 	if c.full == "script|kill" || c.full == "function|kill" {
 		return true

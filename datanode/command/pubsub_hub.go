@@ -11,20 +11,21 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// What may be subscribed to. Names are on the account of client-memory beside.
+// These are the limits on subscriptions. The names of subscriptions also count towards client-memory.
 const (
-	// channelBytesMax bounds the name of a channel and a pattern.
+	// channelBytesMax is the maximum length of a channel's name or a pattern.
 	channelBytesMax = 4096
-	// matchStepsMax is how many bytes of patterns one message is held against, some 20 ms: a bad pattern takes its length times
-	// the channel's, and others wait meanwhile. 10,000 ordinary ones take a tenth of that.
+	// matchStepsMax limits the work of matching one message against all patterns, in pattern bytes compared, to about
+	// 20 ms. A pathological pattern costs its length times the channel's length, and holds the hub's lock meanwhile.
+	// 10,000 ordinary patterns use a tenth of the limit.
 	matchStepsMax = 4 << 20
-	// patternBytesMax is what the patterns of a namespace take together on a node, each counted once.
+	// patternBytesMax is the maximum total length of a namespace's distinct patterns on one node.
 	patternBytesMax = 1 << 20
 	// subscriptionsMax is how many subscriptions a session may have.
 	subscriptionsMax = 65_536
-	// namespaceSubscriptionsMax is how many those of a namespace may have on a node.
+	// namespaceSubscriptionsMax is how many subscriptions all sessions of a namespace may have on one node.
 	namespaceSubscriptionsMax = 1 << 20
-	// subscriptionOverhead is what a subscription takes beside its name, about, in bytes.
+	// subscriptionOverhead is the estimated memory of a subscription without its name, in bytes.
 	subscriptionOverhead = 256
 )
 
@@ -36,51 +37,55 @@ const (
 	subscriptionKinds
 )
 
-// Message is something published in a namespace.
+// Message is a pub/sub message in a namespace.
 type Message struct {
 	Namespace uint64
 	Channel   []byte
 	Payload   []byte
-	Shard     bool // by SPUBLISH
-	// Index is that of the entry whose effect the message tells of: who gets it should see that; 0: it tells of none.
+	Shard     bool // The message was published with SPUBLISH.
+	// Index is the log entry of the write that the message announces, or 0 for none. A subscriber that receives the
+	// message should be able to read that write.
 	Index uint64
 }
 
-// hub is who has subscribed to what in a namespace. Its zero value is ready, but for the account's whole. Locks are taken in
-// the order of order, a topic's, and those of its sessions' pushes; mu is held alone.
+// hub holds the pub/sub subscriptions of one namespace. Before use, only account.node must be set.
+//
+// The lock order is hub.order, topic.mu, Pushes.mu. hub.mu is never held together with another of these locks.
 type hub struct {
 	account   pushAccount
-	live      atomic.Int64 // subscriptions
-	listeners atomic.Int64 // sessions that have any
-	// order is held while a message is handed out, so that all subscribers get all messages of this node in one order.
+	live      atomic.Int64 // The number of subscriptions.
+	listeners atomic.Int64 // The number of sessions with at least one subscription.
+	// order is held while a message is queued for its subscribers, so that all subscribers on this node receive
+	// messages in the same order.
 	order  sync.Mutex
 	mu     sync.RWMutex
 	topics [subscriptionKinds]map[string]*topic
-	// patternBytes is the length of all patterns.
+	// patternBytes is the total length of all patterns.
 	patternBytes int
-	// starved are messages that were not held against all patterns, since a Deliver looked.
-	starved atomic.Uint64
+	// patternBudgetExceeded counts the messages whose pattern matching stopped at matchStepsMax. Deliver moves the count to the
+	// node's statistics.
+	patternBudgetExceeded atomic.Uint64
 }
 
-// topic is a channel or a pattern that somebody has subscribed to.
+// topic is a channel or pattern together with its subscribers.
 type topic struct {
 	name string
-	mu   sync.Mutex // of what follows
+	mu   sync.Mutex // Guards subs and gone.
 	subs []*subscription
-	gone bool // nobody had subscribed to it any more
+	gone bool // The last subscriber has left. New subscribers must create a new topic.
 }
 
-// subscription is that of one session to one topic.
+// subscription connects one session to one topic.
 type subscription struct {
 	session *Session
 	pushes  *Pushes
 	topic   *topic
-	at      int // in the topic's list
+	at      int // The index in topic.subs.
 }
 
 // pubsubState is a session's side of pub/sub.
 type pubsubState struct {
-	subs      *subscriptions // Nil if there are none.
+	subs      *subscriptions // Nil until the session subscribes to something.
 	counts    [subscriptionKinds]atomic.Int64
 	onPublish func() func(context.Context) // See OnPublish.
 	synced    bool                         // onPublish was called in this pipeline.
@@ -89,7 +94,8 @@ type pubsubState struct {
 // count returns the number that SUBSCRIBE and PSUBSCRIBE report. It excludes shard channels.
 func (p *pubsubState) count() int64 { return p.counts[toChannel].Load() + p.counts[toPattern].Load() }
 
-// countNew is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
+// countNew returns how many distinct names the session has not yet subscribed to. It stops counting above
+// subscriptionsMax.
 func (p *pubsubState) countNew(kind int, names [][]byte) int64 {
 	found := make(map[string]struct{})
 	for _, name := range names {
@@ -103,14 +109,16 @@ func (p *pubsubState) countNew(kind int, names [][]byte) int64 {
 	return int64(len(found))
 }
 
-// subscriptions are a session's, by kind and name. They belong to the goroutine that executes its commands.
+// subscriptions are a session's subscriptions, by kind and name. Only the goroutine that executes the session's
+// commands may access them.
 type subscriptions struct {
 	hub   *hub
 	by    [subscriptionKinds]map[string]*subscription
 	bytes int
 }
 
-// find returns the topic of a name, which it makes if that is asked for; nil if there is none.
+// find returns the topic with the given name. If there is none, it creates the topic if create is set, and otherwise
+// returns nil.
 func (h *hub) find(kind int, name []byte, create bool) *topic {
 	h.mu.RLock()
 	t := h.topics[kind][string(name)]
@@ -133,7 +141,7 @@ func (h *hub) find(kind int, name []byte, create bool) *topic {
 	return t
 }
 
-// forget takes a topic that is gone out of the hub.
+// forget removes a topic whose last subscriber has left, unless a new topic has already replaced it.
 func (h *hub) forget(kind int, t *topic) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -145,11 +153,11 @@ func (h *hub) forget(kind int, t *topic) {
 		h.patternBytes -= len(t.name)
 	}
 	if len(h.topics[kind]) == 0 {
-		h.topics[kind] = nil // with the room that it had
+		h.topics[kind] = nil // Free the map's memory.
 	}
 }
 
-// add makes s one of the topic's, unless that is gone.
+// add adds a subscription to the topic. It returns false if the topic is already marked as gone.
 func (t *topic) add(s *subscription) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -161,7 +169,7 @@ func (t *topic) add(s *subscription) bool {
 	return true
 }
 
-// remove takes s out, and reports whether the topic is gone with it.
+// remove removes a subscription. If that was the last one, it marks the topic as gone and returns true.
 func (t *topic) remove(s *subscription) (gone bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -180,7 +188,8 @@ func (t *topic) count() int {
 	return len(t.subs)
 }
 
-// subscribe makes the session a subscriber, and reports whether it was none. The hub has counted it already.
+// subscribe subscribes the session to a topic, and reports whether the subscription is new. The caller has already
+// counted the subscription in h.live.
 func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 	if s.pubsub.subs == nil {
 		s.pubsub.subs = &subscriptions{hub: h}
@@ -209,7 +218,8 @@ func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 	return true
 }
 
-// unsubscribe ends one subscription, and reports whether there was one: nothing of it is added to the session's pushes any more.
+// unsubscribe ends one subscription, and reports whether it existed. After it returns, no more messages are queued for
+// that subscription.
 func (s *Session) unsubscribe(kind int, name []byte) bool {
 	if s.pubsub.subs == nil {
 		return false
@@ -233,7 +243,8 @@ func (s *Session) unsubscribe(kind int, name []byte) bool {
 	return true
 }
 
-// unsubscribeAll ends every subscription without a word. No command of the session is executed.
+// unsubscribeAll ends all of the session's subscriptions without sending confirmations. It must not run concurrently
+// with the session's commands.
 func (s *Session) unsubscribeAll() {
 	if s.pubsub.subs == nil {
 		return
@@ -246,20 +257,21 @@ func (s *Session) unsubscribeAll() {
 	s.pubsub.subs = nil
 }
 
-// Subscribed reports whether the session has subscribed to anything. Any goroutine may ask.
+// Subscribed reports whether the session has any subscription. Any goroutine may call it.
 func (s *Session) Subscribed() bool {
 	return s.pubsub.count() > 0 || s.pubsub.counts[toShard].Load() > 0
 }
 
-// encodedMessage is a message on its way to those who have subscribed to one topic: it is encoded once for each protocol.
+// encodedMessage is a message for the subscribers of one topic. It is encoded on demand, at most once for each RESP
+// version.
 type encodedMessage struct {
 	of    *pushAccount
 	parts [4][]byte
-	n     int // of parts
+	n     int // The number of parts in use.
 	resp  [2]*message
 }
 
-// in returns the message in a protocol.
+// in returns the message encoded for RESP version proto.
 func (o *encodedMessage) in(proto int32) *message {
 	i := 0
 	if proto >= 3 {
@@ -271,7 +283,7 @@ func (o *encodedMessage) in(proto int32) *message {
 	return o.resp[i]
 }
 
-// size is at least the length of the encoded message.
+// size returns an upper bound for the length of the encoded message.
 func (o *encodedMessage) size() int {
 	size := 16
 	for _, b := range o.parts[:o.n] {
@@ -288,10 +300,10 @@ func (o *encodedMessage) release() {
 	}
 }
 
-// partOverhead is more than RESP writes around a part, in bytes.
+// partOverhead is an upper bound for the RESP framing of one bulk string, in bytes.
 const partOverhead = 32
 
-// appendPush appends an out-of-band message, but for what isn't a bulk string of it.
+// appendPush appends an out-of-band message that consists of bulk strings: a push in RESP3, and an array in RESP2.
 func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
 	kind := byte('*')
 	if proto >= 3 {
@@ -304,22 +316,23 @@ func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
 	return dst
 }
 
-// send adds a message to the pushes of all who have subscribed, and cuts those for which too much waits.
-func (t *topic) send(o *encodedMessage, cut func(*Session)) (receivers, bytes int) {
+// send queues a message for each of the topic's subscribers, and calls disconnect for those whose queues overflow. It
+// returns the number of subscribers and the bytes queued.
+func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, bytes int) {
 	defer o.release()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
-		if sub.session.push.tooSlow.Load() { // it is cut already: thousands of its patterns must not each get a copy
+		if sub.session.push.tooSlow.Load() { // The session is being closed. Don't encode a copy for each of its patterns.
 			continue
 		}
 		if len(o.parts[o.n-1]) > pushBytesHard {
-			cut(sub.session)
+			disconnect(sub.session)
 			continue
 		}
 		m := o.in(sub.pushes.proto.Load())
 		if !sub.pushes.add(m, pushBytesHard) {
-			cut(sub.session)
+			disconnect(sub.session)
 			continue
 		}
 		bytes += len(m.resp)
@@ -333,16 +346,16 @@ var (
 	wordShardMessage   = []byte("smessage")
 )
 
-// send adds a message to the pushes of all who have subscribed to its channel or, but for a shard's, to a pattern that fits,
-// and returns how often it did. It waits for no peer.
-func (h *hub) send(m *Message, cut func(*Session)) (receivers, bytes int) {
+// send queues a message for the subscribers of its channel and, unless it is a shard message, of all matching patterns.
+// It returns the number of subscriptions matched and the bytes queued. It never waits for a client.
+func (h *hub) send(m *Message, disconnect func(*Session)) (receivers, bytes int) {
 	word := wordMessage
 	if m.Shard {
 		word = wordShardMessage
 	}
-	exact, patterns, whole := h.matchingTopics(m)
-	if !whole {
-		h.starved.Add(1)
+	exact, patterns, complete := h.matchingTopics(m)
+	if !complete {
+		h.patternBudgetExceeded.Add(1)
 	}
 	if exact == nil && len(patterns) == 0 {
 		return 0, 0
@@ -350,18 +363,18 @@ func (h *hub) send(m *Message, cut func(*Session)) (receivers, bytes int) {
 	h.order.Lock()
 	defer h.order.Unlock()
 	if exact != nil {
-		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3}, cut)
+		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3}, disconnect)
 	}
 	for _, t := range patterns {
-		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4}, cut)
+		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4}, disconnect)
 		receivers, bytes = receivers+n, bytes+size
 	}
 	return receivers, bytes
 }
 
-// matchingTopics returns what a message is for: its channel, nil if nobody has subscribed to that, and the patterns that fit. whole
-// says that it was held against all of them.
-func (h *hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, whole bool) {
+// matchingTopics returns the topic of the message's channel, or nil if that has no subscribers, and the topics of the
+// matching patterns. complete is false if matchStepsMax was reached before all patterns were tried.
+func (h *hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, complete bool) {
 	if h.live.Load() == 0 {
 		return nil, nil, true
 	}
@@ -373,8 +386,8 @@ func (h *hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, whole
 	defer h.mu.RUnlock()
 	steps := matchStepsMax
 	for name, t := range h.topics[toPattern] {
-		match, whole := datatype.Glob([]byte(name), m.Channel, &steps)
-		if !whole {
+		match, complete := datatype.Glob([]byte(name), m.Channel, &steps)
+		if !complete {
 			return exact, patterns, false
 		}
 		if match {
@@ -384,7 +397,7 @@ func (h *hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, whole
 	return exact, patterns, true
 }
 
-// receivers is how often a message would be sent now.
+// receivers returns the number of subscriptions that m currently matches.
 func (h *hub) receivers(m *Message) (n int) {
 	exact, patterns, _ := h.matchingTopics(m)
 	if exact != nil {
@@ -396,8 +409,9 @@ func (h *hub) receivers(m *Message) (n int) {
 	return n
 }
 
-// Publish sends a message to those who have subscribed to it in its namespace, on this node and on the others of the group,
-// and returns how many there were on this one. It waits for nobody. What is published of a write comes after its commit.
+// Publish sends a message to its subscribers in the namespace, on this node and on the other nodes of the group. It
+// returns the number of receivers on this node, and doesn't block. A message about a write must be published only after
+// the write's commit.
 func (e *Executor) Publish(m *Message) int {
 	e.stats.published.Add(1)
 	receivers := e.Deliver(m)
@@ -405,7 +419,8 @@ func (e *Executor) Publish(m *Message) int {
 	return receivers
 }
 
-// Deliver is Publish for a message that another node has: it is passed on to none.
+// Deliver sends a message to the subscribers on this node only, and returns their number. It is called directly for
+// messages that arrive from other nodes.
 func (e *Executor) Deliver(m *Message) int {
 	found, ok := e.stats.namespaces.Load(m.Namespace)
 	if !ok || len(m.Channel) > channelBytesMax {
@@ -413,7 +428,7 @@ func (e *Executor) Deliver(m *Message) int {
 	}
 	st := found.(*namespaceState)
 	receivers, bytes := st.hub.send(m, e.disconnectSlow)
-	if n := st.hub.starved.Swap(0); n > 0 {
+	if n := st.hub.patternBudgetExceeded.Swap(0); n > 0 {
 		e.stats.patternBudgetExceeded.Add(n)
 	}
 	if receivers == 0 {
@@ -424,7 +439,7 @@ func (e *Executor) Deliver(m *Message) int {
 	return receivers
 }
 
-// countPushed counts bytes that sessions of a namespace are sent out of turn.
+// countPushed counts the bytes of out-of-band messages as output of the namespace, and charges them to its rate limit.
 func (e *Executor) countPushed(st *namespaceState, bytes int) {
 	st.counters.out.Add(uint64(bytes))
 	e.markForUsage(st)
@@ -433,7 +448,8 @@ func (e *Executor) countPushed(st *namespaceState, bytes int) {
 	}
 }
 
-// CutLate ends a session for which too much has waited for too long, from any goroutine, and reports whether it did.
+// CutLate closes a session whose message queue has exceeded the soft limit for too long, and reports whether it did.
+// Any goroutine may call it.
 func (e *Executor) CutLate(s *Session, now time.Time) bool {
 	p := s.Pushes()
 	if p == nil || !p.late(now) {
@@ -443,7 +459,7 @@ func (e *Executor) CutLate(s *Session, now time.Time) bool {
 	return true
 }
 
-// disconnectSlow ends a session that doesn't read what it is sent. Locks may be held.
+// disconnectSlow closes a session that doesn't read its messages fast enough. The caller may hold locks.
 func (e *Executor) disconnectSlow(s *Session) {
 	if !s.push.tooSlow.Swap(true) {
 		e.stats.slowClients.Add(1)

@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// Beyond these bounds a session is cut, so that a peer that doesn't read costs others nothing. They are Redis' "pubsub
-// 32mb 8mb 60" of client-output-buffer-limit.
+// A session whose message queue exceeds these limits is closed, so that a client that doesn't read can't harm others.
+// The hard and soft limits are those of Redis' default "client-output-buffer-limit pubsub 32mb 8mb 60".
 const (
-	// pushBytesHard is what may wait to be sent to one session out of turn, in bytes.
+	// pushBytesHard is the maximum size of one session's queued out-of-band messages, in bytes.
 	pushBytesHard = 32 << 20
-	// pushBytesSoft is what may wait for no longer than pushSoftFor.
+	// pushBytesSoft is the size that a queue may exceed for at most pushSoftFor.
 	pushBytesSoft = 8 << 20
 	pushSoftFor   = 60 * time.Second
-	// pushShare of client-memory is what may wait for all sessions. Beyond it those are cut for which more than their
-	// part of it waits, of the namespaces for which more than theirs does.
+	// pushShare limits the queues of all sessions together to client-memory/pushShare. Beyond that, a session is closed
+	// if both its queue and its namespace's queues hold more than an equal share of the limit.
 	pushShare = 4
-	// messageOverhead is what a message takes beside its bytes.
+	// messageOverhead is the estimated memory of a message without its contents, in bytes.
 	messageOverhead = 64
-	// pushChunk is how much of small messages is sent at once.
+	// pushChunk is the size up to which small messages are combined into one write, in bytes.
 	pushChunk = 16 << 10
 )
 
-// pushAccount is how much waits to be sent to the sessions of a namespace, or, where whole is nil, to all of a node.
+// pushAccount counts the queued out-of-band messages of a namespace or, if node is nil, of the whole node.
 type pushAccount struct {
-	bytes      atomic.Int64 // of messages; one that waits for many sessions counts once
-	queues     atomic.Int64 // sessions
-	namespaces atomic.Int64 // of the whole: namespaces that have such sessions
+	bytes      atomic.Int64 // The size of the messages. A message in several queues counts once.
+	queues     atomic.Int64 // The number of sessions that have a queue.
+	namespaces atomic.Int64 // In the node's account only: the number of namespaces that have queues.
 	node       *pushAccount
 }
 
@@ -38,7 +38,7 @@ func (a *pushAccount) addBytes(bytes int) {
 	a.node.bytes.Add(int64(bytes))
 }
 
-// join counts a session in, or, with by -1, out.
+// join counts a new queue if by is 1, and a removed queue if by is -1.
 func (a *pushAccount) join(by int64) {
 	n := a.queues.Add(by)
 	a.node.queues.Add(by)
@@ -50,14 +50,14 @@ func (a *pushAccount) join(by int64) {
 	}
 }
 
-// message is RESP that waits for any number of sessions, which share it.
+// message is an encoded out-of-band message. It is reference-counted, so that many sessions' queues can share it.
 type message struct {
 	resp []byte
 	of   *pushAccount
 	refs atomic.Int32
 }
 
-// newMessage returns a message that is its maker's until it releases it.
+// newMessage returns a message with one reference, which the caller must release.
 func newMessage(of *pushAccount, resp []byte) *message {
 	m := &message{resp: resp, of: of}
 	m.refs.Store(1)
@@ -73,41 +73,45 @@ func (m *message) release() {
 	}
 }
 
-// Pushes are messages to a session out of turn: not replies to what it has sent, but what others do. Any goroutine adds
-// to them, and never waits; a goroutine beside the connection's own takes them. While the session executes commands they
-// are held, so that each message stays on the side of a reply on which it came: from the begin of a run, which takes what
-// waits before its replies, until these were sent.
+// Pushes is a session's queue of out-of-band messages: pub/sub messages, invalidations and MONITOR lines. Any goroutine
+// may add a message, and never blocks. Either a separate writer goroutine sends the messages (Wait and Take), or the
+// connection's event loop does (Leave).
+//
+// To keep messages in order with replies, the queue is on hold while the session executes commands. A batch first moves
+// the queued messages into the reply buffer, and later messages stay queued until the batch's replies were sent.
 type Pushes struct {
-	proto atomic.Int32 // the session's protocol
+	proto atomic.Int32 // The session's RESP version.
 	of    atomic.Pointer[pushAccount]
-	size  atomic.Int64 // bytes that wait
+	size  atomic.Int64 // The size of the queued messages, in bytes.
 	bound *atomic.Int64
 	clock func() time.Time
-	ready chan struct{} // holds an element while there may be something to take, or they are closed
+	ready chan struct{} // Signals Wait that there may be messages, or that the queue is closed.
 
-	notify func() // is called instead while nobody waits for that
+	notify func() // Called instead of signalling ready while detached is set.
 
 	mu       sync.Mutex
-	detached bool // nobody waits
+	detached bool // No writer goroutine serves the queue. See Leave.
 	waiting  []*message
-	first    int // of waiting
+	first    int // The index of the oldest message in waiting.
 	held     bool
 	overflow bool
 	closed   bool
-	since    time.Time // when more than pushBytesSoft began to wait
-	sending  *message  // that Take has returned last
-	chunk    []byte    // or this
+	since    time.Time // When the queue grew beyond pushBytesSoft; zero if it is smaller.
+	sending  *message  // The message that Take returned last, which is released at the next call.
+	chunk    []byte    // The buffer in which Take combines small messages.
 }
 
-// newPushes returns the pushes of a session that executes a command, so they are held. bound is client-memory.
-func newPushes(of *pushAccount, bound *atomic.Int64, clock func() time.Time, stir func()) *Pushes {
-	p := &Pushes{notify: stir, ready: make(chan struct{}, 1), bound: bound, clock: clock, held: true}
+// newPushes returns an empty queue. It starts on hold, because the session may be executing a command. bound points to
+// the client-memory setting.
+func newPushes(of *pushAccount, bound *atomic.Int64, clock func() time.Time, notify func()) *Pushes {
+	p := &Pushes{notify: notify, ready: make(chan struct{}, 1), bound: bound, clock: clock, held: true}
 	p.of.Store(of)
 	of.join(1)
 	return p
 }
 
-// add appends a message, and reports false if more than most bytes wait then, too much of all sessions', or did before.
+// add queues a message. It returns false, and discards the whole queue, if the queue would exceed limit bytes or
+// another limit (see full), or has overflowed before. The caller must then close the session.
 func (p *Pushes) add(m *message, limit int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -120,7 +124,7 @@ func (p *Pushes) add(m *message, limit int) bool {
 		return false
 	}
 	m.refs.Add(1)
-	if p.first > 64 && p.first > len(p.waiting)/2 { // more room would be for what is gone
+	if p.first > 64 && p.first > len(p.waiting)/2 { // Reuse the slots of sent messages instead of growing the slice.
 		n := copy(p.waiting, p.waiting[p.first:])
 		clear(p.waiting[n:])
 		p.waiting, p.first = p.waiting[:n], 0
@@ -133,7 +137,8 @@ func (p *Pushes) add(m *message, limit int) bool {
 	return true
 }
 
-// full reports whether n bytes more are too much. The lock is held.
+// full reports whether n more bytes would exceed the hard limit, the soft limit for too long, or the session's share of
+// the node's limit. The caller holds p.mu.
 func (p *Pushes) full(n, limit int64) bool {
 	n += p.size.Load()
 	switch {
@@ -150,7 +155,7 @@ func (p *Pushes) full(n, limit int64) bool {
 	return of.node.bytes.Load() > share && of.bytes.Load() > share/max(1, of.node.namespaces.Load()) && n > share/max(1, of.node.queues.Load())
 }
 
-// late reports whether too much has waited for too long.
+// late reports whether the queue has exceeded pushBytesSoft for longer than pushSoftFor.
 func (p *Pushes) late(now time.Time) bool {
 	if p.size.Load() <= pushBytesSoft {
 		return false
@@ -163,10 +168,10 @@ func (p *Pushes) late(now time.Time) bool {
 	return p.overflow
 }
 
-// Held returns how many bytes wait. Any goroutine may ask.
+// Held returns the size of the queued messages in bytes. Any goroutine may call it.
 func (p *Pushes) Held() int { return int(p.size.Load()) }
 
-// pop takes the first message that waits. The lock is held.
+// pop removes and returns the oldest message. The caller holds p.mu.
 func (p *Pushes) pop() *message {
 	m := p.waiting[p.first]
 	p.waiting[p.first] = nil
@@ -182,14 +187,14 @@ func (p *Pushes) pop() *message {
 	return m
 }
 
-// discard drops what waits. The lock is held.
+// discard drops all queued messages. The caller holds p.mu.
 func (p *Pushes) discard() {
 	for len(p.waiting) > 0 {
 		p.pop().release()
 	}
 }
 
-// sent lets go of what Take has returned last. The lock is held.
+// sent releases the message that Take returned last. The caller holds p.mu.
 func (p *Pushes) sent() {
 	if p.sending != nil {
 		p.sending.release()
@@ -197,10 +202,10 @@ func (p *Pushes) sent() {
 	}
 }
 
-// signal tells of something to take. The lock is held.
+// signal wakes the writer goroutine or the event loop to send messages. The caller holds p.mu.
 func (p *Pushes) signal() {
 	if p.detached {
-		if !p.held { // else Release does
+		if !p.held { // If the queue is on hold, Release signals later.
 			p.notify()
 		}
 		return
@@ -211,7 +216,7 @@ func (p *Pushes) signal() {
 	}
 }
 
-// Wait waits until there may be something to take, and reports false once there never will be, or Leave was called.
+// Wait blocks until Take may have something to return. It returns false after Close or Leave.
 func (p *Pushes) Wait() bool {
 	<-p.ready
 	p.mu.Lock()
@@ -219,7 +224,8 @@ func (p *Pushes) Wait() bool {
 	return !p.closed && !p.detached
 }
 
-// Leave ends Wait, and has what OnPushes was given called when there is something for TakePushes.
+// Leave hands the queue from the writer goroutine to the event loop. Wait returns false, and from now on the OnPushes
+// callback is called when there are messages for TakePushes.
 func (p *Pushes) Leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -229,7 +235,7 @@ func (p *Pushes) Leave() {
 	}
 }
 
-// Attend ends what Leave began.
+// Attend reverses Leave: it hands the queue back to a writer goroutine that calls Wait and Take.
 func (p *Pushes) Attend() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -237,8 +243,8 @@ func (p *Pushes) Attend() {
 	p.signal()
 }
 
-// Take returns what is to be sent next, nil if there is nothing: Wait waits for more. It is good until the next call. Whoever
-// calls it keeps others from writing to the peer until that is sent.
+// Take returns the next bytes to send, which are valid until the next call. It returns nil if there is nothing to send;
+// call Wait then. The caller must prevent other writes to the connection until it has sent the bytes.
 func (p *Pushes) Take() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -263,7 +269,7 @@ func (p *Pushes) Take() []byte {
 	}
 }
 
-// count returns how many messages wait. There may be no pushes at all.
+// count returns the number of queued messages. p may be nil.
 func (p *Pushes) count() int {
 	if p == nil {
 		return 0
@@ -273,10 +279,10 @@ func (p *Pushes) count() int {
 	return len(p.waiting) - p.first
 }
 
-// hold keeps what is added from being taken, and writes to out what waits already.
+// hold moves the queued messages to out, and keeps later messages in the queue until Release.
 func (p *Pushes) hold(out *Reply) { p.write(out, math.MaxInt) }
 
-// write is hold for the first most messages alone.
+// write is like hold, but moves at most limit messages.
 func (p *Pushes) write(out *Reply, limit int) {
 	p.mu.Lock()
 	p.held = true
@@ -289,14 +295,14 @@ func (p *Pushes) write(out *Reply, limit int) {
 		p.waiting, p.first, p.since = nil, 0, time.Time{}
 	}
 	p.mu.Unlock()
-	for _, m := range list { // under no lock: out may ask for room, and so look at all sessions
+	for _, m := range list { // No lock may be held here: growing out can inspect all sessions to free memory.
 		out.Raw(m.resp)
 		p.size.Add(-int64(m.size()))
 		m.release()
 	}
 }
 
-// Release has what waits taken again: the replies before it were sent.
+// Release ends the hold on the queue. Call it after the session's replies were sent.
 func (p *Pushes) Release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -306,7 +312,7 @@ func (p *Pushes) Release() {
 	}
 }
 
-// Close ends Wait and Take, and drops what waits. It reports whether too much has waited.
+// Close drops the queued messages, and ends Wait and Take. It reports whether the queue has overflowed.
 func (p *Pushes) Close() (overflow bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -321,14 +327,15 @@ func (p *Pushes) Close() (overflow bool) {
 	return p.overflow
 }
 
-// drop drops what waits.
+// drop discards all queued messages.
 func (p *Pushes) drop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.discard()
 }
 
-// move has what is added from now on be another namespace's.
+// move transfers the queue to another namespace's account. Messages that are already queued stay charged to the old
+// account.
 func (p *Pushes) move(to *pushAccount) {
 	if from := p.of.Load(); from != to {
 		to.join(1)
@@ -353,11 +360,12 @@ func (p *pushState) release() {
 	}
 }
 
-// Pushes returns what others send the session, nil if nobody ever does. Any goroutine may ask; once there are some they
-// stay the session's for good.
+// Pushes returns the session's queue of out-of-band messages, or nil if it has never needed one. Once created, the
+// queue is never replaced. Any goroutine may call Pushes.
 func (s *Session) Pushes() *Pushes { return s.push.queue.Load() }
 
-// TakePushes writes what others have sent the session to its replies, and reports whether there was any. Nobody executes its commands.
+// TakePushes moves the queued messages to the session's reply buffer, and reports whether there were any. It must not
+// run concurrently with the session's commands.
 func (s *Session) TakePushes() bool {
 	p := s.Pushes()
 	if p == nil || p.Held() == 0 {
@@ -367,11 +375,13 @@ func (s *Session) TakePushes() bool {
 	return true
 }
 
-// OnPushes has stir called when the connection has to look for pushes: others have begun to send some for which it had not asked, or nobody waits for
-// them. Locks are held, of rows too.
-func (s *Session) OnPushes(stir func()) { s.push.notify = stir }
+// OnPushes sets a callback that tells the connection to check its message queue. It is called when another session has
+// created the queue, and when messages arrive after Pushes.Leave. It runs under locks, including key locks, so it must
+// not block.
+func (s *Session) OnPushes(notify func()) { s.push.notify = notify }
 
-// pushesFor returns the session's pushes, for messages of its namespace. The goroutine that executes its commands calls it.
+// pushesFor returns the session's message queue, which it creates if necessary, and assigns the queue to the session's
+// current hub. Only the goroutine that executes the session's commands may call it.
 func (c *Ctx) pushesFor() *Pushes {
 	s := c.Session
 	p := s.Pushes()
@@ -382,7 +392,7 @@ func (c *Ctx) pushesFor() *Pushes {
 	return p
 }
 
-// pushesOf gives a session pushes that has none.
+// pushesOf creates the session's message queue. If another goroutine has just created one, it returns that queue.
 func (e *Executor) pushesOf(s *Session, of *pushAccount, proto int32) *Pushes {
 	p := newPushes(of, &e.Edge().MemoryBytes, e.env.Clock, s.push.notify)
 	p.proto.Store(proto)
@@ -393,7 +403,8 @@ func (e *Executor) pushesOf(s *Session, of *pushAccount, proto int32) *Pushes {
 	return s.Pushes()
 }
 
-// forcePushes returns the pushes of a session that has not asked for any, nil if it could not tell them from replies.
+// forcePushes creates a message queue for a session on behalf of another session, such as one that redirects
+// invalidations to it. It returns nil for a RESP2 session, whose client could not tell messages from replies.
 func (e *Executor) forcePushes(s *Session, of *pushAccount) *Pushes {
 	proto := func() int32 {
 		s.info.mu.Lock()
@@ -404,9 +415,9 @@ func (e *Executor) forcePushes(s *Session, of *pushAccount) *Pushes {
 		return nil
 	}
 	p := e.pushesOf(s, of, 3)
-	p.proto.Store(proto()) // which may have changed before the session had them
+	p.proto.Store(proto()) // The session may have changed its protocol before the queue existed.
 	if e.sessions.find(s.ID) == nil {
-		p.Close() // it has ended meanwhile
+		p.Close() // The session has ended in the meantime.
 	}
 	if s.push.notify != nil {
 		s.push.notify()

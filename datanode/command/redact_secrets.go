@@ -5,20 +5,20 @@ import (
 	"strconv"
 )
 
-// redactedWord stands where a secret was, as in Redis.
+// redactedWord replaces a secret in the slow log and in MONITOR, as in Redis.
 const redactedWord = "(redacted)"
 
-// secretAt reports whether argument i of a command is a secret, which nobody else is ever shown: a token, or the name
-// that was sent with one.
+// secretAt reports whether argument i of a command must be hidden from other clients, because it is a token or the user
+// name that accompanies a token.
 func secretAt(cmd *command, args [][]byte, i int) bool {
 	switch cmd.full {
 	case "auth":
 		return i > 0
 	case "hello":
-		return i > 1 && is(args[i-1], "auth") || i > 2 && is(args[i-2], "auth") // also where the version was forgotten
+		return i > 1 && is(args[i-1], "auth") || i > 2 && is(args[i-2], "auth") // Even if the client omitted the version.
 	case "namespace|add", "namespace|set", "acl|setuser":
 		return i > 2
-	case "config|set": // which refuses them
+	case "config|set": // Atoll refuses these settings, but the attempt still contains a secret.
 		return i > 2 && slices.ContainsFunc(secretSettings[:], func(name string) bool { return is(args[i-1], name) })
 	}
 	return false
@@ -27,11 +27,11 @@ func secretAt(cmd *command, args [][]byte, i int) bool {
 // secretSettings are the settings of Redis whose values its slow log and MONITOR don't show.
 var secretSettings = [...]string{"masteruser", "masterauth", "requirepass", "tls-key-file-pass", "tls-client-key-file-pass"}
 
-// shownArgs is how much of a command others are shown: so many arguments, and so many bytes of each.
+// shownArgs limits how much of a command is shown to other clients: the number of arguments, and the bytes of each.
 type shownArgs struct{ count, bytes int }
 
-// of yields the arguments of a command as they are shown: without secrets, and trimmed as Redis' slow log does. What
-// it yields is good until the next one.
+// of yields a command's arguments for display, with secrets redacted and truncated as in Redis' slow log. Each slice is
+// valid until the next one is yielded.
 func (m shownArgs) of(cmd *command, args [][]byte) func(yield func([]byte) bool) {
 	return func(yield func([]byte) bool) {
 		shown := len(args)

@@ -11,9 +11,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CopyIn writes a key of another store over the key of that name in a namespace, or says why not. It acts as a client's RESTORE with REPLACE does:
-// atomically, under the namespace's limits and durability, and visible to blocked clients, WATCH and tracking. But it copies rows instead of taking
-// a dump, so the value needn't fit into memory. A key that from doesn't have is left alone.
+// CopyIn copies a key from another store into a namespace, and replaces any key of that name. It returns the reason if
+// the copy is refused. It behaves like a client's RESTORE with REPLACE: it is atomic, obeys the namespace's limits and
+// durability, and is noticed by blocked clients, WATCH and tracking. But it copies rows instead of a dump, so the value
+// needn't fit into memory. If from doesn't have the key, nothing changes.
 func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
 	row, ok := from.Row(key)
 	if !ok {
@@ -40,7 +41,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")
 			}
 		}
-		again := refused != "" && i.s.conn.closing // a change of the view ends a session without a token
+		again := refused != "" && i.s.conn.closing // A new view closes an internal session, since it has no token.
 		i.s.deauthenticate(e.env.Clock())
 		if !again || try == putBackTries {
 			return refused

@@ -11,17 +11,18 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// putBackTries is how often a write is tried that an operator insists on, while clients write the key too.
+// putBackTries limits the attempts to restore a key. An attempt is repeated if a new view has closed the session, or if
+// a client wrote the key and the operator asked to overwrite it.
 const putBackTries = 10
 
-// PutBack writes a lost write back on the primary, as a client of its namespace would: by WATCH, MULTI and RESTORE or DEL, under all limits, with the
-// namespace's durability, and told to whoever waits for the key. changed says whether somebody has written the key since; it is asked once the key is
-// watched, so that no write escapes both.
+// PutBack restores, on the primary, a write that a failover has lost. It acts as a client of the namespace, with WATCH,
+// MULTI and RESTORE or DEL, so limits and durability apply and blocked clients are served. changed reports whether the
+// key was written since the failover. It is called after WATCH, so that every write is detected by one of the two.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 	for range putBackTries {
 		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
 		result, refused, again := w.write(changed)
-		w.s.deauthenticate(e.env.Clock()) // and watches nothing more
+		w.s.deauthenticate(e.env.Clock()) // This also ends the WATCH.
 		if !again {
 			return result, refused
 		}
@@ -29,7 +30,7 @@ func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed fu
 	return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
 }
 
-// lostWriteRestorer writes one value back, in a session of its own.
+// lostWriteRestorer restores one lost value through an internal session.
 type lostWriteRestorer struct {
 	internalSession
 	v *atollpb.LostValue
@@ -64,12 +65,12 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 		restore = words("RESTORE", w.v.GetKey(), strconv.AppendInt(nil, w.v.GetExpireMs(), 10), w.v.GetDump(), []byte("REPLACE"), []byte("ABSTTL"))
 	}
 	for _, cmd := range [][][]byte{words("MULTI"), restore} {
-		if out := w.run(cmd); bytes.HasPrefix(out, []byte("-")) { // EXEC wouldn't say why
+		if out := w.run(cmd); bytes.HasPrefix(out, []byte("-")) { // EXEC's error would not include the reason.
 			return w.refused(out)
 		}
 	}
 	out := w.run(words("EXEC"))
-	if bytes.Equal(out, []byte("*-1\r\n")) { // somebody has written the key just now
+	if bytes.Equal(out, []byte("*-1\r\n")) { // A client has written the key since WATCH.
 		return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, "", w.v.GetOverwrite()
 	}
 	if done, ok := bytes.CutPrefix(out, []byte("*1\r\n")); ok && done[0] != '-' {
@@ -80,7 +81,8 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 	return w.refused(out)
 }
 
-// refused is an error reply. A change of the view ends a session that no token has let in: then it is done again.
+// refused converts an error reply into the results of write. It asks for a retry if a new view has closed the session,
+// which happens because an internal session has no token.
 func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
 	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.conn.closing
 }
@@ -89,7 +91,7 @@ func (w *lostWriteRestorer) absent() bool {
 	return bytes.Equal(w.run(words("EXISTS", w.v.GetKey())), []byte(":0\r\n"))
 }
 
-// same reports whether the cluster has what was lost.
+// same reports whether the key already has the lost value and expiry time, or is absent if the lost write deleted it.
 func (w *lostWriteRestorer) same() bool {
 	if w.v.GetRemoved() {
 		return w.absent()

@@ -7,15 +7,15 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// cursorTablesMax is how many namespaces may have scans under way, which makes 1 GiB of positions at the most. If more of them scan, the
-// namespace that has scanned least recently loses its cursors.
+// cursorTablesMax is how many namespaces may have scans in progress, which limits their cursors to 1 GiB in total.
+// Beyond that, the namespace that has scanned least recently loses its cursors.
 const cursorTablesMax = 4096
 
-// cursorTables hold the cursors of all namespaces. A command gets those of its own.
+// cursorTables is an LRU cache of the scan cursors of each namespace.
 type cursorTables struct {
 	mu     sync.Mutex
-	tables map[uint64]*list.Element // of cursorTable
-	recent list.List                // the one used last in front
+	tables map[uint64]*list.Element // By namespace ID. The elements hold a cursorTable.
+	recent list.List                // The most recently used table is at the front.
 }
 
 type cursorTable struct {
@@ -23,7 +23,8 @@ type cursorTable struct {
 	cursors   *family.Cursors
 }
 
-// of returns the namespace's cursors and makes their table when needed, in the place of the one that was used least recently.
+// of returns a namespace's cursors. It creates the table if necessary, and evicts the least recently used table if the
+// cache is full.
 func (c *cursorTables) of(namespace uint64) *family.Cursors {
 	c.mu.Lock()
 	defer c.mu.Unlock()

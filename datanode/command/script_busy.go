@@ -13,21 +13,22 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// errBusy is the reply to who needs what a script has locked for longer than busy-reply-threshold.
+// errBusy is the reply to a command that needs a lock which a script has held for longer than busy-reply-threshold.
 const errBusy = Error("BUSY Atoll is busy running a script of this namespace, which has locked what the command needs. SCRIPT KILL or FUNCTION KILL ends it.")
 
-// longScripts are the scripts of a namespace that take longer than a millisecond. Runs that need a lock of theirs don't wait for it with a
-// worker of the edge: their sessions wait, under no lock, until the script has ended, or are told that it is busy. All others go on.
+// longScripts lists a namespace's running scripts that have taken more than a millisecond. A command that needs one of
+// their locks must not block a network worker. Instead its session waits, without holding locks, until the script ends
+// or the command is refused with BUSY. Commands on other keys are not affected.
 type longScripts struct {
-	count   atomic.Int32 // how many there are: 0 is all that most runs look at
+	count   atomic.Int32 // The length of list. Most batches only check that it is zero.
 	mu      sync.Mutex
-	list    []*longScript // in the order in which they came
-	changed chan struct{} // closed when one has ended
+	list    []*longScript // In the order in which the scripts were added.
+	changed chan struct{} // Closed when a script ends.
 }
 
-// longScript is one of them.
+// longScript is an entry of longScripts.
 type longScript struct {
-	script *scriptCall // nil: it isn't in the list
+	script *scriptCall // Nil while the script is not in the list.
 	since  time.Duration
 	killed atomic.Bool
 }
@@ -43,7 +44,7 @@ func (ls *longScripts) add(l *longScript) {
 	ls.count.Add(1)
 }
 
-// remove is called when the script ends, under the locks of its run.
+// remove is called when the script ends, while its batch still holds its locks.
 func (ls *longScripts) remove(l *longScript) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -55,10 +56,10 @@ func (ls *longScripts) remove(l *longScript) {
 	}
 }
 
-// isFunction tells functions from scripts, which other commands end.
+// isFunction reports whether the script is a function, which FUNCTION KILL ends instead of SCRIPT KILL.
 func (l *longScript) isFunction() bool { return l.script.script.Function != "" }
 
-// kill ends the script, or the function, that has run longest, if there is one.
+// kill marks the longest-running script, or function if function is set, as killed. It returns false if there is none.
 func (ls *longScripts) kill(function bool) bool {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -70,10 +71,10 @@ func (ls *longScripts) kill(function bool) bool {
 	return false
 }
 
-// longestFunction returns the name of the function that has run longest, the command that has called it, and how long ago that was. The copy of
-// the command is charged to memory, and the error is the budget's.
+// longestFunction returns the name of the longest-running function, a copy of the command that called it, and how long
+// it has run. The copy is charged to memory, and an error means that the memory budget refused it.
 func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) (name string, args []string, on time.Duration, err error) {
-	const headerBytes = 16 // of a string
+	const headerBytes = 16 // The size of a Go string header.
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.list {
@@ -92,7 +93,8 @@ func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) 
 	return "", nil, 0, nil
 }
 
-// blocking returns since when a script runs that has a lock which a command needs, and what is closed when that may be over.
+// blocking looks for a long script that holds a lock which the command needs. It returns the script's start time, and a
+// channel that is closed when any long script ends. The channel is nil if there is no such script.
 func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	write, all := p.flags&family.FlagWrite != 0, p.flags&family.FlagExclusive != 0
 	ls.mu.Lock()
@@ -113,13 +115,16 @@ func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.D
 	return 0, nil
 }
 
-// lockRetryInterval is how long a session waits for a lock that it has given up once, before it looks whether a script has come to be long meanwhile.
+// lockRetryInterval is how long a session waits for a contended lock before it checks again whether a long script holds
+// it.
 const lockRetryInterval = 100 * time.Millisecond
 
-// checkBusyScripts returns how many of the planned commands no long script holds up, and how to wait if that is none. One that has waited for longer than
-// busy-reply-threshold is refused, and so is one that the node's end would wait for.
+// checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, it
+// also returns a function that waits. The first command is instead refused with BUSY if the script has run for longer
+// than busy-reply-threshold, or if waiting would delay the node's shutdown.
 func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
-	ends := s.conn.hurried.Load() && !s.conn.closed.Load() // the node is shutting down: what was read is answered
+	// The node is shutting down, but still answers the commands it has read.
+	ends := s.conn.hurried.Load() && !s.conn.closed.Load()
 	for ; n < len(plan); n++ {
 		since, changed := e.blockingScript(s, &plan[n], cmds[n].Args)
 		if changed == nil {
@@ -148,12 +153,13 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 	return 0, e.waitFunc(s, lockRetryInterval, s.script.lockFreed)
 }
 
-// busyAfter is busy-reply-threshold.
+// busyAfter returns the busy-reply-threshold setting.
 func (e *Executor) busyAfter() time.Duration {
 	return time.Duration(e.tunables.busyMS.Load()) * time.Millisecond
 }
 
-// oldest returns since when the script runs that has run longest, or now, if there is none. A lock may be kept by who waits behind it.
+// oldest returns the start time of the longest-running script, or now if there is none. Any script may be the cause of
+// a wait, because the holder of the needed lock may itself be waiting for that script.
 func (ls *longScripts) oldest(now time.Duration) time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -163,13 +169,14 @@ func (ls *longScripts) oldest(now time.Duration) time.Duration {
 	return now
 }
 
-// refuseBusy has the first planned command refused, in a run of its own, which needs no lock.
+// refuseBusy marks the first planned command as refused with BUSY. It returns 1, so that the command forms a batch of
+// its own, which needs no lock.
 func refuseBusy(plan []planned) int {
 	plan[0].kind, plan[0].refusal = kindRefused, string(errBusy)
 	return 1
 }
 
-// waitFunc returns how a session waits until changed is closed, for d at most.
+// waitFunc returns a function that makes the session wait until changed is closed, for at most d.
 func (e *Executor) waitFunc(s *Session, d time.Duration, changed <-chan struct{}) func(context.Context) {
 	return func(ctx context.Context) {
 		defer e.countAsWaiting(s)()
@@ -178,7 +185,7 @@ func (e *Executor) waitFunc(s *Session, d time.Duration, changed <-chan struct{}
 	}
 }
 
-// blockingScript looks at a command, or at all that EXEC will execute.
+// blockingScript calls longScripts.blocking for a command or, for EXEC, for each queued command.
 func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls := &s.ns.state.long
 	if p.kind == kindData {

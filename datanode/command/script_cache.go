@@ -18,17 +18,19 @@ func (e *Executor) initScripts(st *namespaceState) {
 	}
 }
 
-// cacheScript compiles a script, and keeps it until SCRIPT FLUSH.
+// cacheScript compiles a script, and caches it until SCRIPT FLUSH.
 func (e *Executor) cacheScript(st *namespaceState, source []byte) (*script.Script, error) {
 	return st.scripts.Load(source)
 }
 
-// smallCachePart is the part of the node's budget up to which a cache is small. A namespace that needs more than that can't evict another
-// namespace's small cache. One that needs less can: many small caches together may have filled the node.
+// smallCachePart defines a small cache: one that takes at most 1/smallCachePart of the node's memory budget. A
+// namespace that needs more than that may not evict from another namespace's small cache. A namespace that needs less
+// may, because many small caches together can fill the budget.
 const smallCachePart = 256
 
-// reclaimScripts halves the cache with the most evictable code, after the budget has refused to retain so many bytes for a namespace. It reports
-// whether it has evicted anything. Other namespaces' caches are considered only if it is the node that has no room.
+// reclaimScripts is called when the memory budget has refused to let a namespace cache bytes more bytes of compiled
+// code. It halves the cache with the most evictable code, and reports whether it evicted anything. It considers other
+// namespaces' caches only if the node's limit was reached, rather than the namespace's.
 func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget.Error) bool {
 	var largest *script.Cache
 	limit, needed := 0, bytes
@@ -49,7 +51,7 @@ func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget
 				}
 			}
 		}
-	} else if needed > refused.Max { // evicting everything wouldn't be enough
+	} else if needed > refused.Max { // Evicting everything would not be enough.
 		return false
 	}
 	if largest == nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// The refusals of commands that a script calls, in Redis' words. The script gets them as error replies.
+// These are Redis' errors for commands that a script may not call. The script receives them as error replies.
 const (
 	errScriptUnknown  = Error("ERR Unknown Redis command called from script")
 	errScriptArity    = Error("ERR Wrong number of args calling Redis command from script")
@@ -21,7 +21,7 @@ const (
 	errScriptReadOnly = Error("ERR Write commands are not allowed from read-only scripts.")
 )
 
-// What ends a script. Nothing that it has written stays.
+// These errors abort a script and discard all of its writes.
 const (
 	errScriptKilled   = Error("ERR Script killed by user with SCRIPT KILL. Nothing was written.")
 	errFunctionKilled = Error("ERR Script killed by user with FUNCTION KILL. Nothing was written.")
@@ -30,36 +30,42 @@ const (
 
 const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's data waits for it; nothing was written")
 
-// scriptGrace is how long a script may go on while all others wait for its end.
+// scriptGrace is how long a script may run before it can be aborted because the store is waiting for it, for example to
+// change its role.
 const scriptGrace = 100 * time.Millisecond
 
-// errRestartBatch ends a run in which a script can't go on as it was begun. Nothing has happened, and the script has another try.
-var errRestartBatch = errors.New("a script has to run in another way")
+// errRestartBatch abandons a batch whose script needs different locks or a batch of its own. Nothing is committed, and
+// the script is restarted.
+var errRestartBatch = errors.New("the script must be restarted in a new batch")
 
 // Scripts.
 //
-// A script is one more caller of invoke. Its run takes the locks of the keys that it has declared, calls the script, and commits what the
-// script's commands have written: as one entry, so that a replica, or a node that comes back after a crash, has all of it or nothing.
+// A script calls its commands through invoke, like any batch. Its batch locks the keys that the script has declared,
+// runs the script, and commits all of its writes as one log entry. So a replica, or a node that recovers from a crash,
+// has either all of them or none.
 //
-// The simple way would be to take the whole namespace for each script, as Redis does with its one thread, in a run of its own. Then one slow
-// script would hold up all of a tenant's other clients, and each quick one would cost a commit. So a script is tried in the cheapest way, and
-// gives up where that is wrong: the run is dropped, and the script tried again. Clients don't see that, since nothing that a script does is
-// seen before its commit; what it publishes waits for that as well. Script remembers what was learned, for later calls:
+// The simple way would be to give each script its own batch and lock the whole namespace, which is in effect what
+// single-threaded Redis does. But then one slow script would stall all of a tenant's clients, and each quick script
+// would cost a commit. So a script first runs in the cheapest way. If that turns out to be wrong, the batch is
+// discarded and the script is restarted. Clients can't notice, because a script's writes and published messages become
+// visible only at its commit. The cached Script remembers the reason, for later calls:
 //
-//   - It has touched a key that it had not declared, as Redis allows: it gets the namespace to itself (Undeclared).
-//   - It shared a run with other commands, and took too long for them, or failed: it runs alone (Alone). Only short commands, and few steps, are
-//     for runs that many connections share.
-//   - It publishes: that has to wait for others' SUBSCRIBE (Publishes).
+//   - Undeclared: the script accessed a key that it had not declared, which Redis allows. It now locks the whole
+//     namespace.
+//   - Alone: the script shared a batch with other commands, and took too long or failed. It now gets its own batch. In
+//     a cross-connection batch, a script may only run few steps and call short commands.
+//   - Publishes: the script publishes messages, so it must first wait for other clients' earlier SUBSCRIBE commands.
 //
 // What must hold:
 //
-//   - A script that raises an error keeps what it has written before, as in Redis. One that is ended from outside keeps nothing: by a limit of
-//     the namespace, a full disk, its time, its memory, or SCRIPT KILL.
-//   - No lock is taken while a script runs, so no other run can wait for one that waits for it. A command that would have to wait for another
-//     client answers as in a transaction.
-//   - The commands see their own copy of the run's Ctx, whose Out is the script's. They run with the rights of the client, and no more.
+//   - A script that raises an error keeps its earlier writes, as in Redis. A script that is aborted keeps nothing. The
+//     causes of an abort are a namespace limit, a full disk, the time limit, the memory limit and SCRIPT KILL.
+//   - A running script takes no further locks, so it can't deadlock with another batch. A blocking command replies at
+//     once, as it does in a transaction.
+//   - The script's commands use a copy of the batch's Ctx, whose Out goes to the script. They have exactly the client's
+//     rights.
 //
-// script_busy.go has what happens to scripts that take long, and to those who wait for them.
+// script_busy.go handles long-running scripts and the clients that wait for them.
 
 // scriptState is what a session remembers about its scripts.
 type scriptState struct {
@@ -70,27 +76,28 @@ type scriptState struct {
 	debug     bool // SCRIPT DEBUG asked for the debugger for the next script.
 }
 
-// scriptCall is a script that runs, and the Host that it runs on.
+// scriptCall is the state of one running script. It implements script.Host.
 type scriptCall struct {
-	ctx       Ctx // of the commands that it calls
+	ctx       Ctx // The context for the commands that the script calls.
 	outer     *Ctx
 	script    *script.Script
-	writes    bool // it may
+	writes    bool // The script is allowed to write.
 	call      planned
 	cmd       redcon.Command
 	positions []int
 	panicked  any
-	restart   bool // it has given up
+	restart   bool // The script must be restarted. See mustRestart.
 	long      longScript
-	cost      ScriptCost // counted only if the namespace has rules
+	cost      ScriptCost // Counted only if the namespace has rules.
 	trace     scriptTrace
 	stats     scriptStats
 }
 
-// ScriptBytes is how much memory is reserved for the Lua values of running scripts, in bytes.
+// ScriptBytes returns the memory that is reserved for the Lua values of running scripts, in bytes.
 func (e *Executor) ScriptBytes() int { return e.scripts.Held() }
 
-// runScript executes a script as a part of the run. It panics with what has ended the script from outside, which ends the run.
+// runScript executes a script within the current batch. If the script is aborted or must be restarted, runScript panics
+// with a store.Refusal, which ends the batch without a commit.
 func (c *Ctx) runScript(x *script.Execution) {
 	sc := c.scratch
 	h := sc.script
@@ -114,7 +121,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 		x.Script.SetAlone()
 		again = true
 	}
-	if !again && !isPrimaryChange(err) { // else the next try is shown and charged
+	if !again && !isPrimaryChange(err) { // Otherwise only the retry is shown to monitors and charged.
 		h.trace.flush(c)
 		if c.Session.ns.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
@@ -133,11 +140,11 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 }
 
-// execute calls the script, and leaves the session as it was, also where the interpreter panics.
+// execute runs the script, and restores the session's state afterwards, even if the interpreter panics.
 func (h *scriptCall) execute(x *script.Execution) error {
 	c, s := h.outer, h.outer.Session
 	db, running := s.DB, s.multi.running
-	s.multi.running, s.script.running = true, true // as in a transaction, nobody waits, and messages are sent after the commit
+	s.multi.running, s.script.running = true, true // As in MULTI, commands don't block, and messages wait for the commit.
 	defer func() {
 		s.multi.running, s.script.running = running, false
 		if s.DB != db {
@@ -152,14 +159,15 @@ func (h *scriptCall) execute(x *script.Execution) error {
 	return c.ex.scripts.Run(x)
 }
 
-// sharedSteps are what a script may take in a run that others wait for: some 100 µs.
+// sharedSteps is how many interpreter steps a script may take in a batch that it shares with other commands: about 100
+// µs.
 const sharedSteps = 20_000
 
-// Call executes a command of the script's.
+// Call executes a command for the script's redis.call or redis.pcall.
 func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			h.panicked = r // and goes on in runScript: the interpreter has to be left in order
+			h.panicked = r // runScript panics again after the interpreter has unwound cleanly.
 			err = family.ErrInternal
 		}
 	}()
@@ -184,14 +192,14 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if p.flags&family.FlagWrite != 0 && p.cmd.adds() {
 		c.Tx.Adds()
 	}
-	if p.kind != kindData { // such as INFO, which shows the script's earlier calls
+	if p.kind != kindData { // A command such as INFO must see the script's earlier calls in the statistics.
 		h.stats.flush(c)
 	}
 	c.Out = out
 	began, from := c.ex.elapsed(), out.Len()
 	c.since, p.monitored = began, true
 	c.ex.invoke(c.scratch, c, p, args)
-	if c.slowThreshold == timingOff { // else invoke has read the clock
+	if c.slowThreshold == timingOff { // Otherwise invoke has already read the clock.
 		c.since = c.ex.elapsed()
 	}
 	h.stats.add(c, p, c.since-began)
@@ -207,7 +215,8 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	return nil
 }
 
-// runPrechecks sends a command through the gates, with a script's refusals.
+// runPrechecks runs the prechecks that apply to a script's command, and plans the command in h.call. It returns the
+// errors that Redis uses in scripts.
 func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	c := &h.ctx
 	cand := &c.scratch.candidate
@@ -222,9 +231,10 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	switch {
 	case checkArity(cand) != "":
 		return errScriptArity
-	case cmd.Flags&family.FlagNoScript != 0, cmd.Flags&(family.FlagNetwork|family.FlagBlocking) == family.FlagNetwork: // WAIT only counts here
+	// WAIT is allowed, but doesn't wait.
+	case cmd.Flags&family.FlagNoScript != 0, cmd.Flags&(family.FlagNetwork|family.FlagBlocking) == family.FlagNetwork:
 		return errScriptCommand
-	case cmd.Waits != nil && cmd.Blocks(args): // the others answer as in a transaction
+	case cmd.Waits != nil && cmd.Blocks(args): // Other blocking commands reply at once, as in a transaction.
 		return Error("ERR " + printable(args[0], 128) + " command is not allowed with BLOCK option from scripts")
 	}
 	for _, check := range [...]func(*candidate) string{checkScope, checkRole} {
@@ -248,7 +258,7 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	}
 	h.call.flags = cand.flags(c.handle.Store())
 	if !h.writes {
-		h.call.flags &^= family.FlagWrite // which notes may have
+		h.call.flags &^= family.FlagWrite // A command with FlagNotes may have been given the flag.
 	}
 	h.call.kind = kindPlain
 	if cmd.usesStore() {
@@ -257,7 +267,8 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	return ""
 }
 
-// mustRestart reports whether a command is none for this run, and remembers why.
+// mustRestart reports whether a command can't run in the current batch, so that the script must be restarted. It
+// records the reason for the next attempt.
 func (h *scriptCall) mustRestart(args [][]byte) bool {
 	run, p := h.outer, &h.call
 	switch {
@@ -275,12 +286,13 @@ func (h *scriptCall) mustRestart(args [][]byte) bool {
 	return true
 }
 
-// readOnly reports whether the script, or who calls it, says that it writes nothing.
+// readOnly reports whether the script is read-only, either by its no-writes flag or because a command such as EVAL_RO
+// called it.
 func (h *scriptCall) readOnly() bool {
 	return h.script.Flags&script.NoWrites != 0 || h.outer.planned.cmd.Flags&family.FlagReadOnly != 0
 }
 
-// holdsLocks reports whether the run has the locks that a command needs.
+// holdsLocks reports whether the batch holds all locks that the command needs.
 func (h *scriptCall) holdsLocks(args [][]byte) bool {
 	c, p := &h.ctx, &h.call
 	if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {
@@ -303,7 +315,7 @@ func (h *scriptCall) holdsLocks(args [][]byte) bool {
 	return true
 }
 
-// Allows is redis.acl_check_cmd.
+// Allows implements redis.acl_check_cmd.
 func (h *scriptCall) Allows(args [][]byte) (allowed, known bool) {
 	cand := candidate{ex: h.ctx.ex, session: h.ctx.Session, args: args}
 	if checkKnown(&cand) != "" {
@@ -312,22 +324,23 @@ func (h *scriptCall) Allows(args [][]byte) (allowed, known bool) {
 	return checkScope(&cand) == "" && checkRole(&cand) == "", true
 }
 
-// scriptLines is how many lines a second the scripts of a namespace may write to the node's log.
+// scriptLines is how many lines per second the scripts of a namespace may write to the node's log.
 const scriptLines = 10
 
-// scriptLevels are slog's for those of redis.log.
+// scriptLevels maps the levels of redis.log to slog levels.
 var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelInfo, slog.LevelWarn}
 
-// Log writes a line of redis.log.
+// Log implements redis.log. Lines beyond the rate limit are dropped.
 func (h *scriptCall) Log(level int, text string) {
 	c := &h.ctx
 	st := c.Session.ns.state
 	if st.rates.scriptLogLines.take(1, scriptLines, c.Env.Clock().UnixNano()) {
-		c.ex.log.Log(context.Background(), scriptLevels[level], "a script says", "namespace_id", st.id, "text", text)
+		c.ex.log.Log(context.Background(), scriptLevels[level], "script log message", "namespace_id", st.id, "text", text)
 	}
 }
 
-// Goes decides whether a script that takes long goes on.
+// Goes is called periodically while a long script runs; on is its running time so far. It returns an error to abort the
+// script.
 func (h *scriptCall) Goes(on time.Duration) error {
 	c := &h.ctx
 	if h.long.script == nil {
@@ -337,7 +350,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	}
 	h.stats.flush(c)
 	if on > scriptGrace {
-		h.trace.flush(c) // an operator who looks for an endless script must see it
+		h.trace.flush(c) // An operator who looks for an endless script must see it in MONITOR.
 	}
 	switch {
 	case h.long.killed.Load() && h.long.isFunction():
@@ -348,7 +361,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.ns.state.id, "sha", h.script.SHA)
 		return errScriptTime
 	case on > scriptGrace && c.handle.Primary() && c.handle.Store().Awaited():
-		return store.ErrQuiesced // the run is held and executed again, as any write at a change of the primary
+		return store.ErrQuiesced // The batch is retried, like any write during a change of the primary.
 	case on > scriptGrace && c.Tx.Awaited():
 		return errScriptAwaited
 	}

@@ -2,11 +2,11 @@ package command
 
 import "time"
 
-// scriptStats sums up the statistics of the commands that a script calls. The node's counters are shared by all processors, and to update them for each call
-// costs more than a short command does.
+// scriptStats accumulates the statistics of the commands that a script calls. The node's counters are shared by all
+// processors, so updating them for each call would cost more than a short command does.
 type scriptStats struct {
-	commands [4]calledCommand // a script with more different commands flushes earlier
-	n        int              // entries of commands in use
+	commands [4]calledCommand // A fifth distinct command causes an early flush.
+	n        int              // The number of entries of commands in use.
 }
 
 type calledCommand struct {
@@ -15,7 +15,7 @@ type calledCommand struct {
 	took          time.Duration
 }
 
-// add notes one call.
+// add records one call.
 func (st *scriptStats) add(c *Ctx, p *planned, took time.Duration) {
 	i := 0
 	for i < st.n && st.commands[i].cmd != p.cmd {

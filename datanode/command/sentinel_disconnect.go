@@ -8,36 +8,39 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Sending clients away.
+// Disconnecting clients so that they find the new primary.
 //
-// A Sentinel client asks for the primary only when it connects. Some also listen for +switch-master or react to READONLY, but a closed connection is
-// the only signal that all of them follow. So a node closes its clients' connections when they would get nowhere by staying:
+// A Sentinel client asks for the primary only when it connects. Some clients also listen for +switch-master or react to
+// READONLY, but a closed connection is the only signal that all of them follow. So a node closes its clients'
+// connections in two cases:
 //
-//   - It is the primary in its view, and has had no lease for a while. It is cut off from the metadata service and from its group, so it won't hear of
-//     its successor. Until it has a lease again, a command on data is answered with READONLY and its connection is closed too. A short lapse closes
-//     nothing: commands wait for the lease, or for the view that names the next primary.
-//   - Another node has become the primary, and this one doesn't forward writes.
+//   - It is the primary in its own view, but has had no lease for a while. It is then cut off from the metadata service
+//     and from its group, and won't learn of its successor. Until it has a lease again, a data command gets READONLY
+//     and its connection is closed too. A short gap in the lease closes nothing: commands wait for the lease, or for a
+//     view that names the next primary.
+//   - Another node has become the primary, and this node doesn't forward writes.
 
 const (
-	// cutOffAfter is how long a primary may be without its lease before it sends its clients away.
+	// cutOffAfter is how long a primary may be without its lease before it disconnects its clients.
 	cutOffAfter = 3 * time.Second
-	// closeAfter gives commands that are running, and messages about the change, time to reach the clients whose connections are closed.
+	// closeAfter is the delay before a connection is closed. It lets the replies of running commands, and messages
+	// about the change, reach the client.
 	closeAfter = 500 * time.Millisecond
 )
 
-// roleState is what a node remembers of its role, and of the connections that it is about to close.
+// roleState holds the node's last observed role, and the connections that it is about to close.
 type roleState struct {
 	cutOff atomic.Bool
 
-	// Of the goroutine that calls TellPlaces.
+	// Only the goroutine that calls TellPlaces uses these two fields.
 	primary   bool
-	leaseless time.Time // when the primary was first seen without a lease; zero: it has one
+	leaseless time.Time // When the primary was first seen without a lease; zero if it has one.
 
 	mu      sync.Mutex
-	closing map[*Session]time.Time // and from when on
+	closing map[*Session]time.Time // When to close each session.
 }
 
-// closeSoon has a session stop waiting, and ends it after closeAfter.
+// closeSoon interrupts a session's waits, and schedules it to be closed after closeAfter.
 func (s *roleState) closeSoon(session *Session, now time.Time) {
 	session.Hurry()
 	s.mu.Lock()
@@ -50,7 +53,7 @@ func (s *roleState) closeSoon(session *Session, now time.Time) {
 	}
 }
 
-// due removes and returns the sessions whose time is over.
+// due removes and returns the sessions that are due to be closed.
 func (s *roleState) due(now time.Time) (list []*Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,16 +66,19 @@ func (s *roleState) due(now time.Time) (list []*Session) {
 	return list
 }
 
-// lacksLease reports whether a store leads its group and may not answer.
+// lacksLease reports whether the store is the primary but has no valid lease, and so may not answer clients.
 func lacksLease(st *store.Store) bool {
 	return st.Role() == store.Primary && !st.IsSettled(0, store.Async)
 }
 
-// checkCutOff takes the place of checkPrimary on a primary that is cut off. It refuses a client's commands on data. A forwarded command is left to its
-// own node.
+// checkCutOff replaces checkPrimary on a primary that is cut off from its group. It refuses the data commands of this
+// node's own clients, and schedules their connections to be closed. Forwarded commands pass, and are left to the
+// replica that sent them.
 func (c *candidate) checkCutOff() string {
 	switch s := c.session; {
-	case s.batcher.planning: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
+	// Keep the command out of the cross-connection batch, whose replies would all wait for the lease. Such a batch
+	// excludes commands that are marked for forwarding.
+	case s.batcher.planning:
 		c.forward = true
 	case c.cmd.usesStore() && s.registry != nil:
 		c.ex.sentinel.announcer.role.closeSoon(s, c.ex.env.Clock())
@@ -81,7 +87,7 @@ func (c *candidate) checkCutOff() string {
 	return ""
 }
 
-// disconnectClients closes the connections that should look for another node.
+// disconnectClients closes the connections of clients that should look for another node.
 func (e *Executor) disconnectClients() {
 	s, now := &e.sentinel.announcer.role, e.env.Clock()
 	for _, session := range s.due(now) {
@@ -92,23 +98,24 @@ func (e *Executor) disconnectClients() {
 		return
 	}
 	for _, session := range e.sessions.All() {
-		// A demoted node is still a good Sentinel.
+		// A demoted node can still answer Sentinel queries, so Sentinel clients stay connected.
 		if _, anonymous := session.AnonymousSince(); cutOff || !anonymous && !session.Peer.Sentinel {
 			s.closeSoon(session, now)
 		}
 	}
 	if cutOff {
-		e.log.Warn("this primary has no lease, and closes its clients' connections so that they look for another")
+		e.log.Warn("this primary has no lease: closing client connections so that the clients look for another primary")
 	} else {
 		e.log.Info("this node is no longer the primary and refuses writes, so it closes its clients' connections")
 	}
 }
 
-// observeRole reports whether the node has been cut off since the last call, or has become a replica that refuses writes.
+// observeRole reports whether, since the last call, the node has become cut off or has become a replica that refuses
+// writes.
 func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 	s := &e.sentinel.announcer.role
 	handle, err := e.node.Acquire(0)
-	if err != nil { // every command is answered with LOADING
+	if err != nil { // The node is loading, and answers every command with LOADING.
 		s.leaseless = time.Time{}
 		return false, false
 	}
@@ -123,7 +130,7 @@ func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 		s.leaseless = now
 	}
 	wait := cutOffAfter
-	if f := e.node.Facts(); !f.leaseExpired(f.NodeID) { // a new primary waits for its predecessor's lease to end
+	if f := e.node.Facts(); !f.leaseExpired(f.NodeID) { // A new primary first waits for its predecessor's lease to expire.
 		wait += time.Duration(handle.Group().GetRecord().GetFailoverAfterMs()) * time.Millisecond
 	}
 	return now.Sub(s.leaseless) >= wait && !s.cutOff.Swap(true), false

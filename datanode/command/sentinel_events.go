@@ -7,28 +7,32 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// Clients listen to a Sentinel's channel +switch-master, and skip what isn't about the name that they have for the primary. Every name is right here, so
-// the message comes once for each that somebody has used: in the namespace, or, of those without a token, on the same host. The connection that listens
-// need not be the one that has asked: go-redis has two.
+// Sentinel events.
+//
+// Clients subscribe to a Sentinel's +switch-master channel, and ignore messages that don't carry their own name for the
+// primary. Atoll accepts any name, so it publishes each event once for every name that clients have asked for. It
+// remembers the names per namespace, or per host for clients without a token. Per connection would not be enough:
+// go-redis, for example, asks on one connection and subscribes on another.
 
 const (
-	// calledMax is how many names are kept for a namespace or a host, the last ones, and calledBytesMax how long one may be.
-	calledMax      = 8
-	calledBytesMax = 128
-	// hostsMax is how many hosts have names of their own.
+	// requestedNamesMax is how many of the most recent names are remembered per namespace or host. requestedNameBytesMax is the
+	// maximum length of a name.
+	requestedNamesMax     = 8
+	requestedNameBytesMax = 128
+	// hostsMax is the maximum number of remembered hosts of clients without a token.
 	hostsMax = 4096
 	// anonymousSubscriptionsMax is how many subscriptions a session without a token may have.
 	anonymousSubscriptionsMax = 64
 )
 
-// requestedNames are names by which somebody has asked for the primary, the last one first.
+// requestedNames lists the names under which clients have asked for the primary, most recent first.
 type requestedNames struct {
 	mu   sync.Mutex
 	list []string
 }
 
 func (n *requestedNames) note(name []byte) {
-	if len(name) > calledBytesMax || checkClientName("", name) != "" { // it would make more than a word of the message
+	if len(name) > requestedNameBytesMax || checkClientName("", name) != "" { // A name must be a single word in an event.
 		return
 	}
 	n.mu.Lock()
@@ -38,10 +42,10 @@ func (n *requestedNames) note(name []byte) {
 	}
 	list := slices.DeleteFunc(n.list, func(s string) bool { return s == string(name) })
 	n.list = slices.Insert(list, 0, string(name))
-	n.list = n.list[:min(len(n.list), calledMax)]
+	n.list = n.list[:min(len(n.list), requestedNamesMax)]
 }
 
-// with returns the names and those that are listed anyway.
+// with returns the sorted union of the requested names and listed.
 func (n *requestedNames) with(listed ...string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -56,20 +60,21 @@ type sentinelState struct {
 	anonymous anonymousHosts
 }
 
-// anonymousHosts are sessions without a token that listen for changes of the primary.
+// anonymousHosts holds the Sentinel state of clients without a token, by the host that they connect from.
 type anonymousHosts struct {
 	mu    sync.Mutex
 	hosts map[string]*anonymousHost
 }
 
-// anonymousHost is a host from which they come.
+// anonymousHost holds the subscriptions and requested names of one host's clients without a token.
 type anonymousHost struct {
 	hub         hub
 	masterNames requestedNames
 }
 
-// anonymousHostOf returns the session's host. Where there are too many, those from which nobody listens are forgotten, or, if there is none, the session
-// has one to itself, which nobody tells anything: its client finds the primary when it connects anew.
+// anonymousHostOf returns the state of the session's host, and creates it if necessary. At hostsMax it first forgets
+// the hosts without subscribers. If there is still no room, it returns an unregistered host that gets no events; such a
+// client finds the primary when it reconnects.
 func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	host, _ := splitAddress(s.Peer.Remote)
 	k := &e.sentinel.anonymous
@@ -96,7 +101,7 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	return made
 }
 
-// hub is where the session's subscriptions are.
+// hub returns the hub for the session's subscriptions: its namespace's or, without a token, its host's.
 func (c *Ctx) hub() *hub {
 	switch s := c.Session; {
 	case s.pubsub.subs != nil:
@@ -107,7 +112,7 @@ func (c *Ctx) hub() *hub {
 	return &c.ex.anonymousHostOf(c.Session).hub
 }
 
-// noteMasterName notes the name that a client has for the primary.
+// noteMasterName records the name under which a client has asked for the primary.
 func (c *Ctx) noteMasterName(name []byte) {
 	c.Session.askedSentinel.Store(true)
 	if st := c.Session.ns.state; st != nil {
@@ -117,29 +122,30 @@ func (c *Ctx) noteMasterName(name []byte) {
 	c.ex.anonymousHostOf(c.Session).masterNames.note(name)
 }
 
-// announcerState is what TellPlaces remembers between two calls.
+// announcerState holds the topology that was last announced to Sentinel clients.
 type announcerState struct {
-	mu        sync.Mutex // guards told and revision, and orders the events
+	mu        sync.Mutex // Guards announced and revision, and keeps the events in order.
 	announced topology
-	revision  uint64 // of the view that told comes from
+	revision  uint64 // The revision of the view that announced comes from.
 	role      roleState
 }
 
-// topology is where clients reach the nodes of a group.
+// topology holds the client addresses of a group's nodes.
 type topology struct {
 	primary  string
 	replicas []string
-	down     []string // of the replicas
+	down     []string // The replicas that are down.
 }
 
-// observeGroup returns the current state of the group's nodes, and publishes the events for whatever has changed. Replies
-// use it too: a client that is told that a replica is up then gets +sdown, however soon the replica fails.
+// observeGroup returns the current state of the group's nodes, and publishes events for any changes. Replies to
+// SENTINEL use it too, so that a client that was told that a replica is up always gets +sdown, however soon the replica
+// fails.
 func (e *Executor) observeGroup(v *tenant.View) *instances {
 	e.sentinel.announcer.mu.Lock()
 	defer e.sentinel.announcer.mu.Unlock()
 	group := v.GroupOf(0)
 	g := e.instancesIn(v, group)
-	if v.Revision() < e.sentinel.announcer.revision { // another caller has already published a newer view
+	if v.Revision() < e.sentinel.announcer.revision { // Another caller has already published a newer view.
 		return g
 	}
 	e.sentinel.announcer.revision = v.Revision()
@@ -154,10 +160,10 @@ func (e *Executor) observeGroup(v *tenant.View) *instances {
 	return g
 }
 
-// sentinelEvent is a message of a Sentinel.
+// sentinelEvent is a pub/sub message that a Redis Sentinel would publish.
 type sentinelEvent struct{ channel, text string }
 
-// since returns what a Sentinel would say of a change, to clients that have the name for the primary.
+// since returns the Sentinel events for the change from old to p, for clients that call the primary name.
 func (p *topology) since(old *topology, name string) (list []sentinelEvent) {
 	replica := func(channel, address string) {
 		list = append(list, sentinelEvent{channel, "slave " + address + " " + eventAddress(address) + " @ " + name + " " + eventAddress(p.primary)})
@@ -184,14 +190,15 @@ func (p *topology) since(old *topology, name string) (list []sentinelEvent) {
 	return list
 }
 
-// eventAddress is an address as events have it.
+// eventAddress formats an address as "host port", as Sentinel events do.
 func eventAddress(address string) string {
 	host, port := splitAddress(address)
 	return host + " " + port
 }
 
-// TellPlaces tells clients what has changed about the primary and the replicas: by messages to those that listen, and by closing the connections of
-// those that should go elsewhere. One goroutine calls it, with each newer view and about once a second.
+// TellPlaces announces changes of the primary and the replicas. It publishes Sentinel events, and closes the
+// connections of clients that should move to another node. A single goroutine must call it, for each new view and about
+// once a second.
 func (e *Executor) TellPlaces(v *tenant.View) {
 	if v != nil {
 		e.observeGroup(v)

@@ -7,10 +7,13 @@ import (
 	"strings"
 )
 
-// A port of its own for Sentinel's commands is for clients that insist on a Sentinel: StackExchange.Redis goes by redis_mode, and rueidis wants a HELLO that
-// needs no token. There a session begins as a stranger, whatever its address, and may stay one.
+// The Sentinel port.
+//
+// A separate port for Sentinel commands serves clients that insist on a real Sentinel: StackExchange.Redis checks
+// redis_mode, and rueidis sends HELLO without a token. On this port a session starts unauthenticated, even from a
+// loopback address, and may stay so.
 
-// isSentinelCommand reports whether a Sentinel knows a command.
+// isSentinelCommand reports whether a command is available on the Sentinel port.
 func isSentinelCommand(name []byte) bool {
 	switch strings.ToLower(printable(name, nameBytesMax)) {
 	case "auth", "client", "hello", "info", "ping", "psubscribe", "punsubscribe", "quit", "reset", "role", "sentinel", "subscribe", "unsubscribe":
@@ -19,7 +22,7 @@ func isSentinelCommand(name []byte) bool {
 	return false
 }
 
-// checkPort knows no other command on such a port.
+// checkPort treats all other commands as unknown on the Sentinel port.
 func checkPort(c *candidate) string {
 	if c.session.Peer.Sentinel && !isSentinelCommand(c.args[0]) {
 		return unknownCommand(c.args)
@@ -27,8 +30,9 @@ func checkPort(c *candidate) string {
 	return ""
 }
 
-// allowedWithoutToken reports whether a tenant command is also allowed without a token, since clients need it beside SENTINEL to follow the primary. On
-// a port for data these are only the commands that a client sends before its first question, and fails without. Subscriptions get Sentinel's events alone.
+// allowedWithoutToken reports whether a command that normally needs a token is allowed without one, because Sentinel
+// clients need it in addition to SENTINEL. On a data port this covers only the commands without which such a client
+// would fail before its first query. Subscriptions without a token receive only Sentinel events.
 func (c *candidate) allowedWithoutToken() bool {
 	if c.ex.limits.SentinelToken {
 		return false
@@ -39,7 +43,7 @@ func (c *candidate) allowedWithoutToken() bool {
 		return ownPort || areSentinelEvents(c.args[1:])
 	case "psubscribe":
 		return ownPort || areSentinelEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
-	case "ping": // after a refused token, PONG would tell a health check that the token works
+	case "ping": // After a refused token, PONG would suggest to a health check that the token works.
 		return ownPort || len(c.args) == 1 && !c.session.auth.failed.Load() || c.session.Subscribed()
 	case "unsubscribe", "punsubscribe":
 		return ownPort || c.session.Subscribed()
@@ -51,16 +55,16 @@ func (c *candidate) allowedWithoutToken() bool {
 	return false
 }
 
-// UsesSentinel reports whether the session uses this node as a Sentinel, and so may stay connected without a token. On a port for data, a session whose
-// token was refused may not. Any goroutine may call it.
+// UsesSentinel reports whether the session uses this node as a Sentinel, and so may stay connected without a token. On
+// a data port this is false once the session's token was refused. Any goroutine may call it.
 func (s *Session) UsesSentinel() bool {
 	return s.Peer.Sentinel || (s.askedSentinel.Load() || s.Subscribed()) && !s.auth.failed.Load()
 }
 
-// events are the messages of a Sentinel that clients listen for, without the sign before them.
+// events are the Sentinel channels that clients subscribe to, without the leading + or -.
 var events = [...]string{"switch-master", "slave", "sdown", "odown", "sentinel", "reboot", "replica-reconf-done", "slave-reconf-done", "failover-end", "reset-master", "tilt"}
 
-// areSentinelEvents reports whether all channels or patterns are events' names.
+// areSentinelEvents reports whether every channel or pattern in names is that of a Sentinel event.
 func areSentinelEvents(names [][]byte) bool {
 	return !slices.ContainsFunc(names, func(name []byte) bool {
 		text, either := strings.CutPrefix(printable(name, nameBytesMax), "[-+]")
@@ -71,7 +75,7 @@ func areSentinelEvents(names [][]byte) bool {
 	})
 }
 
-// infoSentinel is INFO on a port of Sentinel's.
+// infoSentinel implements INFO on the Sentinel port.
 func infoSentinel(c *Ctx) {
 	w := &infoWriter{Ctx: c}
 	g := c.instances()

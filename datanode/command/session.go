@@ -49,7 +49,7 @@ type Session struct {
 
 	// Execution.
 	isInternal   bool     // The session belongs to an internalSession.
-	fixedCommand *command // If not nil, an internal session executes it whatever the arguments name.
+	fixedCommand *command // If set, an internal session executes this command whatever args[0] names.
 	batcher      batcherState
 	scratch      scratch
 }
@@ -75,23 +75,24 @@ type activity struct {
 	unsentBytes  atomic.Int64 // Reply bytes that the client has not read yet.
 }
 
-// age is how many seconds have begun since the one in which the session was opened, as Redis counts them.
+// age returns the session's age in seconds. As in Redis, both times are rounded down to whole seconds first.
 func (a *activity) age(nowMS int64) int64 { return max(0, nowMS/1000-a.created.Unix()) }
 
-// Peer is the two ends of a connection.
+// Peer describes the two ends of a connection.
 type Peer struct {
 	Remote, Local string
-	// Loopback says that both ends, and the listener, are on the loopback interface, or a unix socket.
+	// Loopback is true for a Unix socket, or if both ends and the listener are on the loopback interface.
 	Loopback bool
-	Socket   bool // a unix socket
-	// Sentinel says that the listener is for Sentinel's commands alone.
+	Socket   bool // The connection uses a Unix socket.
+	// Sentinel is true if the connection came in on the Sentinel port.
 	Sentinel bool
-	// SameHost says that both ends are on this machine, whatever the listener takes: a supervisor's, perhaps.
+	// SameHost is true if the client is on this machine, whatever address the listener is bound to. A process
+	// supervisor's health check is an example.
 	SameHost bool
 }
 
-// NewPeer describes the ends of conn, accepted by listener. Both ends of a unix socket are its path, with
-// port 0, as Redis shows them.
+// NewPeer describes a connection that listener has accepted. For a Unix socket both addresses are the socket's path
+// with port 0, as Redis shows them.
 func NewPeer(conn net.Conn, listener net.Addr) Peer {
 	if u, ok := listener.(*net.UnixAddr); ok {
 		path := u.Name + ":0"
@@ -115,40 +116,40 @@ func loopback(a net.Addr) bool {
 	return ok && t.IP.IsLoopback()
 }
 
-// clientInfoState is what CLIENT LIST of another session reads.
+// clientInfoState holds the session's properties that other goroutines read, for example for CLIENT LIST.
 type clientInfoState struct {
 	mu              sync.Mutex
 	name            string
 	libName, libVer string
 	grant           tenant.Grant
-	namespace       string    // its name
-	anonymousSince  time.Time // while there is no grant
+	namespace       string    // The namespace's name.
+	anonymousSince  time.Time // Since when the session has had no grant.
 	db, proto       int
 	noEvict         bool
 	noTouch         bool
 }
 
-// Name returns the connection's name, as CLIENT SETNAME gave it.
+// Name returns the name set by CLIENT SETNAME.
 func (s *Session) Name() string {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	return s.info.name
 }
 
-// Grant returns what the session may do, as of the last run.
+// Grant returns the session's rights as of its last batch.
 func (s *Session) Grant() *tenant.Grant { return &s.auth.grant }
 
 // Authenticated reports whether the session belongs to a namespace.
 func (s *Session) Authenticated() bool { return s.auth.grant.Valid() }
 
-// LastActive returns when the peer last sent or took something, or the last batch ended.
+// LastActive returns when the client last sent or received data, or the last pipeline ended.
 func (s *Session) LastActive() time.Time { return time.UnixMilli(s.activity.lastActiveMS.Load()) }
 
-// Touch notes that the peer sent or took something. Any goroutine may call it.
+// Touch records that the client has sent or received data. Any goroutine may call it.
 func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixMilli()) }
 
-// Holds reports whether the session may go on in v at nowMS: true for one that has not authenticated,
-// false when its token or namespace is gone, or has expired. Any goroutine may ask.
+// Holds reports whether the session's grant is still valid in view v at time nowMS. It is false if the token has
+// expired or the token or namespace was deleted, and true for an unauthenticated session. Any goroutine may call it.
 func (s *Session) Holds(v *tenant.View, nowMS int64) bool {
 	s.info.mu.Lock()
 	g := s.info.grant
@@ -160,7 +161,7 @@ func (s *Session) Holds(v *tenant.View, nowMS int64) bool {
 	return ok
 }
 
-// group returns the record of the group that has the session's namespace; nil while the session is in none.
+// group returns the record of the group that stores the session's namespace, or nil if the session has no view.
 func (s *Session) group() *atollpb.Group {
 	if s.auth.view == nil {
 		return nil
@@ -168,15 +169,16 @@ func (s *Session) group() *atollpb.Group {
 	return s.auth.view.GroupOf(s.auth.grant.NamespaceID)
 }
 
-// hasToken says that the session goes on by a token. Any goroutine may ask.
+// hasToken reports whether the session has authenticated with a token. Any goroutine may call it.
 func (s *Session) hasToken() bool {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	return s.info.grant.Valid() && s.info.grant.TokenID != ""
 }
 
-// Held returns the size of the session's buffers, in bytes: of the replies, of what runs reuse, and of its subscriptions. Only the
-// goroutine that executes the session's commands may ask, also in the middle of a run: OnGrow's function does.
+// Held returns the memory of the session's buffers in bytes, including replies, the scratch buffers of batches and
+// subscriptions. Only the goroutine that executes the session's commands may call it. That may be in the middle of a
+// batch, as the OnGrow callback does.
 func (s *Session) Held() int {
 	sc, names := &s.scratch, 0
 	if s.pubsub.subs != nil {
@@ -187,14 +189,14 @@ func (s *Session) Held() int {
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 
-// Slim lets go of these buffers, between two batches.
+// Slim frees the session's reply and scratch buffers. It may only be called between pipelines.
 func (s *Session) Slim() {
 	s.Out.Reset(0)
 	s.scratch = scratch{}
 }
 
-// Owner returns the namespace whose the session is, 0 before it has one, and whether its connection is spared
-// when others' are cut to make room: an admin's that asked for it. Any goroutine may ask.
+// Owner returns the ID of the session's namespace, or 0 if it has none. spared is true if the connection is exempt from
+// eviction under memory pressure, because an admin has set CLIENT NO-EVICT. Any goroutine may call it.
 func (s *Session) Owner() (namespace uint64, spared bool) {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
@@ -202,13 +204,13 @@ func (s *Session) Owner() (namespace uint64, spared bool) {
 	return g.NamespaceID, s.info.noEvict && g.Admin()
 }
 
-// AnonymousSince reports since when the session has had no namespace; ok is false when it has one. Any
-// goroutine may ask.
+// AnonymousSince returns since when the session has been unauthenticated. ok is false if it is authenticated. Any
+// goroutine may call it.
 func (s *Session) AnonymousSince() (since time.Time, ok bool) {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	return s.info.anonymousSince, !s.info.grant.Valid()
 }
 
-// Owe notes how many bytes of replies the peer has not taken, for CLIENT LIST. Any goroutine may call it.
+// Owe records, for CLIENT LIST, how many reply bytes the client has not yet read. Any goroutine may call it.
 func (s *Session) Owe(bytes int) { s.activity.unsentBytes.Store(int64(bytes)) }

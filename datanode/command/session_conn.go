@@ -18,11 +18,12 @@ type connState struct {
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
 }
 
-// Closing reports whether the connection ends once its replies were sent; drop says that they aren't.
+// Closing reports whether the connection must be closed. If drop is also true, its buffered replies must be discarded
+// instead of being sent first.
 func (s *Session) Closing() (closing, drop bool) { return s.conn.closing || s.conn.drop, s.conn.drop }
 
-// Close ends the connection, from any goroutine. What it is executing is finished, but what it waits for from
-// other nodes is given up; its replies may be lost.
+// Close closes the connection. A command that is executing runs to its end, but waits for other nodes are cancelled,
+// and replies may be lost. Any goroutine may call it.
 func (s *Session) Close() {
 	if s.conn.closed.CompareAndSwap(false, true) && s.conn.closer != nil {
 		s.conn.closer()
@@ -33,7 +34,7 @@ func (s *Session) Close() {
 	s.Hurry()
 }
 
-// Hurry ends the pause that the session is making, if any, and has it make no more, from any goroutine.
+// Hurry ends the session's current wait, if any, and makes all later waits return at once. Any goroutine may call it.
 func (s *Session) Hurry() {
 	s.conn.hurried.Store(true)
 	if w := s.conn.wake.Swap(nil); w != nil {
@@ -41,13 +42,13 @@ func (s *Session) Hurry() {
 	}
 }
 
-// Waiting reports whether a command of the session waits for others or for time to pass, from any goroutine.
+// Waiting reports whether one of the session's commands is waiting for an event or a timer. Any goroutine may call it.
 func (s *Session) Waiting() bool { return s.conn.wake.Load() != nil }
 
 const noDeadline = time.Duration(math.MaxInt64)
 
-// withTimeout returns a context that ends with ctx, after d unless that is noDeadline, and when the session is closed, and what to call when
-// the waiting is over.
+// withTimeout returns a context that ends with ctx, when the session is closed, or after d unless d is noDeadline. The
+// caller must call the returned function when it has finished waiting.
 func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.Context, func()) {
 	var cancel context.CancelFunc
 	if d == noDeadline {
@@ -65,7 +66,8 @@ func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.C
 	}
 }
 
-// waitFor waits, under no lock, for d at most, until changed or ended is closed, the session is hurried or closed, or ctx ends.
+// waitFor waits for at most d. It returns earlier if the channel changed or ended is closed, Hurry or Close is called,
+// or ctx ends. The caller must hold no lock.
 func (c *connState) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
 	wake := make(chan struct{})
 	c.wake.Store(&wake)

@@ -11,22 +11,23 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// internalSession is a session without a socket, for what an operator has the primary do in a namespace: under all limits, with the namespace's durability, and told
-// to whoever waits for keys or keeps copies of them.
+// internalSession is a session without a connection, through which the primary executes an operator's request in a
+// namespace. Its commands behave like a client's: limits and durability apply, blocked clients are served, and tracked
+// keys are invalidated.
 type internalSession struct {
 	ex  *Executor
 	ctx context.Context
 	s   *Session
 }
 
-// newInternalSession returns a session in a database. The caller ends it by leave.
+// newInternalSession returns a session with database db selected. The caller must end it with Session.deauthenticate.
 func (e *Executor) newInternalSession(ctx context.Context, db int) internalSession {
 	i := internalSession{e, ctx, &Session{Out: family.NewReply(0), DB: db, isInternal: true}}
 	i.s.Out.SetProto(2)
 	return i
 }
 
-// enter lets the session into a namespace, or says why not.
+// enter gives the session read and write access to a namespace. It returns the reason if that is impossible.
 func (i *internalSession) enter(namespace uint64) (refused string) {
 	handle, err := i.ex.node.Acquire(namespace)
 	if err != nil {
@@ -47,10 +48,10 @@ func (i *internalSession) enter(namespace uint64) (refused string) {
 	return ""
 }
 
-// words is a command.
+// words builds the argument list of a command.
 func words(name string, args ...[]byte) [][]byte { return append([][]byte{[]byte(name)}, args...) }
 
-// run executes commands, and returns what they answer, until the next one.
+// run executes commands and returns their RESP replies, which are valid until the next call.
 func (i *internalSession) run(cmds ...[][]byte) []byte {
 	list := make([]redcon.Command, len(cmds))
 	for n := range cmds {
@@ -68,7 +69,7 @@ func refusalText(reply []byte) string {
 	return string(bytes.TrimSpace(bytes.TrimPrefix(reply, []byte("-"))))
 }
 
-// Unflush brings back what a flush has deleted, or says why not.
+// Unflush restores the data that a FLUSHDB or FLUSHALL has deleted. It returns the reason if that is refused.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
 	i := e.newInternalSession(ctx, 0)
 	defer func() { i.s.deauthenticate(e.env.Clock()) }()

@@ -24,7 +24,7 @@ type boundNamespace struct {
 	countedIn    uint64 // The namespace that last counted this connection.
 }
 
-// configure takes over the namespace's settings.
+// configure copies the namespace's settings.
 func (b *boundNamespace) configure(ns *tenant.Namespace) {
 	b.rules = b.state.rulesOf(ns)
 	if classes := ns.Notify.Told(); classes != b.notify {
@@ -33,7 +33,8 @@ func (b *boundNamespace) configure(ns *tenant.Namespace) {
 	b.durability, b.ignoreSelect = durabilities[ns.Durability], ns.IgnoreSelect
 }
 
-// countConnection counts the connection in the namespace, unless it was counted there last.
+// countConnection increments the namespace's connection counter, unless this connection was last counted in the same
+// namespace.
 func (b *boundNamespace) countConnection() {
 	if b.countedIn != b.state.id {
 		b.countedIn = b.state.id
@@ -41,14 +42,15 @@ func (b *boundNamespace) countConnection() {
 	}
 }
 
-// durabilities are those of namespaces; one that isn't set is async.
+// durabilities maps a namespace's durability setting to the store's level. Other values map to the zero value,
+// store.Async.
 var durabilities = map[atollpb.Durability]store.Durability{
 	atollpb.Durability_DURABILITY_LOCAL:      store.Local,
 	atollpb.Durability_DURABILITY_REPLICATED: store.Replicated,
 	atollpb.Durability_DURABILITY_DURABLE:    store.Durable,
 }
 
-// namespaceIn returns the runtime of the session's namespace in a generation.
+// namespaceIn returns the session's namespace in st. The result is cached until the node's store is replaced.
 func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
 	if s.ns.store != st {
 		s.ns.data, s.ns.store = st.Namespace(s.auth.grant.NamespaceID), st
@@ -56,15 +58,15 @@ func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
 	return s.ns.data
 }
 
-// renewGrant renews the session's grant against the view of its next run, and reports whether it still
-// stands. It gives a loopback peer the open default namespace.
+// renewGrant checks the session's grant against the view of its next batch, and returns false if the grant is no longer
+// valid. An unauthenticated loopback client gets access to the default namespace, if that needs no token.
 func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	if s.auth.view == v && !s.auth.grant.Expired(nowMS) {
 		return true
 	}
 	s.auth.view = v
 	if !s.auth.grant.Valid() {
-		if s.auth.inProgress { // it is about to enter a namespace, perhaps another one, whose connections aren't to be seen here
+		if s.auth.inProgress { // The next command authenticates, so don't count the session in the default namespace first.
 			s.auth.view = nil
 			return true
 		}
@@ -76,14 +78,14 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	}
 	g, ok := v.Renew(s.auth.grant, nowMS)
 	if !ok {
-		s.auth.view = nil // whoever asks again gets the same answer
+		s.auth.view = nil // Make the next call check again, and fail again.
 		return false
 	}
 	e.applyGrant(s, v, g)
 	return true
 }
 
-// applyGrant gives the session a grant of view v.
+// applyGrant gives the session a grant from view v, and moves the session to the grant's namespace if necessary.
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *trackingMode
 	if s.auth.grant.NamespaceID != g.NamespaceID {
@@ -94,7 +96,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.ns.state = e.namespaceState(g.NamespaceID)
 		s.writes.awaited = logPosition{}
 	}
-	e.joinNamespace(s, s.ns.state, &g, 0) // if authenticate didn't
+	e.joinNamespace(s, s.ns.state, &g, 0) // This does nothing if authenticate has already joined.
 	s.auth.grant, s.auth.view = g, v
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
@@ -102,12 +104,12 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	e.moveTracking(s, tracked)
 }
 
-// publishGrant has others see to whom the session belongs. One that monitors is shown what it may see by the old grant up to here, before the
-// reply, and by the new one from here on.
+// publishGrant makes the session's new grant visible to other goroutines. If the session is a monitor, the lines that
+// its old grant allowed go before the current command's reply, and all later lines follow the new grant.
 func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	monitors := s.push.monitoring.Load()
 	if monitors {
-		e.sessions.monitors.mu.Lock() // else somebody may be about to show it something
+		e.sessions.monitors.mu.Lock() // Wait for any command that is being fed to the monitors under the old grant.
 	}
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
@@ -124,19 +126,20 @@ func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	}
 }
 
-// isAuthCommand reports whether a connection's command is to authenticate it.
+// isAuthCommand reports whether args is AUTH, or HELLO with the AUTH option.
 func isAuthCommand(args [][]byte) bool {
 	return is(args[0], "auth") || is(args[0], "hello") && slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
 }
 
-// deauthenticate takes the session's grant away. Where authentication is asked for, its time begins again.
+// deauthenticate removes the session's grant, and all state that belongs to its namespace. The authentication timeout
+// restarts at now.
 func (s *Session) deauthenticate(now time.Time) {
 	s.unsubscribeAll()
 	s.endTracking()
 	s.leaveNamespace()
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
-	if s.auth.grant.Valid() { // else a peer that never authenticates could stay for ever
+	if s.auth.grant.Valid() { // Without this check, a client that never authenticates could stay connected forever.
 		s.info.anonymousSince = now
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""

@@ -14,20 +14,20 @@ type outputState struct {
 	overflowed bool // A reply was too large, and that has not been logged yet.
 }
 
-// replyMode is CLIENT REPLY's.
+// replyMode is the mode set by CLIENT REPLY.
 type replyMode uint8
 
 const (
 	replyOn replyMode = iota
 	replyOff
-	replySkip     // nothing for the next command
-	replySkipping // nothing for this one
+	replySkip     // The next command gets no reply.
+	replySkipping // The current command gets no reply.
 )
 
-// Silenced reports whether CLIENT REPLY keeps what would be answered now from the peer.
+// Silenced reports whether CLIENT REPLY currently suppresses replies.
 func (s *Session) Silenced() bool { return s.output.mode != replyOn }
 
-// applyReplyMode drops what was written since start as CLIENT REPLY asks.
+// applyReplyMode discards the replies after offset start if CLIENT REPLY suppresses them, and advances the SKIP mode.
 func (e *Executor) applyReplyMode(s *Session, start int) {
 	switch s.output.mode {
 	case replyOff:
@@ -41,7 +41,7 @@ func (e *Executor) applyReplyMode(s *Session, start int) {
 	}
 }
 
-// flushBeforeWait sends the replies that are there before a command waits for others. No lease is held.
+// flushBeforeWait sends the buffered replies before a command begins to wait. The caller must hold no store handle.
 func (s *Session) flushBeforeWait() {
 	if s.Out.Len() > s.output.flushed && s.output.flush() != nil {
 		s.conn.drop = true
@@ -49,8 +49,9 @@ func (s *Session) flushBeforeWait() {
 	s.output.flushed = s.Out.Len()
 }
 
-// refuseReply puts an error in the place of a reply that was too large, which began at at. It is the connection's last one: there may be
-// no room for what follows either.
+// refuseReply replaces an oversized reply, which begins at offset at, with an error. The error is MAYBE if the command
+// may have had an effect. Unless the memory budget refused the reply of a read, the connection then closes, because
+// later replies might not fit either.
 func (s *Session) refuseReply(at int, flags family.Flags) {
 	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
 	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {
@@ -61,10 +62,10 @@ func (s *Session) refuseReply(at int, flags family.Flags) {
 	s.conn.closing, s.output.overflowed = true, true
 }
 
-// logOverflowed tells of a session whose reply was refused.
+// logOverflowed logs that the session is closing because of an oversized reply, if that is the case.
 func (e *Executor) logOverflowed(s *Session) {
 	if s.output.overflowed {
 		s.output.overflowed = false
-		e.log.Warn("connection ended: a reply is larger than output-max or client-memory have room for", "session", s.ID, "remote_addr", s.Peer.Remote)
+		e.log.Warn("closing a connection: a reply exceeds output-max or client-memory", "session", s.ID, "remote_addr", s.Peer.Remote)
 	}
 }

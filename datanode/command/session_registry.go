@@ -27,8 +27,8 @@ type Registry struct {
 // NewRegistry returns an empty registry.
 func NewRegistry() *Registry { return &Registry{sessions: make(map[int64]*Session)} }
 
-// Open registers a session for a connection between the ends of p; closer closes it. Out keeps at most
-// outputBytes.
+// Open registers a session for a new connection. closer closes the connection, and outputBytes limits the session's
+// reply buffer.
 func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *Session {
 	s := &Session{registry: r, Peer: p, Out: family.NewReply(outputBytes)}
 	s.output.bytesMax, s.conn.closer, s.activity.created = outputBytes, closer, now
@@ -37,15 +37,16 @@ func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *
 	r.total.Add(1)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	// Clients need ids that are unique, and grow. Counted ones would tell a tenant how many others connect; these tell the time, in
-	// microseconds, and don't begin anew with the process. JavaScript's numbers take them until the year 2255.
+	// Clients need IDs that are unique and increasing. A counter would reveal to a tenant how many other clients
+	// connect, so the ID is the time in microseconds, which also keeps increasing across restarts. JavaScript numbers
+	// hold such IDs exactly until the year 2255.
 	r.lastID = max(r.lastID+1, now.UnixMicro())
 	s.ID = r.lastID
 	r.sessions[s.ID] = s
 	return s
 }
 
-// Remove forgets a session that has ended.
+// Remove unregisters a session that has ended, and releases its subscriptions and other shared state.
 func (r *Registry) Remove(s *Session) {
 	s.unsubscribeAll()
 	s.endTracking()
@@ -56,14 +57,15 @@ func (r *Registry) Remove(s *Session) {
 	delete(r.sessions, s.ID)
 	r.mu.Unlock()
 	if p := s.Pushes(); p != nil {
-		p.Close() // others may have made them at the last moment
+		p.Close() // Another session may have created the queue at the last moment.
 	}
 }
 
-// Pushed returns how many bytes wait to be sent to all sessions out of turn.
+// Pushed returns the size of all sessions' queued out-of-band messages, in bytes.
 func (r *Registry) Pushed() int { return int(r.pushed.bytes.Load()) }
 
-// Aside returns how many bytes the sessions hold together, beside their own buffers: what waits to be sent out of turn, and the keys that are tracked.
+// Aside returns the memory that sessions use outside their own buffers, in bytes: queued out-of-band messages, tracked
+// keys and deferred invalidations.
 func (r *Registry) Aside() int {
 	return r.Pushed() + int(r.tracked.bytes.Load()+r.tracked.deferred.Load())
 }
@@ -78,13 +80,13 @@ func (r *Registry) Len() int {
 // Total returns the number of sessions ever opened.
 func (r *Registry) Total() uint64 { return r.total.Load() }
 
-// Reject counts a connection that was turned away because there were too many.
+// Reject counts a connection that was refused because the node had too many.
 func (r *Registry) Reject() { r.rejected.Add(1) }
 
-// Evict counts a connection that was cut to make room for others.
+// Evict counts a connection that was closed to free client-memory.
 func (r *Registry) Evict() { r.evicted.Add(1) }
 
-// Stick counts a connection that was cut since its peer was gone, or read nothing.
+// Stick counts a connection that was closed because its client had vanished or didn't read its replies.
 func (r *Registry) Stick() { r.stuck.Add(1) }
 
 // All returns the sessions in the order in which they were opened.
@@ -103,7 +105,7 @@ func inOrder(list []*Session) []*Session {
 	return list
 }
 
-// find returns the session of an id, nil if there is none.
+// find returns the session with the given ID, or nil.
 func (r *Registry) find(id int64) *Session {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

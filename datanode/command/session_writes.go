@@ -7,9 +7,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A session remembers where its last write is in the log: its reads on a replica wait for that entry, and WAIT counts who has it. A client of Redis loses
-// its connection with its primary. Here a connection outlives a failover, which may have cut the entry from the log and given its index to another one.
-// So the session remembers the epoch as well, and the group's table of epochs tells whether the entry is still there.
+// A session remembers the log position of its last write: reads on a replica wait for that entry, and WAIT counts the
+// replicas that have it. A Redis client loses its connection when the primary fails. Here the connection survives a
+// failover, which may have truncated the entry from the log and reused its index. So the session also remembers the
+// epoch, and the group's table of epochs shows whether the entry still exists.
 
 const errWriteLost = Error("MAYBE a failover may have lost earlier writes of this connection")
 
@@ -20,26 +21,29 @@ type sessionWrites struct {
 	previousEpoch logPosition // The last write of an earlier epoch.
 }
 
-// logPosition is where a write is in the log. An index means nothing in another history, such as the one that a forced promotion begins.
+// logPosition is the position of a write in the log. An index is meaningful only within its history; a forced
+// promotion, for example, begins a new history.
 type logPosition struct {
-	index   uint64 // 0: no write
-	epoch   uint64 // of the primary that has answered
+	index   uint64 // 0 means that there is no write.
+	epoch   uint64 // The epoch of the primary that replied.
 	history string
 }
 
-// positionIn names an entry of a primary's store, for the holder of a lease.
+// positionIn returns the position of the entry at index in a primary's store. The caller must hold a store handle, so
+// that the epoch can't change.
 func positionIn(data *store.Store, index uint64) logPosition {
 	at := data.Applied()
 	return logPosition{index, at.Epoch, at.History}
 }
 
-// survivingIndex returns how far the group's log still is the one that the write was in, up to the write's own index.
+// survivingIndex returns the last index, at most w.index, up to which the group's current log matches the log that the
+// write was made in.
 func (w logPosition) survivingIndex(g *atollpb.Group) uint64 {
 	epochs := g.GetEpochs()
 	for i, e := range epochs {
 		switch {
 		case e.GetEpoch() <= w.epoch:
-		case i > 0 && epochs[i-1].GetEpoch() != w.epoch: // nothing of the write's epoch has stayed
+		case i > 0 && epochs[i-1].GetEpoch() != w.epoch: // No entry of the write's epoch has survived.
 			return 0
 		default:
 			return min(w.index, e.GetStartIndex()-1)
@@ -50,7 +54,8 @@ func (w logPosition) survivingIndex(g *atollpb.Group) uint64 {
 
 func (w logPosition) lost(g *atollpb.Group) bool { return w.survivingIndex(g) < w.index }
 
-// merge returns what stands for both w and the next write. A write that changes nothing may rest on an earlier entry than w's.
+// merge returns a position that covers both w and the next write. The next write's index may be lower, because a write
+// that changes nothing reports the entry that it depends on.
 func (w logPosition) merge(next logPosition) logPosition {
 	if w.epoch == next.epoch {
 		next.index = max(next.index, w.index)
@@ -58,8 +63,8 @@ func (w logPosition) merge(next logPosition) logPosition {
 	return next
 }
 
-// recordWrite notes the session's last write. WAIT speaks for all earlier ones too, so the last write of the epoch before is remembered, and one that is lost
-// stays until WAIT has told of it.
+// recordWrite records the session's latest write. WAIT also covers all earlier writes, so the last write of the
+// previous epoch is kept too. If that write was lost, it is kept until WAIT has reported the loss.
 func (s *Session) recordWrite(w logPosition) {
 	if w.epoch != s.writes.last.epoch && !s.writes.previousEpoch.lost(s.group()) {
 		s.writes.previousEpoch = s.writes.last
@@ -67,7 +72,8 @@ func (s *Session) recordWrite(w logPosition) {
 	s.writes.last = s.writes.last.merge(w)
 }
 
-// noteForwardedReply has the session's next reads see what its command has found or done at the primary.
+// noteForwardedReply makes the session's next reads wait until this replica has applied what a forwarded command read
+// or wrote on the primary.
 func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes bool) {
 	if r.Index == 0 {
 		return
@@ -78,13 +84,15 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 	}
 }
 
-// appliedPosition is the last entry that a node shows. A former primary shows entries that are lost, until its full sync has ended.
+// appliedPosition returns the last entry that this node has applied. On a former primary that may be an entry which the
+// group has lost, until the node's full sync ends.
 func appliedPosition(handle StoreHandle) logPosition {
 	at := handle.Store().Applied()
 	return logPosition{at.Index, at.Epoch, at.History}
 }
 
-// awaitApplied returns once this replica shows the session's last forwarded write, and not another entry with its index.
+// awaitApplied waits until this replica has applied the session's last forwarded write. It first waits until the
+// replica has dropped any lost entries, since one of them could have the same index.
 func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 	for {
 		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
@@ -102,8 +110,8 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 	}
 }
 
-// mustWait reports whether the session's last forwarded write isn't to be seen here yet. The primary has every write of its history, and nobody waits for
-// what a failover has lost.
+// mustWait reports whether this node has yet to apply the session's last forwarded write. There is no wait on the
+// primary, which has every write of its history, or for a write that a failover has lost.
 func (w *sessionWrites) mustWait(handle StoreHandle) bool {
 	if w.awaited.index == 0 {
 		return false
@@ -115,8 +123,9 @@ func (w *sessionWrites) mustWait(handle StoreHandle) bool {
 	return appliedPosition(handle).survivingIndex(handle.Group()) < w.awaited.index
 }
 
-// checkWaitReply replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
-// at the view after the reply, which knows the primary that has counted. A guest's own node does that for it.
+// checkWaitReply replaces the reply to WAIT or WAITAOF, which begins at offset start, with MAYBE if a failover has lost
+// one of the session's writes. It uses a view acquired after the reply, which therefore knows the primary that counted
+// the replicas. For a forwarded session, the client's replica makes this check.
 func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.isForwarded || p.failed || s.Out.Len() == start {
 		return
@@ -134,8 +143,9 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	}
 }
 
-// awaitOwnWrite waits, under no lock, until this replica has applied the session's forwarded write. It answers
-// for the planned commands when that takes too long, else for none: they are planned again.
+// awaitOwnWrite waits until this replica has applied the session's last forwarded write, and then returns 0 so that the
+// commands are planned again. After ApplyTimeout it fails all planned commands, and returns their number. The caller
+// must hold no lock.
 func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
 	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
 	defer done()

@@ -7,19 +7,19 @@ import (
 	"time"
 )
 
-// holdersMax bounds the namespaces that have counters by command: 192 bytes for each command that one has sent, 48 MiB
-// if every one of them has sent all there are.
+// holdersMax is the maximum number of namespaces with per-command counters. Each command that a namespace uses takes
+// 192 bytes, so the total is at most 48 MiB.
 const holdersMax = 1024
 
-// commandStats counts the calls of one command, by a node's clients or a namespace's.
+// commandStats counts the calls of one command, either for the whole node or for one namespace.
 type commandStats struct {
 	times    histogram
-	micros   atomic.Uint64 // a run's time, shared evenly by its commands
-	rejected atomic.Uint64 // by a gate
-	failed   atomic.Uint64 // executed, and answered with an error
+	micros   atomic.Uint64 // The total time. A batch's time is divided evenly among its commands.
+	rejected atomic.Uint64 // Calls that were refused before execution.
+	failed   atomic.Uint64 // Calls that were executed and replied with an error.
 }
 
-// add counts n calls that took so long together.
+// add counts n calls, of which failed replied with an error. took is their total time.
 func (st *commandStats) add(n, failed int, took time.Duration) {
 	st.times[bucketOf(took/time.Duration(n))].Add(uint64(n))
 	st.micros.Add(uint64(took.Microseconds()))
@@ -37,32 +37,34 @@ func (st *commandStats) reset() {
 	st.failed.Store(0)
 }
 
-// byCommand are a namespace's, by command.order; nil before the first call of one.
+// byCommand holds a namespace's per-command counters, indexed by command.order. An element is nil until the command's
+// first call.
 type byCommand []atomic.Pointer[commandStats]
 
-// of returns a command's counters, made at first use.
+// of returns a command's counters, and creates them on first use.
 func (b byCommand) of(cmd *command) *commandStats {
 	st := b[cmd.order].Load()
 	if st == nil {
 		b[cmd.order].CompareAndSwap(nil, new(commandStats))
-		if st = b[cmd.order].Load(); st == nil { // reset just now
+		if st = b[cmd.order].Load(); st == nil { // CONFIG RESETSTAT has just cleared the element.
 			st = new(commandStats)
 		}
 	}
 	return st
 }
 
-// commandStatsOwners are the namespaces that have counters by command.
+// commandStatsOwners lists the namespaces that have per-command counters.
 type commandStatsOwners struct {
 	mu   sync.Mutex
 	list []*namespaceState
-	// floor is how many commands a namespace must have executed to get a place: 0 while there is room. When there is
-	// none, it takes that of the one that has executed fewest, once it has executed twice as many: so that namespaces
-	// that are equally busy don't take it from each other again and again.
+	// floor is the number of commands that a namespace must have executed to be admitted; 0 while the list has room.
+	// When the list is full, a namespace replaces the least busy member once it has executed twice as many commands.
+	// The factor keeps equally busy namespaces from replacing each other repeatedly.
 	floor atomic.Uint64
 }
 
-// admit gives a namespace counters of so many commands, and returns them; nil if it doesn't get any.
+// admit allocates per-command counters for a namespace; commands is the size of the command table. It returns nil if
+// the list is full and the namespace is not busy enough.
 func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand {
 	n := st.counters.commands.Load()
 	if n < o.floor.Load() {
@@ -94,7 +96,7 @@ func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand 
 	return &b
 }
 
-// dismiss takes the place of a namespace that is gone.
+// dismiss removes a deleted namespace from the list.
 func (o *commandStatsOwners) dismiss(st *namespaceState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -111,7 +113,7 @@ func (o *commandStatsOwners) dismiss(st *namespaceState) {
 	o.floor.Store(0)
 }
 
-// commandStats returns a namespace's counters of a command; nil if it has none.
+// commandStats returns a namespace's counters for a command, or nil if the namespace gets no per-command counters.
 func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats {
 	b := st.counters.byCommand.Load()
 	if b == nil {
@@ -122,8 +124,8 @@ func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats 
 	return b.of(cmd)
 }
 
-// statsOf returns what the session may see of a command: its namespace's counters, or, an admin, the node's. It is nil
-// if there were no calls.
+// statsOf returns the command's counters that the session may see: the node's for an admin, and otherwise its
+// namespace's. It may return nil if there were no calls.
 func (c *Ctx) statsOf(cmd *command) *commandStats {
 	if c.Session.auth.grant.Admin() {
 		return &c.ex.stats.commands[cmd.order]
@@ -149,7 +151,8 @@ func infoCommandStats(w *infoWriter) {
 	}
 }
 
-// infoLatencyStats has the times that half, 99 % and 99.9 % of a command's calls took at most, in microseconds.
+// infoLatencyStats writes INFO latencystats: the 50th, 99th and 99.9th percentile of each command's time, in
+// microseconds.
 func infoLatencyStats(w *infoWriter) {
 	for _, cmd := range w.ex.table.list {
 		st := w.statsOf(cmd)

@@ -27,15 +27,15 @@ type namespaceCounters struct {
 	flow      rateMeter
 }
 
-// counts are what INFO shows of a namespace, or of a node, since it was reset.
+// counts is a snapshot of the counters that INFO shows for a namespace or a node.
 type counts struct {
 	in, out, limited, connections, commands uint64
 	hits, misses, expired, fields           uint64
-	rejected, evicted                       uint64 // connections; a node's alone
+	rejected, evicted                       uint64 // Connections; counted only for the node.
 	errors                                  [family.ErrorCodes]uint64
 }
 
-// plus adds o, times by (1 or -1, modulo 2^64).
+// plus adds o if by is 1, and subtracts o if by is ^uint64(0), which is -1 modulo 2^64.
 func (c *counts) plus(o *counts, by uint64) {
 	c.in += by * o.in
 	c.out += by * o.out
@@ -53,7 +53,7 @@ func (c *counts) plus(o *counts, by uint64) {
 	}
 }
 
-// since returns what was counted since a reset, nil for none.
+// since returns c minus base, the counts at the last reset. base is nil if there was no reset.
 func (c counts) since(base *counts) counts {
 	if base != nil {
 		c.plus(base, ^uint64(0))
@@ -68,7 +68,7 @@ func (c *counts) errorReplies() (n uint64) {
 	return n
 }
 
-// snapshot reads a namespace's.
+// snapshot returns the current values of the counters.
 func (nc *namespaceCounters) snapshot() counts {
 	c := counts{
 		in: nc.in.Load(), out: nc.out.Load(), limited: nc.limited.Load(), connections: nc.connections.Load(), commands: nc.commands.Load(),
@@ -80,7 +80,7 @@ func (nc *namespaceCounters) snapshot() counts {
 	return c
 }
 
-// countLookups counts what a run has looked up.
+// countLookups adds a batch's keyspace hits and misses.
 func (nc *namespaceCounters) countLookups(l *datatype.Looks) {
 	if l.Hits > 0 {
 		nc.hits.Add(l.Hits)
@@ -90,14 +90,14 @@ func (nc *namespaceCounters) countLookups(l *datatype.Looks) {
 	}
 }
 
-// Expired counts keys of a namespace, and fields of its hashes, that ran out, and were deleted.
+// Expired counts keys and hash fields of a namespace that were deleted because they had expired.
 func (e *Executor) Expired(namespace uint64, keys, fields int) {
 	st := e.namespaceState(namespace)
 	st.counters.expired.Add(uint64(keys))
 	st.counters.fields.Add(uint64(fields))
 }
 
-// counts are those of the node, whose commands and connections are also nobody's.
+// counts returns the node's totals. Its commands and connections include those of sessions without a namespace.
 func (e *Executor) counts() counts {
 	e.stats.deletedMu.Lock()
 	all := e.stats.deleted
@@ -115,7 +115,7 @@ func (e *Executor) counts() counts {
 	return all
 }
 
-// forgetNamespace forgets a namespace that is gone, but for what the node has counted with it.
+// forgetNamespace drops the state of a deleted namespace. Its counts remain part of the node's totals.
 func (e *Executor) forgetNamespace(st *namespaceState) {
 	e.stats.owners.dismiss(st)
 	e.stats.deletedMu.Lock()
@@ -128,7 +128,8 @@ func (e *Executor) forgetNamespace(st *namespaceState) {
 	}
 }
 
-// counts are those of the session's namespace, or, for an admin, of the node.
+// counts returns the counts since the last CONFIG RESETSTAT: the node's for an admin, and otherwise those of the
+// session's namespace.
 func (w *infoWriter) counts() counts {
 	if w.admin {
 		return w.ex.counts().since(w.ex.stats.base.Load())
@@ -136,7 +137,8 @@ func (w *infoWriter) counts() counts {
 	return w.Session.ns.state.counters.snapshot().since(w.Session.ns.state.counters.base.Load())
 }
 
-// rateMeter is how fast counters grow: since INFO was asked last, but for a second at least.
+// rateMeter computes the rates of three counters for INFO. Each rate covers the time since the previous measurement,
+// which is at least one second.
 type rateMeter struct {
 	mu   sync.Mutex
 	at   time.Duration
@@ -144,7 +146,8 @@ type rateMeter struct {
 	rate [3]float64
 }
 
-// perSecond returns the rates of sums at a time, which only grows. Sums may begin anew.
+// perSecond returns the counters' rates, given their values at the monotonic time now. A counter that has decreased
+// because of a reset has the rate 0.
 func (f *rateMeter) perSecond(now time.Duration, sums [3]uint64) [3]float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -157,7 +160,7 @@ func (f *rateMeter) perSecond(now time.Duration, sums [3]uint64) [3]float64 {
 	return f.rate
 }
 
-// flow returns the commands, and the bytes of requests and replies, of a second.
+// flow returns the commands, request bytes and reply bytes per second.
 func (w *infoWriter) flow(sum *counts) [3]float64 {
 	f := &w.Session.ns.state.counters.flow
 	if w.admin {
@@ -166,7 +169,7 @@ func (w *infoWriter) flow(sum *counts) [3]float64 {
 	return f.perSecond(w.ex.elapsed(), [3]uint64{sum.commands, sum.in, sum.out})
 }
 
-// infoErrorStats is Redis' section of error replies by code.
+// infoErrorStats writes INFO errorstats: the number of error replies for each error code.
 func infoErrorStats(w *infoWriter) {
 	sum := w.counts()
 	for i, n := range sum.errors {
@@ -176,15 +179,16 @@ func infoErrorStats(w *infoWriter) {
 	}
 }
 
-// configResetStat begins anew what INFO stats, commandstats and errorstats and LATENCY HISTOGRAM show whom: a tenant what
-// is of its namespace, an admin what is of the node. Neither changes what the other sees, and metrics go on.
+// configResetStat implements CONFIG RESETSTAT. It resets INFO stats, commandstats and errorstats, and LATENCY
+// HISTOGRAM. A tenant resets its namespace's figures and an admin the node's, and neither changes what the other sees.
+// Prometheus metrics are not reset.
 func configResetStat(c *Ctx) {
 	if c.Session.auth.grant.Admin() {
 		for i := range c.ex.stats.commands {
 			c.ex.stats.commands[i].reset()
 		}
 		now := c.ex.counts()
-		now.commands = 0 // they were reset
+		now.commands = 0 // The command counters were reset above, so they need no baseline.
 		c.ex.stats.base.Store(&now)
 	} else {
 		st := c.Session.ns.state

@@ -12,13 +12,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics returns the collectors of a node's clients, and of its namespaces: at most so many of these have labels.
-func Metrics(scene func() MetricsSource, limit int) []prometheus.Collector {
+// Metrics returns the Prometheus collectors for a node's clients and namespaces. At most limit namespaces get a label
+// of their own.
+func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 	of := metric.Of[*Executor]
 	return []prometheus.Collector{
-		NewNamespaceMetrics(scene, limit),
+		NewNamespaceMetrics(source, limit),
 		metric.New(nil, func(emit func(*Executor, ...string)) {
-			if s := scene(); s.Executor != nil {
+			if s := source(); s.Executor != nil {
 				emit(s.Executor)
 			}
 		},
@@ -48,17 +49,18 @@ func Metrics(scene func() MetricsSource, limit int) []prometheus.Collector {
 	}
 }
 
-// otherNamespaces is the label of those that have none of their own. A namespace of that name is among them.
+// otherNamespaces is the label for the sum of all namespaces without a label of their own. A namespace that is really
+// named "_other" is always part of that sum.
 const otherNamespaces = "_other"
 
-// MetricsSource is what the metrics of a node are read from at a scrape. View and Store are nil before there is one.
+// MetricsSource holds the objects that a scrape reads. View and Store are nil until the node has them.
 type MetricsSource struct {
 	Executor *Executor
 	View     *tenant.View
 	Store    *store.Store
 }
 
-// metricSums are a namespace's counters, or those of many together.
+// metricSums is a snapshot of the counters of one namespace, or the sum for several.
 type metricSums struct {
 	counts
 	families [familiesMax]familySums
@@ -69,7 +71,7 @@ type familySums struct {
 	nanos   uint64
 }
 
-// plus adds o, times by (1 or -1, modulo 2^64).
+// plus adds o if by is 1, and subtracts o if by is ^uint64(0), which is -1 modulo 2^64.
 func (s *metricSums) plus(o *metricSums, by uint64) {
 	s.counts.plus(&o.counts, by)
 	for i := range o.families {
@@ -81,7 +83,7 @@ func (s *metricSums) plus(o *metricSums, by uint64) {
 	}
 }
 
-// sums reads the counters.
+// sums returns a snapshot of the counters that are exported as metrics.
 func (nc *namespaceCounters) sums() *metricSums {
 	s := &metricSums{counts: nc.snapshot()}
 	for i := range nc.families {
@@ -95,31 +97,32 @@ func (nc *namespaceCounters) sums() *metricSums {
 	return s
 }
 
-// gauges are what a namespace has now.
+// gauges are a namespace's current keys, bytes and sessions.
 type gauges struct {
 	counters store.Counters
 	sessions int
 }
 
-// NamespaceMetrics tells of every namespace what it did and has on this node. The busiest since the node's start, those
-// that executed most commands, have labels, the others are told as one. It is a prometheus.Collector.
+// NamespaceMetrics is a prometheus.Collector for the activity and size of each namespace on this node. The namespaces
+// that have executed the most commands since the node started get their own label. The rest are summed under the label
+// "_other".
 type NamespaceMetrics struct {
 	source    func() MetricsSource
 	labelsMax int
 
-	mu sync.Mutex // a scrape at a time
-	// The sum of the others must not shrink when one of them gets a label, or loses it. So it has what those that have a
-	// label now had counted before, and lacks what those that lost it had counted until then.
-	labelled map[uint64]*metricSums // what it counted as one of the others
-	lost     map[uint64]*metricSums // what it counted with its label
-	crowded  bool                   // there were namespaces without a label
+	mu sync.Mutex // Serializes scrapes.
+	// The "_other" counters must not decrease or jump when a namespace gains or loses its label. So they keep what a
+	// namespace counted before it got its label, and exclude what a namespace counted while it had one.
+	labelled map[uint64]*metricSums // For each labelled namespace, its counts under "_other".
+	lost     map[uint64]*metricSums // For each formerly labelled namespace, its counts under its label.
+	crowded  bool                   // An earlier scrape had namespaces without a label.
 
 	perName             map[string]*prometheus.Desc
 	commands, durations *prometheus.Desc
 	errors              *prometheus.Desc
 }
 
-// The names of the metrics that have no label but the namespace.
+// These are the metrics whose only label is the namespace.
 const (
 	metricIn          = "atoll_namespace_in_bytes_total"
 	metricOut         = "atoll_namespace_out_bytes_total"
@@ -134,13 +137,13 @@ const (
 	metricFields      = "atoll_namespace_expired_fields_total"
 )
 
-// NewNamespaceMetrics returns a collector that gives labels to at most so many namespaces.
-func NewNamespaceMetrics(scene func() MetricsSource, limit int) *NamespaceMetrics {
+// NewNamespaceMetrics returns a collector that gives at most limit namespaces a label of their own.
+func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace"}, labels...), nil)
 	}
 	return &NamespaceMetrics{
-		source: scene, labelsMax: limit, labelled: map[uint64]*metricSums{}, lost: map[uint64]*metricSums{},
+		source: source, labelsMax: limit, labelled: map[uint64]*metricSums{}, lost: map[uint64]*metricSums{},
 		perName: map[string]*prometheus.Desc{
 			metricIn:          desc(metricIn, "Bytes of requests of this node's clients."),
 			metricOut:         desc(metricOut, "Bytes of replies to this node's clients."),
@@ -160,7 +163,7 @@ func NewNamespaceMetrics(scene func() MetricsSource, limit int) *NamespaceMetric
 	}
 }
 
-// Describe is prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (m *NamespaceMetrics) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range m.perName {
 		c <- d
@@ -170,7 +173,7 @@ func (m *NamespaceMetrics) Describe(c chan<- *prometheus.Desc) {
 	c <- m.errors
 }
 
-// Collect is prometheus.Collector.
+// Collect implements prometheus.Collector.
 func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	s := m.source()
 	if s.Executor == nil || s.View == nil {
@@ -198,7 +201,7 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	m.crowded = m.crowded || len(chosen) < s.View.Len()
 }
 
-// choose returns the names of the namespaces that have labels, by id.
+// choose selects the namespaces that get their own label in this scrape, and returns their names by ID.
 func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceState) map[uint64]string {
 	type candidate struct {
 		id       uint64
@@ -216,7 +219,7 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 		}
 		list = append(list, n)
 	}
-	if len(list) > m.labelsMax { // of two that did as much, the one that has a label keeps it
+	if len(list) > m.labelsMax { // In a tie, the namespace that already has a label keeps it.
 		slices.SortFunc(list, func(a, b candidate) int {
 			return cmp.Or(cmp.Compare(b.commands, a.commands), m.has(b.id)-m.has(a.id), cmp.Compare(a.id, b.id))
 		})
@@ -229,7 +232,7 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 	return chosen
 }
 
-// has is 1 for a namespace with a label.
+// has returns 1 if the namespace has its own label, and otherwise 0.
 func (m *NamespaceMetrics) has(id uint64) int {
 	if m.labelled[id] != nil {
 		return 1
@@ -237,7 +240,7 @@ func (m *NamespaceMetrics) has(id uint64) int {
 	return 0
 }
 
-// relabel notes who gets a label, and who loses it.
+// relabel updates m.labelled and m.lost for the namespaces that gain or lose their label.
 func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*namespaceState) {
 	for id, before := range m.labelled {
 		if _, ok := chosen[id]; ok {
@@ -256,7 +259,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 			continue
 		}
 		counted := new(metricSums)
-		if kept := m.lost[id]; kept != nil { // its own series goes on where it was
+		if kept := m.lost[id]; kept != nil { // The namespace had a label before, so its series continues from its last value.
 			if st := all[id]; st != nil {
 				counted = st.counters.sums()
 			}
@@ -269,7 +272,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 	}
 }
 
-// gauges returns what a namespace has.
+// gauges returns the current gauges of a namespace. st may be nil.
 func (s MetricsSource) gauges(id uint64, st *namespaceState) (g gauges) {
 	if s.Store != nil {
 		g.counters = s.Store.Usage(id)
@@ -280,7 +283,7 @@ func (s MetricsSource) gauges(id uint64, st *namespaceState) (g gauges) {
 	return g
 }
 
-// emitOthers tells of the namespaces without a label, where there is something to tell.
+// emitOthers emits the "_other" series, unless every namespace has a label and the sums are zero.
 func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSource, chosen map[uint64]string, all map[uint64]*namespaceState) {
 	var sum metricSums
 	var now gauges
@@ -309,7 +312,7 @@ func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSourc
 	m.emit(c, otherNamespaces, s.Executor.table.families, &sum, now)
 }
 
-// emit tells of one label.
+// emit emits all metrics for one value of the namespace label.
 func (m *NamespaceMetrics) emit(c chan<- prometheus.Metric, name string, families []string, s *metricSums, g gauges) {
 	for metricName, value := range map[string]float64{
 		metricIn: float64(s.in), metricOut: float64(s.out), metricLimited: float64(s.limited), metricOpened: float64(s.connections),

@@ -8,23 +8,25 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// recordPart counts the commands that a share has executed, each of which took as long, and what its session has sent and got for them.
+// recordPart updates the statistics for the commands that one session executed in a batch, and for their request and
+// reply bytes. each is the time charged to each command.
 func (e *Executor) recordPart(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].retried {
 		e.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
 	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
-		each = 0 // WAIT and WAITAOF do nothing but wait
+		each = 0 // WAIT and WAITAOF only wait, which doesn't count as execution time.
 	}
 	part.session.forwarded.took = each * time.Duration(part.done)
 	e.countCommands(part.session, part.plan[:part.done], each)
-	if !part.isMulti { // EXEC's reply is measured, and its commands were when they were queued
+	if !part.isMulti { // In a transaction, the requests were counted when they were queued, and EXEC counts the reply.
 		e.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
 	}
 }
 
-// countCommands counts executed commands that took each as long, runs of the same one at once.
+// countCommands counts the calls in plan, and charges the time each to every one. Consecutive calls of the same command
+// are counted in one update.
 func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration) {
 	var last *command
 	executed, failed := 0, 0
@@ -36,7 +38,7 @@ func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration)
 			}
 		}
 		switch {
-		case plan[i].kind == kindQueue: // EXEC calls it
+		case plan[i].kind == kindQueue: // A queued command is counted when EXEC executes it.
 		case plan[i].kind != kindRefused:
 			last, executed = plan[i].cmd, executed+n
 			e.countCalls(s, last, n, failed, each*time.Duration(n))
@@ -48,10 +50,10 @@ func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration)
 	s.noteExecuted(last, executed)
 }
 
-// countCalls counts n calls of a command that took so long together, and how many of them answered with an error.
+// countCalls counts n calls of a command, of which failed replied with an error. took is their total time.
 func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
 	e.stats.commands[cmd.order].add(n, failed, took)
-	if s.ns.state != nil && s.registry != nil { // a forwarded command counts where its client is
+	if s.ns.state != nil && s.registry != nil { // The client's node counts a forwarded command for the namespace.
 		s.ns.state.counters.observe(cmd.family, n, took)
 		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.add(n, failed, took)
@@ -62,7 +64,7 @@ func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time
 	}
 }
 
-// countRejected counts n calls of a command that a gate refused.
+// countRejected counts n calls of a command that were refused before execution.
 func (e *Executor) countRejected(s *Session, cmd *command, n int) {
 	e.stats.commands[cmd.order].rejected.Add(uint64(n))
 	if s.ns.state != nil && s.registry != nil {
@@ -72,7 +74,7 @@ func (e *Executor) countRejected(s *Session, cmd *command, n int) {
 	}
 }
 
-// noteExecuted notes that the session has executed commands, of which last was the last one.
+// noteExecuted adds to the namespace's command count, and records the session's last command for CLIENT LIST.
 func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
@@ -85,7 +87,8 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	}
 }
 
-// refusedBytes is how many bytes of the replies are refusals, if there are rules that it matters to.
+// refusedBytes returns the size of the replies to refused commands. Only rate limits need it, so it returns 0 if the
+// namespace has no rules.
 func (part *batchPart) refusedBytes() (n int) {
 	if part.session.ns.rules == nil {
 		return 0
@@ -100,8 +103,8 @@ func (part *batchPart) refusedBytes() (n int) {
 	return n
 }
 
-// countTraffic counts what a session's commands have taken and given. Refusals are given, but not owed for: who tries again
-// too early must not have to wait longer for that.
+// countTraffic counts the bytes of a session's requests and replies, and charges the replies to the rate limit. Of the
+// out bytes, the refused bytes are not charged, so that a client that retries too early doesn't extend its own wait.
 func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
 	e.countErrors(s)
 	st := s.ns.state
@@ -123,7 +126,7 @@ func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused 
 	}
 }
 
-// countErrors counts the error replies of a client's commands as its namespace's.
+// countErrors adds the session's recent error replies to its namespace's counters.
 func (e *Executor) countErrors(s *Session) {
 	errors := s.Out.Errors()
 	if errors == nil {
@@ -139,22 +142,22 @@ func (e *Executor) countErrors(s *Session) {
 	s.Out.Forget()
 }
 
-// durationBounds are the upper bounds of the buckets that commands' times are counted in. What is longer has a bucket
-// of its own.
+// durationBounds are the upper bounds of the histogram buckets for command durations. One more bucket counts all longer
+// durations.
 var durationBounds = [...]time.Duration{
 	50 * time.Microsecond, 200 * time.Microsecond, time.Millisecond, 5 * time.Millisecond, 20 * time.Millisecond, 100 * time.Millisecond, time.Second,
 }
 
-// familyStats counts a namespace's commands of one family by their time.
+// familyStats is the duration histogram for one command group of a namespace.
 type familyStats struct {
 	buckets [len(durationBounds) + 1]atomic.Uint64
 	nanos   atomic.Uint64
 }
 
-// familiesMax bounds the groups of commands.
+// familiesMax is the maximum number of command groups.
 const familiesMax = 24
 
-// observe counts n commands that took so long together.
+// observe counts n commands of a group. took is their total time.
 func (nc *namespaceCounters) observe(family, n int, took time.Duration) {
 	f := nc.families[family].Load()
 	if f == nil {
@@ -181,15 +184,16 @@ func (e *Executor) recordBatch(parts []batchPart, took time.Duration) {
 	}
 }
 
-// startTiming has the next calls timed, if somebody looks at that. Each has its own time, of a clock that costs some 27 ns: the run's, shared
-// evenly, would put what one slow command took on all of them, and lose it among a hundred quick ones.
+// startTiming starts timing the following calls individually, unless slowThreshold is timingOff. Each call costs one
+// clock read of about 27 ns. An equal share of the batch's time would not do, because it would hide one slow command
+// among a hundred quick ones.
 func (e *Executor) startTiming(c *Ctx) {
 	if c.slowThreshold = e.tunables.slowThreshold.Load(); c.slowThreshold != timingOff {
 		c.since = e.elapsed()
 	}
 }
 
-// recordDuration takes the time of a call that has ended, and notes one that was late.
+// recordDuration measures the call that has just ended, and records it if it was slow.
 func (e *Executor) recordDuration(c *Ctx, p *planned) {
 	if c.slowThreshold == timingOff {
 		return
@@ -198,10 +202,10 @@ func (e *Executor) recordDuration(c *Ctx, p *planned) {
 	took := now - c.since
 	c.since = now
 	switch {
-	case c.waiter != nil: // whose session notes it, with its other attempts
+	case c.waiter != nil: // The blocked client's own session records the sum of all attempts.
 		c.waiter.spent += took
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
-		// What waits for others isn't slow itself, and what EXEC executes is noted by itself.
+		// Waiting doesn't count as slow, and the commands of EXEC are recorded individually.
 	default:
 		if took = c.Session.block.workTime(took); int64(took) >= c.slowThreshold {
 			e.recordSlow(c.Session, p.cmd, c.Args, took)

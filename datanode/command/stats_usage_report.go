@@ -11,40 +11,43 @@ import (
 )
 
 const (
-	// usesMax bounds the tokens, and the namespaces, of one report.
+	// usesMax is the maximum number of tokens, and of namespaces, in one report.
 	usesMax = 1000
-	// usageEvery is the least time between two looks at the use, and over which rates are taken.
+	// usageEvery is the minimum interval between two reports, and thus the shortest period over which rates are
+	// measured.
 	usageEvery = 900 * time.Millisecond
-	// steadyStep and catchUpStep are how many namespaces one report tells of although nothing of them has changed.
+	// steadyStep is how many unchanged namespaces each report repeats. catchUpStep applies instead until all namespaces
+	// were reported after a start or a call of Again.
 	steadyStep, catchUpStep = 200, 1000
-	// eventEvery is how often one limit of one namespace may be beyond its soft bound in the log.
+	// eventEvery is the minimum interval between two warnings about the same soft limit of a namespace.
 	eventEvery = time.Minute
 )
 
-// usageReport is what was last said of a namespace, and logged.
+// usageReport remembers what was last reported and logged for a namespace.
 type usageReport struct {
-	use               *atollpb.NamespaceUse // nil: nothing
+	use               *atollpb.NamespaceUse // Nil if nothing was reported.
 	commands, in, out uint64
 	limited           uint64
-	limitedMS         int64                // when limited was last seen to grow, in Unix milliseconds
-	logged            map[string]time.Time // by the limit's name
+	limitedMS         int64                // When limited was last seen to grow, in Unix milliseconds.
+	logged            map[string]time.Time // The time of the last warning, by the limit's name.
 }
 
-// Usage tells what tokens and namespaces use: what has changed since it was told last, and all of it again and again
-// in bounded steps, since whom it was told to may have changed. It belongs to one goroutine.
+// Usage builds this node's reports on the usage of tokens and namespaces. A report contains what has changed since the
+// last one. It also repeats a limited number of unchanged namespaces in rotation, because the metadata leader that
+// receives the reports may have changed. A Usage is not safe for concurrent use.
 type Usage struct {
 	ex         *Executor
-	at         time.Time // of the last look
-	cursor     uint64    // the id of the namespace that was told last without a change
-	catchingUp bool      // until every namespace was told again
+	at         time.Time // The time of the last report.
+	cursor     uint64    // The ID of the last namespace that the rotation has reached.
+	catchingUp bool      // The rotation uses catchUpStep until it has covered all namespaces.
 	sent       []*namespaceState
 }
 
-// NewUsage returns the usage of an executor's node.
+// NewUsage returns a Usage for the executor's node.
 func NewUsage(e *Executor) *Usage { return &Usage{ex: e, catchingUp: true} }
 
-// Collect returns what there is to report at now, at most 1,000 of each; the rest comes next time. It returns nothing
-// within a second of the last time.
+// Collect returns the next report, with at most 1,000 tokens and 1,000 namespaces; the rest follows in later reports.
+// It returns nothing if the last report is less than 900 ms old.
 func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) {
 	elapsed := now.Sub(u.at)
 	if elapsed < usageEvery || v == nil || data == nil {
@@ -57,14 +60,14 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 	u.ex.stats.marksMu.Unlock()
 	u.sent = u.sent[:0]
 	for _, st := range marks {
-		st.marked.Store(false) // before it is looked at: what comes later marks it again
+		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
 		ns := v.Namespace(st.id)
-		if (ns == nil || ns.Deleted()) && st.count() == 0 { // its id never comes back
+		if (ns == nil || ns.Deleted()) && st.count() == 0 { // The ID of a deleted namespace is never reused.
 			u.ex.forgetNamespace(st)
 			continue
 		}
 		use := u.measure(st, ns, data, elapsed, now)
-		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0 // it will be less
+		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0 // Report when the rates drop.
 		if !sameUse(use, st.reported.use) {
 			if len(namespaces) < usesMax {
 				namespaces, st.reported.use = append(namespaces, use), use
@@ -81,7 +84,7 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 	return u.step(v, data, tokens, namespaces)
 }
 
-// step adds the next namespaces in the order of their ids.
+// step appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
 func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
 	left := steadyStep
 	if u.catchingUp {
@@ -98,17 +101,17 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 				return tokens, namespaces
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
-				use := proto.CloneOf(st.reported.use) // its rates were told when they changed
+				use := proto.CloneOf(st.reported.use) // The rates are current, since changes were reported.
 				sum := data.Usage(ns.ID)
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)
-				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // without a command: by expiry, or as a replica
+				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // Changed by expiry or replication.
 					u.ex.markForUsage(st)
 				}
 			}
 		} else if sum := data.Usage(ns.ID); sum.Keys > 0 {
 			if ns.Limits != nil {
-				u.ex.markForUsage(u.ex.namespaceState(ns.ID)) // next time it is held against its soft limits
+				u.ex.markForUsage(u.ex.namespaceState(ns.ID)) // The next report checks its soft limits.
 			}
 			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes)})
 		}
@@ -118,7 +121,7 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 	return tokens, namespaces
 }
 
-// Again says that what Collect has returned may not be known where it was told: all of it is told again.
+// Again starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
 func (u *Usage) Again() {
 	u.catchingUp, u.cursor = true, 0
 	for _, st := range u.sent {
@@ -128,7 +131,8 @@ func (u *Usage) Again() {
 	u.sent = u.sent[:0]
 }
 
-// measure says what a namespace uses, and notes what is beyond a soft bound. A namespace that is gone is nil.
+// measure returns a namespace's current usage, and lists and logs the soft limits that it exceeds. ns is nil if the
+// namespace was deleted.
 func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
 	sum := data.Usage(st.id)
 	t := &st.reported
@@ -169,7 +173,7 @@ func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.St
 	return use
 }
 
-// logSoftLimit logs that a namespace is beyond a soft bound, once a minute.
+// logSoftLimit warns that a namespace exceeds a soft limit, at most once a minute for each limit.
 func (u *Usage) logSoftLimit(st *namespaceState, name, limit string, now time.Time, figures ...any) {
 	if now.Sub(st.reported.logged[limit]) < eventEvery {
 		return
@@ -178,11 +182,11 @@ func (u *Usage) logSoftLimit(st *namespaceState, name, limit string, now time.Ti
 		st.reported.logged = make(map[string]time.Time)
 	}
 	st.reported.logged[limit] = now
-	u.ex.log.Warn("a namespace is beyond a soft limit", append([]any{"namespace", name, "namespace_id", st.id, "limit", limit}, figures...)...)
+	u.ex.log.Warn("a namespace exceeds a soft limit", append([]any{"namespace", name, "namespace_id", st.id, "limit", limit}, figures...)...)
 }
 
-// tokenUses appends the uses of a namespace's tokens, all or what has changed since they were told, and reports whether
-// there was room for them. Tokens that are gone are forgotten.
+// tokenUses appends the usage of a namespace's tokens to uses: of every token if all is set, and otherwise of those
+// that have changed since the last report. complete is false if usesMax was reached. It also forgets deleted tokens.
 func (st *namespaceState) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -213,7 +217,7 @@ func sameUse(a, b *atollpb.NamespaceUse) bool {
 		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft)
 }
 
-// perSecond rounds up: what has moved at all isn't 0.
+// perSecond returns the rate of n events in d. It rounds up, so that any activity gives a rate above 0.
 func perSecond(n uint64, d time.Duration) uint64 {
 	return uint64((time.Duration(n)*time.Second + d - 1) / max(d, 1))
 }

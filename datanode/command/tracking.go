@@ -13,73 +13,84 @@ import (
 
 // Client-side caching.
 //
-// A client that has switched CLIENT TRACKING on keeps copies of values. What it relies on: any change of a key after it has read that key
-// reaches it as an invalidation, and on one connection the invalidation comes before any reply that may show the new value.
+// A client with CLIENT TRACKING on caches the values that it reads. It relies on two guarantees: every change of a key
+// after its read causes an invalidation, and on one connection the invalidation arrives before any reply that may show
+// the new value.
 //
-// The simple way is to remember who has read a key once the reply is there, and to tell those who are remembered once a write is committed.
-// Two things go wrong. A client reads the old value, the write is committed and told, and only then is the client remembered: its copy stays
-// for ever. And a client whose run has begun when the invalidation comes gets it behind the replies, of which one has the new value already.
+// The simple way is to record the reader of a key after the reply, and to notify the recorded readers after a write's
+// commit. That fails in two ways. If a write commits between a read and its recording, the reader is never notified,
+// and keeps the old value forever. And if an invalidation arrives during a client's batch, it is sent after the batch's
+// replies, which may already show the new value.
 //
-// So everything happens under the locks of the key, which a run takes before its first command and holds until its commit is over:
+// So everything happens under the key's lock, which a batch takes before its first command and holds until its commit
+// is over:
 //
-//   - A read is remembered by its own run (remember). Either its lock came before the writer's, who then finds it, or after it, and it has
-//     read the new value.
-//   - A write is told by its own run, behind the command that has made it, and before the commit (changed). Nobody can read the key until the
-//     run has ended. Should the commit fail, an invalidation too many was sent, which costs a read.
-//   - What has come for a session is written in front of its replies once the run has its locks, and what its own commands cause
-//     behind the reply of each, as Redis does (takeInvalidations). Only what a read tells before it is remembered may stand in front of its
-//     reply (takeOwnInvalidations). The key that was read may make room for another at once, or change in another database, whose locks are others: in
-//     front of the value, that invalidation would leave a copy of which nobody knows.
-//   - Replies that give way to an error take the invalidations between them along. So all sessions of a run that fails are told to forget
-//     everything (invalidateSessions). A run that is only executed again, such as one whose script touches an undeclared key, keeps them (keepsInvalidations).
-//   - Whether anybody tracks is asked once a run has its locks. Asked before, a client could begin to track and read the old value in between.
+//   - A batch records its own reads (trackKey). If it got the lock before a writer, the writer finds the record.
+//     Otherwise it has read the new value.
+//   - A batch sends the invalidations for a write right after the command, before the commit (invalidateChanges). No
+//     other batch can read the key until then. If the commit fails, the needless invalidation only costs the client a
+//     read.
+//   - Once a batch has its locks, it writes the session's queued invalidations before its replies. Invalidations caused
+//     by the session's own command follow that command's reply, as in Redis (takeInvalidations). Only those that a read
+//     sends before its key is recorded may precede its reply (takeOwnInvalidations). A recorded key may be evicted at
+//     once, or change in another database, which has different locks. If that invalidation preceded the value, the
+//     client would cache a value that is no longer tracked.
+//   - When an error replaces a batch's replies, the invalidations between them are lost too. So all sessions of a
+//     failed batch are told to drop their whole cache (invalidateSessions). A batch that is merely restarted, for
+//     example because its script accessed an undeclared key, keeps its invalidations instead (keepsInvalidations).
+//   - A batch checks whether any client is tracking only after it has its locks. If it checked earlier, a client could
+//     turn tracking on and read the old value in between.
 //
-// The store tells what changes (store.Listener): each write of a run, and on a replica the rows of each entry before they are shown. So
-// scripts, transactions, waiters that are served and forwarded writes need nothing of their own. The sweeper tells of what has run out. It
-// comes up to some hundred milliseconds late, so a read that finds a key run out tells that, too.
+// The store reports the changed keys (store.Listener): those of each write in a batch and, on a replica, those of each
+// log entry before it becomes visible. So scripts, transactions, served blocking commands and forwarded writes need no
+// special code. The sweeper reports expired keys. It can be a few hundred milliseconds late, so a read that finds a key
+// expired also invalidates it.
 //
-// tracking_forward.go explains how a replica tracks what its clients read on the primary.
+// tracking_forward.go explains how a replica tracks the keys that its clients read on the primary.
 //
-// Everything that is known is for one generation of the store. After a full sync the rows are others, and nobody knows which: all clients
-// forget everything before anybody reads of the new generation (follow), and one that was still reading of the old one does so again.
+// The tracking state is valid for one store. A full sync replaces the store, and any key may have changed. So all
+// clients are told to drop their caches before the first read from the new store (trackGeneration), and a client whose
+// batch was still reading from the old store is told again.
 //
-// Namespaces share nothing but the bound of the table (tracking_table.go). Databases share their names, as in Redis.
+// Namespaces share nothing except the size limit of the tables (tracking_table.go). As in Redis, keys are tracked by
+// name, regardless of their database.
 
-// tracking is who tracks the keys of a namespace.
+// tracking is the client-side caching state of one namespace.
 type tracking struct {
-	sessions    atomic.Int32 // sessions that do; 0 is all that most runs look at
-	prefixCount atomic.Int32 // prefixes
+	sessions    atomic.Int32 // The number of sessions with tracking on. Most batches only check that it is zero.
+	prefixCount atomic.Int32 // The number of distinct BCAST prefixes.
 	table       trackingTable
-	recent      atomic.Pointer[recentChanges] // nil until a tracking client of this replica has a read forwarded
+	recent      atomic.Pointer[recentChanges] // Nil until this replica forwards a read of a tracking client.
 
-	mu       sync.RWMutex // of what follows; taken before the table's
+	mu       sync.RWMutex // Guards the following maps and lengths. Locked before the table's locks.
 	trackers map[*tracker]struct{}
-	prefixes map[string]map[*tracker]struct{} // of BCAST
-	lengths  []int                            // of the prefixes, ascending
-	ofLength map[int]int                      // how many prefixes have each of these lengths
+	prefixes map[string]map[*tracker]struct{} // The trackers of each BCAST prefix.
+	lengths  []int                            // The distinct lengths of the prefixes, ascending.
+	ofLength map[int]int                      // The number of prefixes of each length.
 
 	expiredMu sync.Mutex // See invalidateExpired. It is locked before mu.
 }
 
-// tracker is a session that tracks, or did, in one namespace.
+// tracker represents a session that tracks keys in one namespace, or has done so.
 type tracker struct {
 	session  *Session
 	of       *namespaceState
-	mode     atomic.Pointer[trackingMode] // nil: it doesn't any more
-	broken   atomic.Bool                  // the session that is told instead has gone
-	deferral atomic.Pointer[deferral]     // nil unless it has NOLOOP and a forwarded command under way
-	// inline are the spans of Out that hold invalidations between the replies of the current run. They belong to the session's goroutine.
+	mode     atomic.Pointer[trackingMode] // Nil after tracking was turned off.
+	broken   atomic.Bool                  // The session that invalidations are redirected to is gone.
+	deferral atomic.Pointer[deferral]     // Set while a NOLOOP client's forwarded command is in progress.
+	// inline lists the byte ranges of Session.Out that hold invalidations between the current batch's replies. Only the
+	// session's goroutine accesses it.
 	inline [][2]int
 }
 
-// mode is what CLIENT TRACKING was asked for. It doesn't change.
+// trackingMode holds the options of CLIENT TRACKING. It is immutable.
 type trackingMode struct {
-	redirect                     int64 // the id of the session that is told instead; 0: none
+	redirect                     int64 // The ID of the session that receives the invalidations; 0 for no redirection.
 	bcast, optIn, optOut, noLoop bool
-	prefixes                     []string // sorted; of BCAST
+	prefixes                     []string // The BCAST prefixes, sorted.
 }
 
-// bytes is what the prefixes take in memory, about.
+// bytes estimates the memory that the prefixes take. m may be nil.
 func (m *trackingMode) bytes() (n int) {
 	if m != nil {
 		for _, p := range m.prefixes {
@@ -107,7 +118,7 @@ func (s *trackingState) mode() *trackingMode {
 	return nil
 }
 
-// track has the session track as how says, or, if that is nil, no more.
+// track sets the session's tracking options. A nil mode turns tracking off.
 func (s *Session) track(mode *trackingMode) {
 	t := s.tracking.tracker.Load()
 	if t == nil && mode != nil {
@@ -119,7 +130,8 @@ func (s *Session) track(mode *trackingMode) {
 	}
 }
 
-// set switches a tracker on, off, or to another mode.
+// set changes a tracker's options, and updates the namespace's and the node's bookkeeping. A nil mode turns tracking
+// off.
 func (t *tracker) set(mode *trackingMode, account *trackingAccount) {
 	tr := &t.of.tracking
 	tr.mu.Lock()
@@ -152,7 +164,7 @@ func (t *tracker) set(mode *trackingMode, account *trackingAccount) {
 	}
 }
 
-// enlist adds a tracker to those of prefixes, or removes it. The lock is held.
+// enlist adds a tracker to each of the prefixes or, if add is false, removes it. The caller holds tr.mu.
 func (tr *tracking) enlist(t *tracker, prefixes []string, add bool) {
 	for _, p := range prefixes {
 		of := tr.prefixes[p]
@@ -175,7 +187,7 @@ func (tr *tracking) enlist(t *tracker, prefixes []string, add bool) {
 	tr.prefixCount.Store(int32(len(tr.prefixes)))
 }
 
-// countLength counts a prefix of n bytes in, or with by -1 out. The lock is held.
+// countLength adds by, which is 1 or -1, to the number of prefixes of length n. The caller holds tr.mu.
 func (tr *tracking) countLength(n, by int) {
 	tr.ofLength[n] += by
 	switch at, known := slices.BinarySearch(tr.lengths, n); {
@@ -187,7 +199,7 @@ func (tr *tracking) countLength(n, by int) {
 	}
 }
 
-// endTracking is for a session that leaves its namespace, or ends. It returns how the session has tracked.
+// endTracking turns tracking off when a session leaves its namespace or ends. It returns the previous options.
 func (s *Session) endTracking() *trackingMode {
 	mode := s.tracking.mode()
 	s.track(nil)
@@ -196,7 +208,8 @@ func (s *Session) endTracking() *trackingMode {
 	return mode
 }
 
-// moveTracking has a session go on tracking that has entered another namespace, whose keys it knows nothing of.
+// moveTracking resumes tracking after a session has entered another namespace. The client is told to drop its cache,
+// which holds keys of the old namespace.
 func (e *Executor) moveTracking(s *Session, mode *trackingMode) {
 	if mode != nil {
 		s.track(mode)
@@ -204,28 +217,28 @@ func (e *Executor) moveTracking(s *Session, mode *trackingMode) {
 	}
 }
 
-// changes are the keys that a command has changed, in their order.
+// changes lists the keys that a command or a log entry has changed, in order.
 type changes struct {
 	names  []byte
 	list   []keyChange
-	all    bool       // every key may have changed
-	index  uint64     // of the entry that a replica is applying; 0 for the changes of a run
-	report *keyReport // nil unless the run is a forwarded command of a tracking client
+	all    bool       // Any key may have changed.
+	index  uint64     // The log entry that a replica is applying; 0 for the changes of a local batch.
+	report *keyReport // Set only for a forwarded command of a tracking client.
 }
 
 type keyChange struct {
-	end  int // of the name in names
+	end  int // The offset in changes.names at which the key's name ends.
 	what store.Change
 }
 
-// add is a store.Listener.
+// add records a changed key. It is a store.Listener.
 func (c *changes) add(key []byte, what store.Change) {
 	if what == store.Everything {
 		c.all = true
 		return
 	}
 	if n := len(c.list); n > 0 && c.list[n-1].what == what && string(c.at(n-1)) == string(key) {
-		return // a collection changes by many rows
+		return // One change of a collection can write many rows, each of which reports the key.
 	}
 	c.names = append(c.names, key...)
 	c.list = append(c.list, keyChange{len(c.names), what})
@@ -239,7 +252,7 @@ func (c *changes) at(i int) []byte {
 	return c.names[from:c.list[i].end]
 }
 
-// reset forgets them, and lets go of what many have taken.
+// reset empties the list, and frees the buffers if they have grown large.
 func (c *changes) reset() {
 	if cap(c.names) > changesRetainBytes || cap(c.list) > changesRetainBytes/16 {
 		c.names, c.list = nil, nil
@@ -247,10 +260,11 @@ func (c *changes) reset() {
 	c.names, c.list, c.all = c.names[:0], c.list[:0], false
 }
 
-// changesRetainBytes is how much of the names of changed keys is kept from one command to the next, in bytes.
+// changesRetainBytes is the largest buffer of changed keys that is kept for the next command, in bytes.
 const changesRetainBytes = 64 << 10
 
-// listen has the run of a transaction tell what it changes, if somebody tracks keys of its namespace, here or on the replica that has forwarded it. Its locks are held.
+// listen makes the batch's transaction report the keys that it changes, if a client tracks keys of the namespace on
+// this node or on the replica that forwarded the command. The caller holds the batch's locks.
 func (sc *scratch) listen(st *namespaceState) {
 	if sc.changes.report != nil {
 		sc.changes.report.restart()
@@ -260,12 +274,13 @@ func (sc *scratch) listen(st *namespaceState) {
 	if sc.listener == nil {
 		sc.listener = sc.changes.add
 	}
-	sc.changes.reset() // a call that has panicked may have left some, of another namespace
+	sc.changes.reset() // A call that panicked may have left keys behind, even of another namespace.
 	sc.ctx.changes = &sc.changes
 	sc.tx.Listen(sc.listener)
 }
 
-// trackCommand tells of what a call has changed, and remembers what it has read.
+// trackCommand sends invalidations for the keys that a call has changed or found expired, and records the keys that it
+// has read.
 func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	s, ch := c.Session, c.changes
 	if ch.report != nil {
@@ -291,18 +306,21 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	ch.reset()
 }
 
-// scripting is the group of commands that run scripts. Their keys are only declared: what a script reads is tracked by itself.
+// scripting is the group of the commands that run scripts. Their key arguments are only declarations; the reads of the
+// commands that a script calls are tracked instead.
 const scripting = "scripting"
 
 // readsKeys reports whether clients may cache what the command reads of its keys.
 func (c *command) readsKeys() bool { return c.Flags&family.FlagReadOnly != 0 && c.Group != scripting }
 
-// remembers reports whether a read is to be remembered, given whether CLIENT CACHING was called for it. A nil mode remembers nothing.
+// remembers reports whether a read must be recorded in the tracking table, given whether CLIENT CACHING preceded it. It
+// returns false for a nil mode.
 func (m *trackingMode) remembers(caching bool) bool {
 	return m != nil && !m.bcast && (!m.optIn || caching) && !(m.optOut && caching)
 }
 
-// trackKey notes that a session has a copy of a key. Where there is no room for that, others' copies go.
+// trackKey records that a session has cached a key; ended is true if the read found the key expired. If the node's
+// tables are then too large, it evicts keys and invalidates them.
 func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 	if !t.of.tracking.table.add(t, key, ended) {
 		return
@@ -323,7 +341,7 @@ func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 	}
 }
 
-// expired reports whether a key was found run out.
+// expired reports whether the command found key expired.
 func (c *changes) expired(key []byte) bool {
 	for i := range c.list {
 		if c.list[i].what == store.Ended && string(c.at(i)) == string(key) {
@@ -333,18 +351,19 @@ func (c *changes) expired(key []byte) bool {
 	return false
 }
 
-// resetCaching ends what CLIENT CACHING has said of the next command, which may be a transaction.
+// resetCaching clears the effect of CLIENT CACHING after the command or transaction that it applied to.
 func (s *Session) resetCaching(cmd *command) {
 	if s.tracking.caching && !s.multi.open && !s.block.waiting && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.tracking.caching = false
 	}
 }
 
-// Watches reports whether the session is sent all that others do, as a subscriber or a monitor. Any goroutine may ask.
+// Watches reports whether the session is a subscriber or a monitor. Any goroutine may call it.
 func (s *Session) Watches() bool { return s.Subscribed() || s.push.monitoring.Load() }
 
-// takeInvalidations writes what has come for the session to its replies. The locks of what its commands read are held: nothing of that can change
-// any more. First says that the session has none of this run's replies yet: from then on what comes is held back.
+// takeInvalidations moves a tracking session's queued messages into its reply buffer. The caller holds the locks of the
+// keys that the session's commands read, so these keys can't change any more. first is true before the session's first
+// reply in this batch; that call also puts the queue on hold.
 func (s *Session) takeInvalidations(first bool) {
 	p, t := s.Pushes(), s.tracking.tracker.Load()
 	if p == nil || t == nil {
@@ -360,8 +379,9 @@ func (s *Session) takeInvalidations(first bool) {
 	}
 }
 
-// takeOwnInvalidations writes what has come since the session's last command began to its replies: behind the reply, as Redis does, except that a key which a
-// read has found run out is told in front of it, where the reply began at at.
+// takeOwnInvalidations writes the messages that were queued during the session's last command, whose reply begins at
+// offset at. They follow the reply, as in Redis, except that the invalidation of a key which a read found expired
+// precedes it.
 func (s *Session) takeOwnInvalidations(at int) {
 	if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {
 		end := s.Out.Len()
@@ -375,8 +395,9 @@ func (s *Session) takeOwnInvalidations(at int) {
 	s.takeInvalidations(false)
 }
 
-// keepsInvalidations reports whether the sessions of a run that has ended with err may keep their caches. A run that is about to be executed again loses
-// its replies, so the invalidations between them are moved in front of the run.
+// keepsInvalidations reports whether the clients of a batch that ended with err may keep their caches. A batch that is
+// about to be restarted discards its replies, so the invalidations between them are moved to before the batch's first
+// reply.
 func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err error) bool {
 	switch {
 	case e.trackedStore.Load() != handle.Store():
@@ -403,23 +424,25 @@ func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err
 	return true
 }
 
-// invalidateSession has a session forget everything that it has copies of.
+// invalidateSession tells a tracking client to drop its whole cache.
 func (e *Executor) invalidateSession(s *Session) {
 	if t := s.tracking.tracker.Load(); t != nil {
 		e.invalidate([]*tracker{t}, &invalidation{of: &t.of.hub.account})
 	}
 }
 
-// invalidateSessions is distrust for the sessions of a run that has failed, or has read of another generation than the node serves: an invalidation may
-// have been among the replies that are gone, or have come too early.
+// invalidateSessions tells all clients of a batch to drop their caches. It is needed if the batch failed, because
+// invalidations may have been discarded with its replies. It is also needed if the batch read from a store that has
+// been replaced, because the invalidation for that may have preceded the replies.
 func (e *Executor) invalidateSessions(parts []batchPart) {
 	for i := range parts {
 		e.invalidateSession(parts[i].session)
 	}
 }
 
-// trackGeneration has all clients that track forget everything where the node serves another generation, before anybody reads of that. While they are told,
-// none is the one that is served, so that each run which ends meanwhile tells its own sessions again.
+// trackGeneration tells all tracking clients to drop their caches if the node's store was replaced. It must be called
+// before any read from the new store. While the clients are being notified, trackedStore is nil, so that each batch
+// that ends in the meantime invalidates its own sessions again.
 func (e *Executor) trackGeneration(handle StoreHandle) {
 	if e.sessions.tracked.clients.Load() > 0 && e.trackedStore.Load() != handle.Store() {
 		e.switchTrackedStore(handle)
@@ -440,7 +463,8 @@ func (e *Executor) switchTrackedStore(handle StoreHandle) {
 	e.trackedStore.Store(handle.Store())
 }
 
-// Follow has clients that track learn of another generation also while nobody sends commands.
+// Follow tells tracking clients to drop their caches if the node's store was replaced. It covers the time in which no
+// commands arrive, since otherwise the next batch does this.
 func (e *Executor) Follow() {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return
@@ -471,14 +495,15 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	return of, func() {
 		for st, ch := range all {
 			if data := e.trackedStore.Load(); data != nil {
-				ch.index = data.Applied().Index + 1 // entries are applied one by one, and this one is about to be
+				ch.index = data.Applied().Index + 1 // Entries are applied one at a time, and this entry is the next.
 			}
 			e.invalidateChanges(st, ch, nil)
 		}
 	}
 }
 
-// sweptTracked tells of what the sweeper has deleted. The keys' locks are held.
+// sweptTracked sends invalidations for the keys and hash fields that the sweeper has deleted. The caller holds the
+// keys' locks.
 func (e *Executor) sweptTracked(st *namespaceState, swept *store.Swept) {
 	if st.tracking.sessions.Load() == 0 {
 		return

@@ -12,30 +12,34 @@ import (
 
 // Tracking of forwarded commands.
 //
-// A client of a replica is tracked by the replica, which sends invalidations as it applies entries. But a script, a transaction or XREAD BLOCK reads
-// on the primary, and only the primary knows which keys it has read. It reports them with the reply, together with the index of the entry at which they
-// were read (tracking_key_report.go).
+// A replica tracks its own clients, and sends invalidations as it applies log entries. But a script, a transaction or
+// XREAD BLOCK may read on the primary, and only the primary knows which keys it has read. The primary reports these
+// keys with the reply, together with the log index at which they were read (tracking_key_report.go).
 //
-// Adding these keys to the table is not enough, because the reply and the log travel separately:
+// Adding the keys to the tracking table is not enough, because the reply and the log travel separately:
 //
-//   - The replica may have applied a later change of a key before the reply arrives. So it notes the index of the last change of each key, by hash
-//     (recentChanges). A key that has changed after the reported index is invalidated right behind the reply. A hash collision costs the client one read.
-//   - The replica may not have reached the reported index yet. It waits for that, as the session's next read would. Invalidations of the changes that the
-//     reply shows then stand before the reply, and a read that a failover has undone is noticed.
-//   - With NOLOOP, the client's own write may be applied before the reply tells that it was the client's. So its invalidations are deferred while the
-//     call is under way, for ApplyTimeout at most, and those of its own writes are dropped then (tracking_noloop.go).
+//   - The replica may apply a later change of a key before the reply arrives. So it records the index of each key's
+//     last change, by hash (recentChanges). A key that changed after the reported index is invalidated right after the
+//     reply. A hash collision only costs the client one read.
+//   - The replica may not have reached the reported index yet. It waits for that index, as the session's next read
+//     would. Invalidations for the changes that the reply shows then precede the reply, and a read that a failover has
+//     undone is detected.
+//   - With NOLOOP, the replica may apply the client's own write before the reply identifies it as the client's. So the
+//     client's invalidations are deferred during the call, for at most ApplyTimeout, and those of its own writes are
+//     then dropped (tracking_noloop.go).
 //
-// In every doubt the client is told to drop more: the keys that it has read if the replica can't catch up, and its whole cache if the keys are
-// unknown, because there were too many or the primary runs an earlier release.
+// When in doubt, the replica invalidates more. If it can't catch up, it invalidates all keys that were read. If the
+// keys are unknown, because there were too many or the primary runs an earlier release, it invalidates the client's
+// whole cache.
 
 const (
 	recentSlots = 1024
-	// trackedCallBytesMax bounds the reported keys that a replica holds for one batch.
+	// trackedCallBytesMax limits the size of the reported keys that a replica holds for one forwarded batch.
 	trackedCallBytesMax = 4 * keyReportBytesMax
 )
 
-// recentChanges has, for each hash of a key, the index of the last entry that has changed such a key on this replica. A namespace gets a new one when
-// all its keys are invalidated.
+// recentChanges maps the hash of a key to the index of the last log entry that changed a key with that hash on this
+// replica. It is replaced whenever all keys of the namespace are invalidated.
 type recentChanges struct {
 	seed  maphash.Seed
 	slots [recentSlots]atomic.Uint64
@@ -45,7 +49,7 @@ func (r *recentChanges) of(key []byte) *atomic.Uint64 {
 	return &r.slots[maphash.Bytes(r.seed, key)%recentSlots]
 }
 
-// recentChanges returns the namespace's, which the first forwarded command of a tracking client allocates.
+// recentChanges returns the namespace's recentChanges, and allocates it on first use.
 func (tr *tracking) recentChanges() *recentChanges {
 	for {
 		if r := tr.recent.Load(); r != nil {
@@ -55,30 +59,32 @@ func (tr *tracking) recentChanges() *recentChanges {
 	}
 }
 
-// trackedCall is a call to the primary whose keys matter for the session's tracking. Its methods do nothing on nil.
+// trackedCall is a call to the primary whose keys matter for the client's cache. answered, beforeReply and afterReply
+// do nothing on a nil trackedCall.
 type trackedCall struct {
 	ex       *Executor
 	session  *Session
 	plan     []planned
 	recent   *recentChanges
-	deferral *deferral // nil without NOLOOP
-	caching  bool      // CLIENT CACHING was called for the first command
-	switches bool      // the call is a transaction that contains CLIENT TRACKING or CLIENT CACHING
-	reads    bool      // the primary is asked for the keys that are read
+	deferral *deferral // Nil without NOLOOP.
+	caching  bool      // CLIENT CACHING was called for the first command.
+	switches bool      // The call is a transaction that contains CLIENT TRACKING or CLIENT CACHING.
+	reads    bool      // The primary is asked to report the keys that the call reads.
 
 	reports []commandReport
-	bytes   int  // of reports
-	unknown bool // the client has read keys that were not reported
+	bytes   int  // The size of the reported keys.
+	unknown bool // The client has read keys that were not reported.
 }
 
-// commandReport is the report of one command.
+// commandReport holds the keys that the primary has reported for one command.
 type commandReport struct {
 	*atollpb.KeyReport
 	epoch     uint64
 	remembers bool
 }
 
-// trackCall returns nil if the planned commands need no report. Otherwise the caller calls beforeReply and afterReply.
+// trackCall prepares tracking for commands that are about to be forwarded. It returns nil if they need no key report.
+// Otherwise the caller must call beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
 	mode, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if mode == nil && !switches {
@@ -104,7 +110,8 @@ func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) 
 	return c
 }
 
-// switchesTracking reports whether the session's transaction may change what is tracked of its own reads.
+// switchesTracking reports whether the session's transaction contains CLIENT TRACKING or CLIENT CACHING, which may
+// change which of its reads are tracked.
 func (e *Executor) switchesTracking(s *Session) bool {
 	for i := range s.multi.cmds {
 		if args := s.multi.cmds[i].Args; len(args) > 1 && is(args[0], "client") && (is(args[1], "tracking") || is(args[1], "caching")) {
@@ -114,7 +121,7 @@ func (e *Executor) switchesTracking(s *Session) bool {
 	return false
 }
 
-// remembers reports whether the i-th command may read keys of which the client keeps copies.
+// remembers reports whether command i may read keys that the client caches.
 func (c *trackedCall) remembers(i int) bool {
 	s, flags := c.session, c.plan[i].cmd.Flags
 	if s.isExec(&c.plan[i]) {
@@ -123,7 +130,7 @@ func (c *trackedCall) remembers(i int) bool {
 	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracking.mode().remembers(c.caching && i == 0))
 }
 
-// answered takes the primary's reply to the i-th command.
+// answered stores the key report from the primary's reply to command i.
 func (c *trackedCall) answered(i int, r *ForwardReply) {
 	if c == nil {
 		return
@@ -138,8 +145,8 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 	}
 }
 
-// beforeReply waits until this replica shows what the commands have read and written, and puts the invalidations up to then in front of their replies,
-// which begin at start.
+// beforeReply waits until this replica has applied what the commands read and wrote. It then inserts the invalidations
+// queued so far before the commands' replies, which begin at offset start.
 func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 	if c == nil {
 		return
@@ -151,7 +158,7 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 			index = max(index, r.GetIndex())
 		}
 		ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
-		_ = e.node.WaitApplied(ctx, index) // shows tells what has come of it
+		_ = e.node.WaitApplied(ctx, index) // hasApplied checks the result later.
 		done()
 	}
 	if c.deferral != nil {
@@ -164,7 +171,8 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 	}
 }
 
-// afterReply adds the keys that were read to the table, or invalidates them behind the replies.
+// afterReply adds the keys that were read to the tracking table. Keys that may have changed since the read are
+// invalidated after the replies.
 func (c *trackedCall) afterReply() {
 	if c == nil {
 		return
@@ -182,7 +190,8 @@ func (c *trackedCall) afterReply() {
 		if !r.remembers {
 			continue
 		}
-		// A key enters the table before the checks, and the applier notes a change before it looks at the table: one of the two sees the other.
+		// Add the keys to the table before checking for recent changes. The applier records a change before it looks at
+		// the table, so at least one of the two sees the other.
 		for _, key := range r.GetRead() {
 			e.trackKey(t, key, false)
 		}
@@ -199,7 +208,8 @@ func (c *trackedCall) afterReply() {
 	}
 }
 
-// hasApplied reports whether this node is a replica that has applied the entry of a report, and nothing of another epoch since.
+// hasApplied reports whether this node is a replica that has applied the report's log entry, and is still in the
+// report's epoch.
 func (c *trackedCall) hasApplied(r commandReport) bool {
 	handle, err := c.ex.node.Acquire(c.session.auth.grant.NamespaceID)
 	if err != nil {

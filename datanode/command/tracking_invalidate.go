@@ -8,14 +8,16 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// invalidationChannel is where a session that speaks RESP2 hears of others' keys, as a message.
+// invalidationChannel is the pub/sub channel on which a RESP2 session receives the invalidations that are redirected to
+// it.
 const invalidationChannel = "__redis__:invalidate"
 
-// invalidation is what is sent of one or more keys, nil for all. It is encoded once for each protocol.
+// invalidation is a message that invalidates some keys or, if keys is nil, all keys. It is encoded at most once for
+// each RESP version.
 type invalidation struct {
 	of    *pushAccount
 	keys  [][]byte
-	index uint64 // of the entry that has changed the keys, if a replica is applying it
+	index uint64 // The log entry that changed the keys if a replica is applying it; otherwise 0.
 	resp  [2]*message
 }
 
@@ -59,8 +61,9 @@ func (n *invalidation) release() {
 	}
 }
 
-// invalidateChanges tells those who track of changed keys. By is the session whose command has changed them, nil if it is none of this node's. The
-// keys' locks are held, and nobody is waited for.
+// invalidateChanges sends invalidations for changed keys to the clients that track them. by is the session that changed
+// the keys, or nil if no local session did. The caller holds the keys' locks, and the function never waits for a
+// client.
 func (e *Executor) invalidateChanges(st *namespaceState, ch *changes, by *Session) {
 	if ch.all {
 		e.invalidateAll(st)
@@ -86,7 +89,7 @@ func (e *Executor) invalidateChanges(st *namespaceState, ch *changes, by *Sessio
 	}
 }
 
-// invalidateByPrefix tells who tracks by prefixes, of each prefix in one message.
+// invalidateByPrefix sends invalidations to BCAST clients, with one message for each matching prefix.
 func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Session, index uint64) {
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
@@ -115,7 +118,7 @@ func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Ses
 	}
 }
 
-// invalidateAll has all who track in a namespace forget all keys.
+// invalidateAll tells all tracking clients of a namespace to drop their whole caches.
 func (e *Executor) invalidateAll(st *namespaceState) {
 	tr := &st.tracking
 	if tr.sessions.Load() == 0 {
@@ -129,7 +132,8 @@ func (e *Executor) invalidateAll(st *namespaceState) {
 	e.invalidate(to, &invalidation{of: &st.hub.account})
 }
 
-// invalidate sends an invalidation to sessions, or to those that are told instead. It waits for no peer.
+// invalidate queues an invalidation for each tracker's session, or for the session that the tracker redirects to. It
+// never waits for a client.
 func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	defer n.release()
 	size := 0
@@ -149,14 +153,14 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 			p = e.forcePushes(target, n.of)
 		}
 		if p == nil || p.proto.Load() < 3 && (mode.redirect == 0 || !target.Subscribed()) {
-			continue // as in Redis: nothing but a subscriber would know it from a reply
+			continue // As in Redis: in RESP2, only a subscriber can tell a message from a reply.
 		}
 		m := n.in(p.proto.Load())
 		if !p.add(m, pushBytesHard) {
 			e.disconnectSlow(target)
 			continue
 		}
-		if mode.redirect != 0 && target.isEnding() { // since redirected has looked
+		if mode.redirect != 0 && target.isEnding() { // The target began to close after redirectTarget checked.
 			e.redirectBroke(t, mode)
 		}
 		size += len(m.resp)
@@ -167,7 +171,8 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	}
 }
 
-// redirectTarget returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
+// redirectTarget returns the session that a tracker redirects its invalidations to. If that session is closing, gone or
+// in another namespace, it notifies the tracker's client and returns nil.
 func (e *Executor) redirectTarget(t *tracker, mode *trackingMode) *Session {
 	target := e.sessions.find(mode.redirect)
 	if target == nil || target.isEnding() || target.sharedGrant().NamespaceID != t.of.id {
@@ -178,11 +183,13 @@ func (e *Executor) redirectTarget(t *tracker, mode *trackingMode) *Session {
 	return target
 }
 
-// isEnding reports whether what is pushed to the session now may never be sent. Any goroutine may ask.
+// isEnding reports whether the connection is closing, so that messages queued now may never be sent. Any goroutine may
+// call it.
 func (s *Session) isEnding() bool { return s.push.ending.Load() || s.conn.closed.Load() }
 
-// BeginClose is called as soon as a connection is bound to end, before its last reply is sent: the session stays registered for a while after that. Clients
-// that redirect their invalidations to it are told that the redirection is broken, from now on, and at once if something is still waiting to be sent.
+// BeginClose must be called as soon as a connection is certain to close, before its last reply is sent, because the
+// session stays registered for a while. Clients that redirect their invalidations to the session are told that the
+// redirection is broken: at once if messages are still undelivered, and otherwise at their next invalidation.
 func (e *Executor) BeginClose(s *Session) {
 	if s.push.ending.Swap(true) || !s.tracking.isRedirectTarget.Load() || s.ns.state == nil || s.Pushes() == nil || !s.Pushes().undelivered() {
 		return

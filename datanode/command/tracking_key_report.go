@@ -6,31 +6,31 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// keyReportBytesMax bounds the keys that are reported for one forwarded command, each with trackedKeyOverhead. Beyond it the client is told to drop its whole
-// cache.
+// keyReportBytesMax limits the size of the keys reported for one forwarded command, including trackedKeyOverhead for
+// each key. Beyond the limit, the client is told to drop its whole cache.
 const keyReportBytesMax = 1 << 20
 
 // keyReport collects, on the primary, the keys that a forwarded command accesses. tracking_forward.go explains what the replica does with them.
 type keyReport struct {
-	reads, writes bool // what the replica has asked for
+	reads, writes bool // The kinds of access that the replica has asked for.
 	keys          map[string]keyAccess
 	bytes         int
-	index         uint64 // the last applied entry while the run held its locks
+	index         uint64 // The last applied log entry while the batch held its locks.
 	wrote         bool
 	incomplete    bool
 }
 
-// keyAccess is what a run has done with a key.
+// keyAccess is a set of flags for the ways in which a batch has accessed a key.
 type keyAccess uint8
 
 const (
 	accessRead        keyAccess = 1 << iota
-	accessOverwritten           // changed after a read
-	accessWritten               // by the client's own command
-	accessShared                // by another client's blocked command, which the run has served
+	accessOverwritten           // Changed after it was read.
+	accessWritten               // Written by the client's own command.
+	accessShared                // Written by another client's blocked command, which the batch served.
 )
 
-// newKeyReport returns nil unless the client's node asks for keys.
+// newKeyReport returns an empty report, or nil if the replica has not asked for one.
 func newKeyReport(client *atollpb.ForwardClient) *keyReport {
 	if !client.GetReportReads() && !client.GetReportWrites() {
 		return nil
@@ -38,10 +38,10 @@ func newKeyReport(client *atollpb.ForwardClient) *keyReport {
 	return &keyReport{reads: client.GetReportReads(), writes: client.GetReportWrites()}
 }
 
-// restart forgets an earlier attempt of the command.
+// restart discards what an earlier attempt at the command has recorded.
 func (r *keyReport) restart() { *r = keyReport{reads: r.reads, writes: r.writes} }
 
-// record notes what one call has changed and read. The run holds the locks of these keys.
+// record adds the keys that one call has changed and read. The batch holds their locks.
 func (r *keyReport) record(sc *scratch, c *Ctx, cmd *command) {
 	ch := c.changes
 	r.index = c.handle.Store().Applied().Index
@@ -87,7 +87,7 @@ func (r *keyReport) add(key []byte, access keyAccess) {
 	r.keys[string(key)] = before | access
 }
 
-// message returns the report of the run that tx has ended; nil for a nil report.
+// message encodes the report after the batch's transaction tx has ended. It returns nil for a nil report.
 func (r *keyReport) message(tx *store.Tx) *atollpb.KeyReport {
 	switch {
 	case r == nil:
@@ -107,7 +107,7 @@ func (r *keyReport) message(tx *store.Tx) *atollpb.KeyReport {
 			m.Written = append(m.Written, key)
 		}
 		switch {
-		case access&accessOverwritten != 0 && !own: // own is known only for NOLOOP, which keeps the client's copy
+		case access&accessOverwritten != 0 && !own: // own can only be true with NOLOOP, where the client keeps its cached value.
 			m.Overwritten = append(m.Overwritten, key)
 		case access&accessRead != 0:
 			m.Read = append(m.Read, key)

@@ -7,29 +7,32 @@ import (
 	"time"
 )
 
-// deferredShare of client-memory is what deferred invalidations may take on a node. Beyond it NOLOOP clients hear of their own writes.
+// deferredShare limits the deferred invalidations of a node to client-memory/deferredShare. Beyond that, NOLOOP clients
+// also get invalidations for their own writes.
 const deferredShare = 64
 
-// deferral holds the invalidations of a NOLOOP client while a call of its session to the primary is under way.
+// deferral holds back the invalidations of a NOLOOP client on a replica while its command is forwarded. Only the
+// primary's reply shows which changes were the client's own.
 type deferral struct {
 	ex      *Executor
 	tracker *tracker
-	only    [][]byte // the arguments of a blocking command, which writes no other keys; nil for other commands
+	only    [][]byte // The arguments of a blocking command, which writes no other keys; otherwise nil.
 
 	mu     sync.Mutex
 	list   []invalidation
 	bytes  int
-	timer  *time.Timer // sends the list if the reply takes long
+	timer  *time.Timer // Sends the list if the reply takes longer than ApplyTimeout.
 	closed bool
 }
 
-// ownWrite is a change of a key that the session's own command has made in an entry.
+// ownWrite identifies a change that the session's own command made: a key, and the log entry that changed it.
 type ownWrite struct {
 	index uint64
 	key   string
 }
 
-// take defers an invalidation that an applied entry has caused, and reports whether it has. A nil deferral takes nothing.
+// take defers an invalidation caused by an applied log entry. It returns false if the invalidation must be sent now. d
+// may be nil.
 func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	if d == nil || n.index == 0 {
 		return false
@@ -46,7 +49,7 @@ func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	for i, key := range n.keys {
 		keys[i] = bytes.Clone(key)
 		if !mode.bcast {
-			table.add(d.tracker, key, false) // if the change is the client's own, it keeps its copy
+			table.add(d.tracker, key, false) // Keep tracking the key: if the change is its own, the client keeps the value.
 		}
 	}
 	if d.list = append(d.list, invalidation{of: n.of, keys: keys, index: n.index}); d.timer == nil {
@@ -55,10 +58,12 @@ func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	return true
 }
 
-// onlyCompared is how many arguments of a blocking command the applier compares with a changed key. Beyond it, every invalidation is deferred.
+// onlyCompared is the maximum number of a blocking command's arguments that concerns compares with a changed key. For a
+// command with more arguments, every invalidation is deferred.
 const onlyCompared = 32
 
-// concerns reports whether the command may have caused an invalidation. The lock is held, and the command's arguments are valid until close.
+// concerns reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The command's
+// arguments stay valid until close.
 func (d *deferral) concerns(n *invalidation) bool {
 	return d.only == nil || len(d.only) > onlyCompared || slices.ContainsFunc(n.keys, func(key []byte) bool {
 		return slices.ContainsFunc(d.only, func(arg []byte) bool { return bytes.Equal(arg, key) })
@@ -77,7 +82,8 @@ func (d *deferral) close(own func() map[ownWrite]bool) {
 	}
 }
 
-// send sends what has been deferred so far. It holds the lock throughout, so that close returns only when everything has been sent.
+// send sends the deferred invalidations, except those in own. It holds the lock throughout, so that close can't return
+// while the timer is still sending.
 func (d *deferral) send(own map[ownWrite]bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -11,29 +11,31 @@ import (
 
 const (
 	trackingShards = 16
-	// trackingShare of client-memory is what the tables of all namespaces may take.
+	// trackingShare limits the tracking tables of all namespaces together to client-memory/trackingShare.
 	trackingShare = 8
-	// trackedKeyOverhead is what a key takes beside its name, and trackerOverhead what each session does that has read it, in bytes, about.
+	// trackedKeyOverhead is the estimated memory of a tracked key without its name, and trackerOverhead that of each of
+	// its readers, in bytes.
 	trackedKeyOverhead = 128
 	trackerOverhead    = 16
-	// prefixOverhead is what a BCAST prefix takes beside its name, in bytes, about.
+	// prefixOverhead is the estimated memory of a BCAST prefix without its text, in bytes.
 	prefixOverhead = 256
-	// trackersFew are looked through one by one.
+	// trackersFew is the number of readers up to which a key's list is searched linearly, without an index.
 	trackersFew = 32
-	// trackedKeysMaxDefault is tracking-table-max-keys until CONFIG SET.
+	// trackedKeysMaxDefault is the default of the tracking-table-max-keys setting.
 	trackedKeysMaxDefault = 1_000_000
-	// trackingEvicts is how many keys make room for one, unless its name takes more than they do.
+	// trackingEvicts is the most keys that are evicted for one new key. More are evicted only while they have freed
+	// fewer bytes than the new key's name takes.
 	trackingEvicts = 16
 )
 
-// trackingTable has the keys of a namespace that sessions have copies of, and which sessions these are. A session that ends stays in it until the
-// key changes, or others read it.
+// trackingTable maps each key of a namespace that clients have cached to the sessions that have read it. Sessions that
+// have ended are removed lazily, when the key changes or gets more readers.
 type trackingTable struct {
 	of          *namespaceState
 	account     *trackingAccount
 	keys, items atomic.Int64
 	bytes       atomic.Int64
-	next        atomic.Uint32 // the shard that makes room next
+	next        atomic.Uint32 // Selects the shard for the next eviction, in rotation.
 	seed        maphash.Seed
 	shards      []trackingShard
 }
@@ -45,36 +47,37 @@ type trackingShard struct {
 
 // keyReaders are the sessions that have read a key. Most keys have few.
 type keyReaders struct {
-	last  *tracker // to read it; most keys have one reader
+	last  *tracker // The most recent reader, as a shortcut: most keys have only one.
 	list  []*tracker
-	index map[*tracker]struct{} // of the list, if it is long
-	// ended says that all of them have found the key run out, so that its end is no news.
+	index map[*tracker]struct{} // The members of list, if it is longer than trackersFew.
+	// ended is true if all readers found the key already expired, so that its deletion needs no invalidation.
 	ended bool
 }
 
-// trackingAccount is what the tables of a node take.
+// trackingAccount holds the totals and limits for all tracking tables of a node.
 type trackingAccount struct {
-	clients  atomic.Int32 // sessions that track
+	clients  atomic.Int32 // The number of sessions with tracking on.
 	keys     atomic.Int64
 	bytes    atomic.Int64
-	deferred atomic.Int64  // bytes of invalidations that wait for the replies to NOLOOP clients
-	evicted  atomic.Uint64 // keys that made room for others
-	sent     atomic.Uint64 // invalidations
-	keysMax  atomic.Int64  // keys; 0 is no bound
-	memory   *atomic.Int64 // client-memory
+	deferred atomic.Int64  // The bytes of invalidations that are deferred for NOLOOP clients.
+	evicted  atomic.Uint64 // The number of keys evicted from the tables.
+	sent     atomic.Uint64 // The number of invalidations sent.
+	keysMax  atomic.Int64  // The tracking-table-max-keys setting; 0 means no limit.
+	memory   *atomic.Int64 // The client-memory setting.
 
 	mu     sync.Mutex
 	tables map[*trackingTable]struct{}
-	large  *trackingTable // that had most when somebody looked
+	large  *trackingTable // The last result of largest.
 }
 
-// full reports whether a key has to go.
+// full reports whether the tables exceed the limit on keys or on memory.
 func (a *trackingAccount) full() bool {
 	limit := a.keysMax.Load()
 	return limit != 0 && a.keys.Load() > limit || a.bytes.Load() > a.memory.Load()/trackingShare
 }
 
-// largest returns the table that is to make room: one that has more than its part.
+// largest returns the table to evict from. To avoid a search each time, it keeps returning the table that was last
+// found to be the largest, for as long as that is larger than the average.
 func (a *trackingAccount) largest() *trackingTable {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -90,7 +93,7 @@ func (a *trackingAccount) largest() *trackingTable {
 	return a.large
 }
 
-// begin makes a namespace's table ready for the first session.
+// begin prepares and registers a namespace's table when the first session turns tracking on.
 func (t *trackingTable) begin(of *namespaceState, a *trackingAccount) {
 	if t.shards == nil {
 		t.of, t.account, t.seed, t.shards = of, a, maphash.MakeSeed(), make([]trackingShard, trackingShards)
@@ -103,7 +106,7 @@ func (t *trackingTable) begin(of *namespaceState, a *trackingAccount) {
 	a.tables[t] = struct{}{}
 }
 
-// end lets go of everything after the last session.
+// end empties and unregisters the table when the last session turns tracking off.
 func (t *trackingTable) end() {
 	t.clear()
 	a := t.account
@@ -136,12 +139,12 @@ func (t *trackingTable) count(keys, items, bytes int) {
 	t.account.bytes.Add(int64(bytes))
 }
 
-// size is what the key takes in memory, about.
+// size estimates the memory of the table entry, for a key of name bytes.
 func (c *keyReaders) size(name int) int {
 	return name + trackedKeyOverhead + trackerOverhead*len(c.list)
 }
 
-// has reports whether a session is among them.
+// has reports whether who is one of the key's readers.
 func (c *keyReaders) has(who *tracker) bool {
 	if c.index != nil {
 		_, known := c.index[who]
@@ -150,7 +153,7 @@ func (c *keyReaders) has(who *tracker) bool {
 	return slices.Contains(c.list, who)
 }
 
-// add adds a session that is new, and lets go of those that track no more before it takes more memory.
+// add adds a new reader. Before it grows the list, it removes the readers that have turned tracking off.
 func (c *keyReaders) add(who *tracker) {
 	if len(c.list) == cap(c.list) {
 		c.list = slices.DeleteFunc(c.list, func(t *tracker) bool { return t.mode.Load() == nil })
@@ -169,7 +172,8 @@ func (c *keyReaders) add(who *tracker) {
 	}
 }
 
-// all returns the sessions, but for one that changes the key itself and wants to hear nothing of that; it is returned by itself.
+// all returns the readers to notify when session by changes the key. If by is itself a reader with NOLOOP, its tracker
+// is returned as own instead.
 func (c *keyReaders) all(by *Session) (to []*tracker, own *tracker) {
 	for _, t := range c.list {
 		if mode := t.mode.Load(); mode != nil && mode.noLoop && t.session == by {
@@ -185,7 +189,8 @@ func (t *trackingTable) shard(key []byte) *trackingShard {
 	return &t.shards[maphash.Bytes(t.seed, key)%trackingShards]
 }
 
-// add notes that a session has read a key, which may have run out, and reports whether that takes memory.
+// add records that a session has read a key; ended is true if it found the key expired. It reports whether the session
+// is a new reader of the key, so that the table may have grown.
 func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 	part := t.shard(key)
 	part.mu.Lock()
@@ -210,7 +215,8 @@ func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 	return true
 }
 
-// changed forgets a key, and returns who is to be told. Whoever has changed it, and wants to hear nothing of that, is kept: what others do is news.
+// changed removes a changed key from the table, and returns the readers to notify. If the writer by is a reader with
+// NOLOOP, it stays in the table, because it must still hear of other clients' changes.
 func (t *trackingTable) changed(key []byte, what store.Change, by *Session) (to []*tracker) {
 	part := t.shard(key)
 	part.mu.Lock()
@@ -227,7 +233,7 @@ func (t *trackingTable) changed(key []byte, what store.Change, by *Session) (to 
 	return to
 }
 
-// put adds a key. The shard's lock is held.
+// put adds a key. The caller holds the shard's lock.
 func (t *trackingTable) put(part *trackingShard, key []byte, c *keyReaders) {
 	if part.keys == nil {
 		part.keys = make(map[string]*keyReaders)
@@ -236,13 +242,13 @@ func (t *trackingTable) put(part *trackingShard, key []byte, c *keyReaders) {
 	t.count(1, 1, c.size(len(key)))
 }
 
-// drop forgets a key. The shard's lock is held.
+// drop removes a key. The caller holds the shard's lock.
 func (t *trackingTable) drop(part *trackingShard, key []byte, c *keyReaders) {
 	t.count(-1, -len(c.list), -c.size(len(key)))
 	delete(part.keys, string(key))
 }
 
-// evict forgets any key, and returns who is to be told; ok is false if there was none.
+// evict removes an arbitrary key, and returns it with the readers to notify. ok is false if the table is empty.
 func (t *trackingTable) evict() (key string, to []*tracker, ok bool) {
 	for range t.shards {
 		part := &t.shards[t.next.Add(1)%trackingShards]
