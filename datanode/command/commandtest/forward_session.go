@@ -14,7 +14,7 @@ func (n *Node) Visit(s command.ForwardOrigin) command.PrimarySession {
 	return n.OnVisit(s)
 }
 
-// unsupportedSession is a primary of an earlier release.
+// unsupportedSession acts like a primary that runs an older release without forwarded sessions.
 type unsupportedSession struct{}
 
 func (unsupportedSession) Call(context.Context, [][][]byte, command.PrimaryCallOptions) (command.ForwardReply, error) {
@@ -23,7 +23,8 @@ func (unsupportedSession) Call(context.Context, [][][]byte, command.PrimaryCallO
 func (unsupportedSession) Unblock(bool) {}
 func (unsupportedSession) Close()       {}
 
-// LocalPrimarySession is a visit at a bench of the same process.
+// LocalPrimarySession is a command.PrimarySession whose primary is another Bench in the same process. Guest is the
+// primary's end of the session.
 type LocalPrimarySession struct {
 	From  command.ForwardOrigin
 	Guest *command.ForwardedSession

@@ -1,5 +1,5 @@
-// Package commandtest gives tests a node in memory: a store, a view with a few namespaces, and an
-// executor over them.
+// Package commandtest provides an in-memory data node for tests: a store, a view with a few namespaces, and an executor
+// that uses them.
 package commandtest
 
 import (
@@ -23,7 +23,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// The namespaces of the view, and the id of its node and history.
+// The ids of the namespaces, the node and the cluster in the test view.
 const (
 	DefaultID = 1
 	AID       = 10
@@ -42,7 +42,7 @@ const (
 	tokenKeyOfTests = "0123456789abcdef0123456789abcdef"
 )
 
-// Node is a data node in memory: the primary, until Primary is cleared. Its fields may be set between
+// Node is an in-memory command.Node. It is the primary until SetReplica is called. Its fields may be set between
 // commands.
 type Node struct {
 	Views *tenant.Views
@@ -51,34 +51,34 @@ type Node struct {
 	mu      sync.Mutex
 	loading bool
 	replica bool
-	// acquired is the namespace that the last lease is for.
+	// acquired is the namespace of the last call of Acquire.
 	acquired uint64
 	Calls    []command.NamespaceCall
-	// OnForward answers forwarded calls; OnVisit begins sessions at the primary, which has none without it; OnNamespaces changes the
-	// namespaces.
+	// OnForward, OnVisit, OnNamespaces and OnHandOver, if set, implement the methods Forward, Visit, Namespaces and
+	// HandOver. Without OnVisit, the primary doesn't support forwarded sessions.
 	OnForward    func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error
 	OnVisit      func(command.ForwardOrigin) command.PrimarySession
 	OnNamespaces func(command.NamespaceCall) (command.NamespaceResult, error)
 	OnHandOver   func(command.Switchover) (refused string, err error)
 	WaitedFor    []uint64
-	Syncs        atomic.Int64 // calls of Settled
-	// OnPublish is told of what is passed on to other nodes.
+	Syncs        atomic.Int64 // Number of calls of Settled.
+	// OnPublish, if set, receives the messages that would be relayed to other nodes.
 	OnPublish func(*command.Message)
-	// Stalled, if set, is told of each call that goes to other nodes or waits for them; it then lasts until its
+	// If Stalled is set, each call that contacts or waits for another node sends on it, and then blocks until its
 	// context ends.
 	Stalled chan struct{}
-	// ViewAge is what Facts says.
+	// ViewAge is the age of the view that Facts reports.
 	ViewAge time.Duration
-	// OnFacts may change what Facts says.
+	// OnFacts, if set, may modify the result of Facts.
 	OnFacts func(*command.Facts)
-	// SaveFails is what a save fails with.
+	// SaveFails, if set, is the error that Save returns.
 	SaveFails error
 	saves     command.Saves
 	acked     command.Acks
-	changed   chan struct{} // closed by the next Ack
+	changed   chan struct{} // Closed by the next call of Ack.
 }
 
-// Bench is the node with an executor.
+// Bench is a test fixture: a Node with an executor.
 type Bench struct {
 	Node     *Node
 	Executor *command.Executor
@@ -91,26 +91,26 @@ func New(tb testing.TB) *Bench {
 	return NewWith(tb, command.All(), command.Limits{ForwardWrites: true})
 }
 
-// NewFrozen is New with a store whose clock stands still: nothing in it changes by itself.
+// NewFrozen is like New, but the store's clock is frozen, so that no key expires.
 func NewFrozen(tb testing.TB) *Bench {
 	tb.Helper()
 	now := time.Now()
 	return NewClocked(tb, func() time.Time { return now })
 }
 
-// NewClocked is New with a store whose clock is the caller's.
+// NewClocked is like New, but the store uses now as its clock.
 func NewClocked(tb testing.TB, now func() time.Time) *Bench {
 	tb.Helper()
 	return newIn(tb, now, command.All(), command.Limits{ForwardWrites: true})
 }
 
-// NewWith is New with specs and limits of the caller's.
+// NewWith is like New, with the given command specs and limits.
 func NewWith(tb testing.TB, specs []family.Spec, limits command.Limits) *Bench {
 	tb.Helper()
 	return newIn(tb, nil, specs, limits)
 }
 
-// newIn makes a store, with a clock of the caller's unless it is nil.
+// newIn builds a bench over a new in-memory store. If now is not nil, it is the store's clock.
 func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits command.Limits) (b *Bench) {
 	tb.Helper()
 	o := storetest.Options(tb, vfs.NewMem(), "data")
@@ -128,7 +128,7 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	return b
 }
 
-// NewOver is New over a store that the caller has.
+// NewOver is like New, but uses an existing store.
 func NewOver(tb testing.TB, data *store.Store) *Bench {
 	tb.Helper()
 	return newOn(tb, data, command.All(), command.Limits{ForwardWrites: true})
@@ -149,7 +149,7 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 	b.Install(tb, FullView(100))
 	began := time.Now()
 	if limits.HoldTimeout == 0 {
-		limits.HoldTimeout = -1 // what is refused is told at once
+		limits.HoldTimeout = -1 // Return refusals at once, instead of waiting for a new primary.
 	}
 	b.Env = &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }}
 	b.Executor = command.NewExecutor(command.Config{
@@ -159,7 +159,7 @@ func newOn(tb testing.TB, data *store.Store, specs []family.Spec, limits command
 	return b
 }
 
-// Install installs the view that a frame makes.
+// Install applies a view frame to the node, and returns the new view.
 func (b *Bench) Install(tb testing.TB, f *atollpb.ViewFrame) *tenant.View {
 	tb.Helper()
 	var a tenant.Assembler
@@ -174,7 +174,7 @@ func (b *Bench) Install(tb testing.TB, f *atollpb.ViewFrame) *tenant.View {
 	return v
 }
 
-// Hash is the token hash of a secret in the test's cluster.
+// Hash returns the hash under which the test cluster stores a token's secret.
 func Hash(secret string) []byte {
 	var a tenant.Assembler
 	c, err := a.Add(&atollpb.ViewFrame{Full: true, Last: true, Revision: 1, Cluster: cluster()})
@@ -188,7 +188,7 @@ func cluster() *atollpb.ClusterInfo {
 	return &atollpb.ClusterInfo{ClusterId: clusterID, MetadataHistoryId: "h", TokenKey: []byte(tokenKeyOfTests), DefaultNamespaceId: DefaultID, FormatVersion: rpc.FormatNewest}
 }
 
-// FullView is a whole view at a revision: three namespaces, their tokens, one node and its group.
+// FullView returns a complete view at the given revision, with three namespaces, their tokens, one node and its group.
 func FullView(revision uint64) *atollpb.ViewFrame {
 	ns := func(id uint64, name string) *atollpb.Namespace {
 		return &atollpb.Namespace{Id: id, Name: name, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_ASYNC}
@@ -208,15 +208,15 @@ func FullView(revision uint64) *atollpb.ViewFrame {
 	}
 }
 
-// Token is a token's record.
+// Token returns a token's record for a view.
 func Token(id string, namespace uint64, secret string, role atollpb.Role) *atollpb.Token {
 	return &atollpb.Token{Id: id, NamespaceId: namespace, Hash: Hash(secret), Role: role}
 }
 
-// SetLoading makes the node one that has no view or data yet.
+// SetLoading sets whether the node acts as if it had no view or data yet.
 func (n *Node) SetLoading(v bool) { n.set(func() { n.loading = v }) }
 
-// Acquired returns the namespace that the last lease was acquired for.
+// Acquired returns the namespace of the last call of Acquire.
 func (n *Node) Acquired() (namespace uint64) {
 	n.set(func() { namespace = n.acquired })
 	return namespace
@@ -275,7 +275,7 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	return ctx.Err()
 }
 
-// stall keeps the caller until ctx ends, if other nodes are to be stalled.
+// stall blocks until ctx ends if Stalled is set.
 func (n *Node) stall(ctx context.Context) {
 	if n.Stalled != nil {
 		n.Stalled <- struct{}{}
@@ -345,7 +345,7 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 	return n.Data.Settled(index, d)
 }
 
-// Save implements command.Node: it begins a save that SaveDone ends, or fails with SaveFails.
+// Save implements command.Node. It starts a save, which the test ends with SaveDone, or it fails with SaveFails.
 func (n *Node) Save(_ context.Context, wait bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -360,7 +360,7 @@ func (n *Node) Save(_ context.Context, wait bool) error {
 	return nil
 }
 
-// Switchover implements command.Node.
+// HandOver implements command.Node.
 func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused string, err error) {
 	n.stall(ctx)
 	if ctx.Err() != nil {
@@ -372,7 +372,7 @@ func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused s
 	return n.OnHandOver(call)
 }
 
-// SaveDone makes the node's saves what is given.
+// SaveDone sets the state that Saves returns.
 func (n *Node) SaveDone(s command.Saves) { n.set(func() { n.saves = s }) }
 
 // Saves implements command.Node.
@@ -426,7 +426,7 @@ func (b *Bench) Pipeline(tb testing.TB, s *command.Session, lines ...[]string) s
 		tb.Fatal(err)
 	}
 	if p := s.Pushes(); p != nil {
-		p.Release() // as when the replies were sent
+		p.Release() // The server does this after it has sent the replies.
 	}
 	return string(s.Out.Bytes())
 }

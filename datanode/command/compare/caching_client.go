@@ -9,25 +9,26 @@ import (
 	"time"
 )
 
-// ErrStale says that a client has seen a newer value of a key while it still had a copy of an older one.
+// ErrStale means that a client has read a newer value of a key while it still cached an older value.
 var ErrStale = errors.New("a stale copy")
 
-// Cacher is a client that keeps copies of the values that it reads, as CLIENT TRACKING allows. It reads them all the same, and compares: a copy
-// must be invalidated before a reply that shows another value.
+// Cacher is a client that caches the values that it reads, using CLIENT TRACKING. It sends every read to the server
+// anyway, and checks that a cached value is invalidated before any reply shows a different value.
 type Cacher struct {
 	net.Conn
-	// Copies are the values by key; of a key that isn't there too.
+	// Copies holds the cached values by key, including the absence of a key.
 	Copies map[string]string
-	// Invalidated is how often a copy was given up.
+	// Invalidated counts the cached values that were dropped.
 	Invalidated int
-	// Keeps says which keys are kept; nil: all. Of who tracks by prefixes these are those.
+	// Keeps selects the keys to cache. If it is nil, all are cached. A client in BCAST mode must cache only the keys
+	// with its prefixes.
 	Keeps func(key string) bool
-	// Forgets says that the client forgets what it sets itself, since it has asked not to be told.
+	// Forgets makes the client drop the keys that it writes itself, which it must do with NOLOOP.
 	Forgets bool
 	reader  *bufio.Reader
 }
 
-// NewCacher has a connection speak RESP3 and track, with options of CLIENT TRACKING ON.
+// NewCacher switches a connection to RESP3, and sends CLIENT TRACKING ON with the given options.
 func NewCacher(c net.Conn, options ...string) (*Cacher, error) {
 	k := &Cacher{Conn: c, Copies: make(map[string]string), reader: bufio.NewReader(c)}
 	for _, words := range [][]string{{"HELLO", "3"}, append([]string{"CLIENT", "TRACKING", "ON"}, options...)} {
@@ -42,7 +43,8 @@ func NewCacher(c net.Conn, options ...string) (*Cacher, error) {
 	return k, nil
 }
 
-// Do sends a pipeline, and returns its replies. What a GET in it has read is kept, and compared with what was kept.
+// Do sends a pipeline and returns its replies. The result of each GET is compared with the cached value, and then
+// cached.
 func (k *Cacher) Do(commands ...[]string) ([]Value, error) {
 	if _, err := k.Write(Encode(commands...)); err != nil {
 		return nil, err
@@ -72,14 +74,14 @@ func (k *Cacher) Do(commands ...[]string) ([]Value, error) {
 	return replies, nil
 }
 
-// Listen hears what comes within some time.
+// Listen processes the invalidations that arrive within the given time.
 func (k *Cacher) Listen(within time.Duration) error {
 	if err := k.SetReadDeadline(time.Now().Add(within)); err != nil {
 		return err
 	}
 	defer func() { _ = k.SetReadDeadline(time.Time{}) }()
 	for {
-		_, err := k.reader.Peek(1) // a deadline amid a value would lose its start
+		_, err := k.reader.Peek(1) // Only peek: a timeout in the middle of a value would lose its start.
 		var late net.Error
 		if errors.As(err, &late) && late.Timeout() {
 			return nil
@@ -116,7 +118,7 @@ func (k *Cacher) keep(key string, v Value) error {
 	return nil
 }
 
-// Settle waits until each copy is what the server answers to ask, but for no longer than within.
+// Settle waits until every cached value equals the value that GET returns on the connection ask, for at most within.
 func (k *Cacher) Settle(ask Conn, within time.Duration) error {
 	for end := time.Now().Add(within); ; {
 		if err := k.Listen(10 * time.Millisecond); err != nil {

@@ -33,26 +33,27 @@ func Require(t testing.TB, program string) string {
 	return ""
 }
 
-// Redis is RedisDial, for one command after the other.
+// Redis is like RedisDial, but its connections are wrapped as a Conn.
 func Redis(t testing.TB, options ...string) func() Conn {
 	t.Helper()
 	dial := RedisDial(t, options...)
 	return func() Conn { return NewConn(dial()) }
 }
 
-// RedisDial starts a redis-server without persistence on a Unix socket and returns a function that dials it. The
-// test's end ends it.
+// RedisDial starts a redis-server without persistence on a Unix socket, and returns a function that dials it. The
+// server stops when the test ends.
 func RedisDial(t testing.TB, options ...string) func() net.Conn {
 	t.Helper()
 	program := Require(t, "redis-server")
-	dir, err := os.MkdirTemp("", "atoll-redis-") // a socket's path must be short, which t.TempDir's need not be
+	dir, err := os.MkdirTemp("", "atoll-redis-") // The path of t.TempDir may be too long for a socket.
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "redis.sock")
 	args := append([]string{"--port", "0", "--unixsocket", socket, "--save", "", "--appendonly", "no", "--slowlog-log-slower-than", "-1", "--dir", dir}, options...)
-	// The server ends when this process does, however that comes: cat waits for the pipe to be closed.
+	// Stop the server even if this process is killed: cat exits when the pipe closes, and the shell then kills the
+	// server.
 	cmd := exec.Command("sh", append([]string{"-c", `"$0" "$@" >/dev/null & cat; kill $!; wait`, program}, args...)...)
 	alive, err := cmd.StdinPipe()
 	if err != nil {
@@ -63,7 +64,7 @@ func RedisDial(t testing.TB, options ...string) func() net.Conn {
 	}
 	t.Cleanup(func() {
 		_ = alive.Close()
-		_ = cmd.Wait() // the server's end, which was ordered
+		_ = cmd.Wait() // The exit status of a killed server doesn't matter.
 	})
 	return func() net.Conn {
 		deadline := time.Now().Add(time.Minute)
@@ -76,7 +77,7 @@ func RedisDial(t testing.TB, options ...string) func() net.Conn {
 			if time.Now().After(deadline) {
 				t.Fatal(err)
 			}
-			time.Sleep(10 * time.Millisecond) // until the socket is there
+			time.Sleep(10 * time.Millisecond) // The server hasn't created the socket yet.
 		}
 	}
 }
@@ -86,7 +87,7 @@ type netConn struct {
 	r *bufio.Reader
 }
 
-// NewConn speaks RESP over c.
+// NewConn returns a Conn that speaks RESP over c.
 func NewConn(c net.Conn) Conn { return &netConn{c, bufio.NewReader(c)} }
 
 func (c *netConn) Do(commands ...[]string) ([]Value, error) {

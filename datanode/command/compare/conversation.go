@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// Conversations runs a file of what several connections to one server say and hear:
+// Conversations runs a transcript of the commands and replies of several connections to one server:
 //
 //	talk
 //	a: SUBSCRIBE news
@@ -23,10 +23,10 @@ import (
 //	  a array of 3
 //	  ...
 //
-// A connection is dialled where its name first stands. Commands between semicolons are sent as one pipeline. After each
-// line every connection is asked for a PING of its own, first the one that spoke: what it is sent before the answer has
-// been caused by then, and is shown, each value behind the connection's name. With quit as its first word, a connection
-// reads until its end instead. The word id-of-a stands for the id of the connection a, also in what is shown of an integer.
+// A connection is dialled when its name first appears. Commands separated by semicolons are sent as one pipeline. After
+// each line, every connection sends a PING, starting with the line's own connection. All values that a connection
+// receives before the PING's reply are shown, prefixed with its name. If a line starts with quit, its connection reads
+// until it is closed instead. The word id-of-a stands for the id of connection a, in commands and in integer replies.
 func Conversations(t *testing.T, path string, dial func() net.Conn) {
 	p := &party{by: make(map[string]*talker), ids: make(map[string]string), dial: dial}
 	t.Cleanup(func() {
@@ -54,7 +54,7 @@ type party struct {
 	dial  func() net.Conn
 	names []string
 	by    map[string]*talker
-	ids   map[string]string // that somebody has asked for
+	ids   map[string]string // Client ids by connection name, fetched on first use.
 	pings int
 }
 
@@ -63,10 +63,10 @@ type talker struct {
 	r *bufio.Reader
 }
 
-// idOf is what the words that stand for an id begin with.
+// idOf is the prefix of the placeholder for a connection's id.
 const idOf = "id-of-"
 
-// talker returns the connection of a name, which it dials if it is new.
+// talker returns the connection with the given name, and dials it on first use.
 func (p *party) talker(name string) *talker {
 	c := p.by[name]
 	if c == nil {
@@ -78,7 +78,7 @@ func (p *party) talker(name string) *talker {
 	return c
 }
 
-// identify puts ids in the place of the words that stand for them.
+// identify replaces the id-of- placeholders in words with client ids.
 func (p *party) identify(words []string) error {
 	for i, w := range words {
 		name, ok := strings.CutPrefix(w, idOf)
@@ -130,7 +130,8 @@ func (p *party) say(b *strings.Builder, line string) error {
 	return nil
 }
 
-// hear shows what a connection has been sent.
+// hear writes to b the values that a connection has received: up to the reply to a new PING or, if end is true, until
+// the connection closes.
 func (p *party) hear(b *strings.Builder, name string, end bool) error {
 	c := p.by[name]
 	p.pings++
@@ -157,7 +158,7 @@ func (p *party) hear(b *strings.Builder, name string, end bool) error {
 			return nil
 		}
 		if len(v.List) > 0 && v.List[0].Text == "server" {
-			v.List = v.List[:1] // what HELLO says is each server's own
+			v.List = v.List[:1] // The contents of HELLO's reply differ between servers.
 		}
 		for line := range strings.Lines(v.String()) {
 			for n, id := range p.ids {
@@ -170,8 +171,8 @@ func (p *party) hear(b *strings.Builder, name string, end bool) error {
 	}
 }
 
-// awaitRemoval waits until the server has forgotten a connection that has quit, if others know its id. The peer sees the end of the
-// connection before that.
+// awaitRemoval waits until the server has removed a connection that has quit, if the transcript uses its id. The client
+// sees the connection close before the server removes it.
 func (p *party) awaitRemoval(name string) error {
 	id := p.ids[name]
 	if id == "" {

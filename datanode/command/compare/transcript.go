@@ -85,7 +85,7 @@ func walkTranscripts(t *testing.T, dir string, open func(t *testing.T) Conn, exa
 	})
 }
 
-// load loads the script that a block holds, and notes its SHA under the block's argument.
+// load loads a block's script, and records its SHA under the name in the block's argument.
 func load(t *testing.T, d *datadriven.TestData, c Conn, scripts map[string]string) string {
 	if len(d.CmdArgs) != 1 {
 		d.Fatalf(t, "a script has one name")
@@ -131,8 +131,9 @@ func transcript(t *testing.T, d *datadriven.TestData, c Conn, group int, scripts
 	return b.String()
 }
 
-// unaged returns the TTL that expected begins with if the time that the block took explains a smaller reply, and otherwise the reply.
-// Servers count in milliseconds and round to seconds, so a block that takes less than 499 ms must answer exactly.
+// unaged returns the expected TTL in place of a smaller reply, if the time that the block took explains the difference.
+// Otherwise it returns the reply. Servers count in milliseconds and round to seconds, so a block that takes less than
+// 499 ms must match exactly.
 func unaged(reply Value, expected string, took time.Duration) Value {
 	var want int64
 	if _, err := fmt.Sscanf(expected, "(integer) %d", &want); err != nil {

@@ -1,5 +1,5 @@
-// Package compare compares what a server answers with what it should: RESP values, connections,
-// transcripts, and a real redis-server to hold them against.
+// Package compare checks a server's replies in tests. It provides RESP values, connections, transcript files, and a
+// real redis-server to compare with.
 package compare
 
 import (
@@ -12,11 +12,11 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// Value is one RESP value. Kind is its first byte; '_' also stands for the absent values of RESP2.
+// Value is one RESP value. Kind is its type byte. The null values of RESP2 have Kind '_' too.
 type Value struct {
 	Kind byte
-	Text string  // of everything that isn't an aggregate
-	List []Value // of aggregates; a map's keys and values in turn
+	Text string  // The contents of a value that isn't an aggregate.
+	List []Value // The elements of an aggregate. A map's keys and values alternate.
 }
 
 // Read reads one value.
@@ -60,7 +60,8 @@ func (v Value) render(b *strings.Builder, indent string) {
 	}
 }
 
-// Sorted returns v with the elements of its list in a fixed order, group neighbours kept together.
+// Sorted returns v with its elements sorted. Each run of group consecutive elements, such as a field and its value,
+// stays together.
 func (v Value) Sorted(group int) Value {
 	if len(v.List)%group != 0 {
 		return v
