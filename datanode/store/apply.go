@@ -11,19 +11,21 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Applied is the last entry whose effects the store shows.
+// Applied describes the last log entry that the store has applied, and whose writes readers can therefore see.
 type Applied struct {
-	History     string
-	Epoch       uint64
-	Index       uint64
-	MinRevision uint64 // the view that the data needs: the highest of all entries so far
+	History string
+	Epoch   uint64
+	Index   uint64
+	// MinRevision is the highest MinRevision of all entries so far. A node may serve this data only once its view of
+	// the cluster metadata has reached that revision.
+	MinRevision uint64
 	Versions    uint64
 }
 
 // applyState belongs to the goroutine that is applying an entry.
 type applyState struct {
 	mu    sync.Mutex  // Held while an entry is applied, and while the list of write buffers is replaced.
-	dirty []*keyspace // Keyspaces whose counters changed since the last seal.
+	dirty []*keyspace // Keyspaces whose counters changed since a write buffer was last sealed.
 
 	// Scratch space for updating the caches.
 	rows    [cachedAtOnce]cachedRow
@@ -31,18 +33,25 @@ type applyState struct {
 	pageKey []byte
 }
 
-// apply puts one entry into the write buffer, the cache and the counters. Entries come in log order, from one goroutine at a time. The
-// rows' stripes are held: by their writers on the primary, by the applier on a replica (apply_replica.go). The entry's payload is the end of rec,
-// which lies in the Room of a write buffer that the caller holds.
+// apply applies one log entry to the active write buffer, the caches and the counters. Entries must arrive in log
+// order, from one goroutine at a time. The locks of the entry's keys must be held: by the writing transactions on the
+// primary, and by the applier on a replica (apply_replica.go).
+//
+// The entry's payload is the tail of rec. The caller has allocated rec from the write buffer named by the parameter in,
+// and keeps that buffer pinned.
 func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
 	for i := range e.Deltas {
-		s.applyDelta(&e.Deltas[i]) // before the rows ring their alarms, or a sweep in between would see nothing to do
+		// Update the counters before the rows schedule a sweep. Otherwise a sweep that starts in between would find
+		// zero counters and do nothing.
+		s.applyDelta(&e.Deltas[i])
 	}
 	buffer := s.buffers.load()[0]
 	if len(e.Payload) > batchHeader {
-		if in != buffer { // it was sealed meanwhile, and its memory will be used again before this buffer's
+		// The buffer that holds rec was sealed in the meantime. Its memory will be reused while the active buffer still
+		// needs the rows, so copy them.
+		if in != buffer {
 			rec = bytes.Clone(rec)
 		}
 		err := buffer.Add(rec, len(rec)-len(e.Payload))
@@ -101,7 +110,7 @@ func (ks *keyspace) encodeCounters() []byte {
 	for _, v := range values {
 		b = binary.AppendVarint(b, v)
 	}
-	if v := ks.timed.Load(); v != 0 { // which earlier versions didn't know
+	if v := ks.timed.Load(); v != 0 { // This counter is left out when it is zero, because older releases can't decode it.
 		b = binary.AppendVarint(b, v)
 	}
 	return b
@@ -128,7 +137,9 @@ func (ks *keyspace) decodeCounters(b []byte) bool {
 	return n == len(b)
 }
 
-// positionVersion stands for the form of all rows. 2: the rows of members begin with a place. 3: strings may have rows of pieces.
+// positionVersion is the format version of all rows in the store, and is stored in the position row. positionOldest is
+// the oldest version that this program reads. Since version 2, the names of member rows begin with a 4-byte hash. Since
+// version 3, a long string may be split into several rows.
 const positionVersion, positionOldest = 3, 2
 
 func encodePosition(a *Applied) []byte {
@@ -150,8 +161,9 @@ func decodePosition(b []byte) (Applied, error) {
 	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil
 }
 
-// positionBatch makes a batch of the position and of the counters that have changed since the last one, between two entries:
-// whatever Pebble holds after a crash, the two agree.
+// positionBatch returns a Pebble batch that stores st as the flushed position, along with the counters that changed
+// since the previous call. It must be called between two entries, so that the position and the counters in Pebble agree
+// after a crash.
 func (a *applyState) positionBatch(st *Applied) []byte {
 	b := make([]byte, batchHeader)
 	count := uint32(1)

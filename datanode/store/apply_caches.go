@@ -11,34 +11,37 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// cachedAtOnce rows of an entry go into the row cache and the filter together, so that the processor waits for their memory once.
+// cachedAtOnce is the number of rows that are written to the row cache and the key filter as one batch. Their memory is
+// prefetched together, so that the CPU cache misses overlap.
 const cachedAtOnce = 32
 
-// cachedRow is a key row or a member that an entry has changed, on its way into the row cache.
+// cachedRow is a key row or member row that a log entry has changed and that has yet to be written to the row cache.
 type cachedRow struct {
 	key, value []byte
 	hash       uint64
-	userKey    int  // bytes of a key row's name
-	element    bool // a member of which isElement holds
+	userKey    int  // For a key row, the length of the Redis key in bytes.
+	element    bool // The row is a member row that looks like a list element: see isElement.
 	member     bool
 	set        bool
-	added      bool // the row is there now, and wasn't known to be
+	added      bool // The entry sets the row, and the row cache didn't know that it existed.
 }
 
-// observe looks at the rows that the batch of an entry has changed, for what is kept of them in memory.
+// observe updates all in-memory state that is derived from rows, such as the caches, the key filter and the database
+// mappings, for the rows in an entry's payload.
 func (s *Store) observe(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
 	for r := batchrepr.Read(payload); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok || len(rows) == cachedAtOnce {
 			s.updateCaches(rows)
-			clear(rows) // lets go of the entry
+			clear(rows) // Drop the references to the entry's memory.
 			rows = rows[:0]
 		}
 		if !ok {
 			return err
 		}
-		if kind == pebble.InternalKeyKindRangeDelete { // of rows that nothing refers to
+		// Range deletions only cover rows that are no longer reachable, so the caches need no update.
+		if kind == pebble.InternalKeyKindRangeDelete {
 			s.removed.add(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})
 			continue
 		}
@@ -52,7 +55,9 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			s.applier.ids[len(rows)] = s.rowCache.ID(hash, key)
 			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
-			if k.kind == kindKey && k.ks == functionsDB { // whose writer has the namespace to itself
+			// A function changed, so the value cached by Tx.Derive is stale. The writer has locked the whole namespace,
+			// so no transaction can store a stale value afterwards.
+			if k.kind == kindKey && k.ks == functionsDB {
 				s.Namespace(k.ns).derived.Store(nil)
 			}
 		default:
@@ -61,15 +66,16 @@ func (s *Store) observe(payload []byte, index uint64) error {
 	}
 }
 
-// updateCaches writes rows through the row cache, and tells the filter and the gaps of the new ones.
+// updateCaches writes rows to the row cache. It also reports the rows that may be new to the key filter and to the
+// caches of tombstone spans.
 func (s *Store) updateCaches(rows []cachedRow) {
-	names := s.applier.ids[:len(rows)]
-	s.rowCache.PrefetchSlots(names)
+	ids := s.applier.ids[:len(rows)]
+	s.rowCache.PrefetchSlots(ids)
 	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowcache.InlineBytes && !r.element }) {
-		s.prefetchValues(names)
+		s.prefetchValues(ids)
 	}
 	for i := range rows {
-		rows[i].added = !s.updateRowCache(names[i], &rows[i]) && rows[i].set
+		rows[i].added = !s.updateRowCache(ids[i], &rows[i]) && rows[i].set
 	}
 	s.dropPages(rows)
 	for i := range rows {
@@ -93,7 +99,7 @@ func (s *Store) updateCaches(rows []cachedRow) {
 	}
 }
 
-// updateRowCache gives a row to the row cache, and reports whether the row was known to be there before.
+// updateRowCache writes a row to the row cache, and reports whether the cache knew that the row already existed.
 func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	switch {
 	case r.element:
@@ -106,7 +112,7 @@ func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 		return s.rowCache.Update(n, r.key, nil, rowcache.Meta{}, rowcache.KeyRow)
 	}
 	var row Row
-	if row.decode(r.value) != nil { // a read will say so
+	if row.decode(r.value) != nil { // The row is corrupt. Don't cache it, so that the next read reports the error.
 		s.rowCache.Drop(n)
 		return false
 	}
@@ -114,7 +120,8 @@ func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	return s.rowCache.Update(n, r.key, r.value, m, kind)
 }
 
-// observeOther takes a tenant's row of a kind that the row cache doesn't hold.
+// observeOther updates the in-memory state for a tenant's row that is neither a key row nor a member row. The row cache
+// doesn't hold such rows.
 func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 	switch {
 	case isSub(k.kind):

@@ -10,14 +10,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// entryLocks are the locks that the runs of an entry had on the primary, as far as its rows tell: the stripes of their keys, or a
-// namespace's gate. A replica's applier takes them, so that its readers see all of a run or nothing, and wait no more than the primary's.
+// entryLocks is the set of locks that a replica takes while it applies a log entry. The set is derived from the entry's
+// rows, and approximates the locks that the transactions held on the primary: the lock stripes of their keys, or a
+// whole namespace. Readers on the replica therefore see all of a transaction or none of it, and block no more than they
+// would on the primary.
 type entryLocks struct {
 	entry replog.Entry
 	list  []*namespaceLocks
 	free  []*namespaceLocks
-	// invisible has the versions that garbage rows have named: of values that go ahead of their key rows, and of those that the sweeper removes.
-	// Their rows come in many entries, none of which waits for who reads the key.
+	// invisible holds the versions that currently have a garbage marker. Such a version belongs either to a large value
+	// whose sub rows are committed before its key row, or to a deleted value that the sweeper is removing. No reader
+	// can see these sub rows, and they span many entries, so they are applied without locking their key.
 	invisible map[uint64]struct{}
 }
 
@@ -25,22 +28,24 @@ type namespaceLocks struct {
 	ns      *Namespace
 	opts    TxOptions
 	hashes  []uint64
-	stripes [manyStripes / 64]uint64 // that hashes has
+	stripes [manyStripes / 64]uint64 // Bitmap of the stripes that are already in hashes.
 }
 
 const (
-	// lockWaitInitial is how long the applier holds everybody else up while it waits for one namespace's readers: longer each time, so that
-	// it gets on where there is always a long read somewhere.
+	// lockWaitInitial is how long the applier at first keeps its locks in other namespaces while it waits for the
+	// readers of one namespace. The time doubles with every retry, so that the applier makes progress even if some long
+	// read is always running.
 	lockWaitInitial = 50 * time.Microsecond
-	// invisibleMax versions are remembered; most are forgotten with their garbage rows, but not those of a database that was emptied.
+	// invisibleMax limits the size of entryLocks.invisible. A version is normally removed when its garbage marker is
+	// deleted, but that doesn't happen for the versions in a database that FLUSHDB has emptied.
 	invisibleMax = 1 << 12
 )
 
-// collect notes what the rows of an entry tell.
+// collect works out which locks the rows in an entry's payload need. It doesn't take the locks.
 func (c *entryLocks) collect(s *Store, payload []byte) error {
 	r := batchrepr.Read(payload)
 	var in *namespaceLocks
-	space, db := uint64(0), 0 // the last row's keyspace, and its database
+	space, db := uint64(0), 0 // The previous row's keyspace number, and the database that maps to it.
 	for {
 		kind, key, _, ok, err := r.Next()
 		if err != nil {
@@ -50,7 +55,9 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			return nil
 		}
 		k, good := parseRowKey(key)
-		if k.ns == 0 { // of the node's own rows entries set those that say where a namespace's are, and remove what nobody reads
+		// Setting a system row, other than import progress, changes which keyspaces a namespace uses, so it locks the
+		// whole namespace. Deleting a system row affects no reader.
+		if k.ns == 0 {
 			if id, _, ok := decodeNumber(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
 				in, space = c.forNamespace(s.Namespace(id)), 0
 				in.opts.Exclusive = true
@@ -58,7 +65,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			continue
 		}
 		if !good {
-			continue // the range of a whole keyspace, which nobody reads any more
+			continue // This is a range deletion of a whole keyspace, which no reader can reach any more.
 		}
 		if in == nil || in.ns.id != k.ns || space != k.ks {
 			in = c.forNamespace(s.Namespace(k.ns))
@@ -67,7 +74,8 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 		if k.kind == kindGarbage && len(k.rest) == 8 {
 			c.setInvisible(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
 		}
-		if k.ks == functionsDB && k.kind == kindKey { // which every run of the namespace may call
+		// Any transaction may call a function without locking it, so a change locks the whole namespace.
+		if k.ks == functionsDB && k.kind == kindKey {
 			in.opts.Exclusive = true
 		}
 		name, version := k.userKey()
@@ -77,7 +85,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 	}
 }
 
-// setInvisible remembers a version that nobody sees, or forgets it.
+// setInvisible adds a version to the set of versions that no reader can see, or removes it from that set.
 func (c *entryLocks) setInvisible(version uint64, invisible bool) {
 	if !invisible {
 		delete(c.invisible, version)
@@ -89,7 +97,7 @@ func (c *entryLocks) setInvisible(version uint64, invisible bool) {
 	c.invisible[version] = struct{}{}
 }
 
-// forNamespace returns the claim on a namespace.
+// forNamespace returns the current entry's lock set for n, and creates it on first use.
 func (c *entryLocks) forNamespace(n *Namespace) *namespaceLocks {
 	if n.applierLocks != nil {
 		return n.applierLocks
@@ -115,15 +123,16 @@ func (c *namespaceLocks) add(hash uint64) {
 }
 
 func (c *namespaceLocks) lock() {
-	c.opts.Hashes = append(c.opts.Hashes[:0], c.hashes...) // which lock changes
+	c.opts.Hashes = append(c.opts.Hashes[:0], c.hashes...) // Copy the hashes, because Namespace.lock modifies the slice.
 	c.ns.applierWaiting.Add(1)
 	defer c.ns.applierWaiting.Add(-1)
 	c.ns.lock(&c.opts)
 }
 
-// lock takes the locks. While it waits for long in one namespace, it holds none of another: a long read there is in nobody else's way.
+// lock takes all collected locks. If it has to wait long in one namespace, it releases its locks in the other
+// namespaces and takes them again afterwards, so that one tenant's long read doesn't block other tenants.
 func (c *entryLocks) lock() {
-	patience := lockWaitInitial
+	timeout := lockWaitInitial
 	for held := 0; held < len(c.list); held++ {
 		next := c.list[held]
 		var late *time.Timer
@@ -133,7 +142,7 @@ func (c *entryLocks) lock() {
 				return
 			}
 			released = make(chan struct{})
-			late = time.AfterFunc(patience, func() {
+			late = time.AfterFunc(timeout, func() {
 				defer close(released)
 				for _, in := range c.list[:held] {
 					in.ns.unlock(&in.opts)
@@ -143,14 +152,14 @@ func (c *entryLocks) lock() {
 		next.lock()
 		if late != nil && !late.Stop() {
 			<-released
-			patience *= 2
+			timeout *= 2
 			c.list[0], c.list[held] = next, c.list[0]
 			held = 0
 		}
 	}
 }
 
-// unlock gives the locks back.
+// unlock releases all locks and empties the set for the next entry.
 func (c *entryLocks) unlock() {
 	for _, in := range c.list {
 		in.ns.unlock(&in.opts)
@@ -166,8 +175,9 @@ func (c *entryLocks) reset() {
 	c.list = c.list[:0]
 }
 
-// userKey returns the key of a client's that a row belongs to, and the version that it is under, 0 for the key's own row. It is nil if there is
-// none, or another row of the same run tells.
+// userKey returns the Redis key that a key row or sub row belongs to. For a sub row it also returns the version, and
+// for a key row the version is 0. The key is nil for malformed rows and for all other kinds of rows, such as expiry
+// index rows and garbage markers.
 func (k *rowKey) userKey() (key []byte, version uint64) {
 	if k.kind == kindKey {
 		return k.rest, 0

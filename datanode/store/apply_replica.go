@@ -15,8 +15,9 @@ type replicaState struct {
 	locks entryLocks // Locks of the entry that is being applied.
 }
 
-// Append takes an entry from the primary, on a replica: into the log, not yet shown. The caller has
-// checked that the node's view has reached the entry's min_revision. ErrDiskFull and ErrLost say that nothing happened.
+// Append adds an entry from the primary to a replica's log, without applying it. The caller must have checked that the
+// node's view of the cluster metadata has reached the entry's MinRevision. If the error is ErrDiskFull or ErrLost, the
+// log is unchanged.
 func (s *Store) Append(rec []byte) error {
 	if r := s.Role(); r != Replica {
 		return fmt.Errorf("append a primary's entry: %w", errNotReplica)
@@ -38,36 +39,47 @@ func (s *Store) Append(rec []byte) error {
 	return err
 }
 
-// A replica's applier shows the entries that the log has taken from the primary. It is whoever calls ApplyTo: one goroutine for each stream, at open the
-// replay, and at last a new primary that shows its rest.
+// On a replica, the applier applies the entries that the log has received from the primary. The applier is the
+// goroutine that calls ApplyTo: that of a replication stream, the log replay in Open, or a newly promoted primary that
+// applies the rest of its log.
 //
-// The simple way would be to close the store for readers while an entry is applied: on the primary all rows of a run become visible at once, and so they
-// must here. But the applier would then wait for the longest read of any tenant, and every tenant would wait with it: a KEYS over millions of rows stopped
-// all reads of the replica, and the replica fell behind.
+// All rows of a transaction must become visible at once, as they do on the primary. The simple way would be to lock all
+// readers out of the store while an entry is applied. But the applier would then wait for the longest read of any
+// tenant, and all other tenants would queue behind it. A KEYS over millions of rows would stop every read on the
+// replica and make the replica lag.
 //
-// So the applier takes the locks that the runs had on the primary. An entry doesn't name them, but its rows tell: each belongs to a key, whose stripe is
-// taken, or to the mapping of a namespace's databases, for which that whole namespace is (apply_locks.go). Readers then wait for the applier exactly where
-// they would wait for a writer on the primary.
+// So the applier takes the same locks that the transactions held on the primary. An entry doesn't list these locks, but
+// they follow from its rows (apply_locks.go). A row that belongs to a key needs that key's lock stripe, and a row that
+// remaps a database needs the whole namespace. Readers then wait for the applier exactly where they would wait for a
+// writer on the primary.
 //
-// What must hold:
+// Invariants:
 //
-//   - Entries are applied one by one, in the order of the log, up to the commit index, which is noted on the disk first (replog/committed.go). What lies
-//     behind may be cut off again, and nobody may have read it.
-//   - A reader sees all rows of a run or none, so all locks of an entry are held until all of its rows are applied.
-//   - An entry that needs a newer view than all before it waits for the runs that older views have let in (gate.pass). Those that come meanwhile have the
-//     newer view, since the caller shows no entry whose view hasn't come. Entries that begin an epoch or purge a namespace are alone in the store.
-//   - The applier never holds one tenant's locks for long while it waits for another tenant's reader: it gives them back, and begins with the one that it
-//     has waited for. Its patience doubles each time, so that it gets on where there is always a long read somewhere.
-//   - Rows that nobody can see yet, or any more, need no lock: those of large values, which come in hundreds of entries before their key row, and of what
-//     the sweeper removes. Else a replica would fall behind beside long reads of one such key.
-//   - While the applier waits for room in the write buffer it holds none that a reader needs.
+//   - Entries are applied one at a time, in log order, and only up to the commit index, which is first recorded on disk
+//     (see package replog). Later entries may still be truncated, so no reader may see them.
+//   - A reader sees all rows of a transaction or none. All locks of an entry are therefore held until all of its rows
+//     are applied.
+//   - If an entry needs a newer revision of the cluster metadata than all earlier entries, the applier first waits for
+//     the running transactions, which may have been admitted under an older revision (epochGate.awaitReaders).
+//     Transactions that start in the meantime have the newer revision, because the caller only applies entries whose
+//     revision the node has received. An entry that begins an epoch or purges a namespace locks the whole store.
+//   - The applier never holds one tenant's locks for long while it waits for another tenant's reader. After a timeout
+//     it releases them and starts over, beginning with the namespace that it waited for. The timeout doubles each time,
+//     so that the applier makes progress even if some long read is always running.
+//   - Rows that no reader can see need no lock. These are the sub rows of a large value, which arrive in hundreds of
+//     entries before their key row, and the rows that the sweeper removes. Locking them would make a replica lag during
+//     long reads of their key.
+//   - While the applier waits for room in the write buffer, it holds no lock that a reader needs.
 
-// ApplyTo shows every entry of the log up to index, on a replica. After ErrDiskFull it has shown nothing more.
+// ApplyTo applies a replica's log entries up to and including index, reading them from r. If it returns ErrDiskFull, it
+// has applied no entry.
 func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
 	if err := s.log.NoteShown(index); errors.Is(err, replog.ErrFull) {
-		if s.life.ctx != nil { // at open the log itself tells how much is to be shown, and will again
+		// During Open (ctx is nil) a full disk is harmless here: index came from the log's own files, so the next Open
+		// will find it again.
+		if s.life.ctx != nil {
 			return fmt.Errorf("%w: %w", ErrDiskFull, err)
 		}
 	} else if err != nil {
@@ -84,8 +96,9 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 	return nil
 }
 
-// applyNext shows the next entry. Where that needs a newer view than the data so far, a run that was let in by an older one must not see
-// it; those that come meanwhile have the newer one.
+// applyNext applies the next entry from r. If the entry needs a newer revision of the cluster metadata than the data so
+// far, applyNext first waits for the running transactions, because a transaction admitted under an older revision must
+// not see the entry.
 func (s *Store) applyNext(r *replog.Reader) error {
 	in := s.Enter()
 	if in == nil {
@@ -104,7 +117,8 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		return fmt.Errorf("read back entry: %w", err)
 	}
 	e := &s.replica.locks.entry
-	defer func() { e.Note, e.Payload = nil, nil }() // they are the reader's, and the write buffer's, which may go before the next entry comes
+	// Drop the references to the memory of r and of the write buffer, which may be freed before the next entry arrives.
+	defer func() { e.Note, e.Payload = nil, nil }()
 	if err := e.Decode(body); err != nil {
 		return err
 	}
@@ -113,13 +127,13 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		return fmt.Errorf("apply entry %d after %d: %w", e.Index, st.Index, replog.ErrOrder)
 	}
 	switch {
-	case s.life.ctx == nil: // replaying at open: nobody reads
+	case s.life.ctx == nil: // Open is replaying the log, so there are no readers to lock out.
 	case e.Kind != replog.KindData:
 		in.Leave()
 		in = nil
 		s.life.gate.Lock()
 		defer s.life.gate.Unlock()
-		clear(s.replica.locks.invisible) // the entry may show some of them
+		clear(s.replica.locks.invisible) // This entry skips collect, and may make some of these versions visible.
 		if s.life.closed {
 			return ErrClosed
 		}
@@ -143,6 +157,6 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	}
 	top := s.buffers.pinActive()
 	defer top.Release()
-	e.Payload = append(top.Room(len(e.Payload)), e.Payload...) // the reader reuses its bytes
+	e.Payload = append(top.Room(len(e.Payload)), e.Payload...) // Copy the payload, because r reuses its buffer.
 	return s.apply(e, e.Payload, top)
 }

@@ -6,37 +6,46 @@ import (
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 
-// writeBuffers are the write buffers that lie over Pebble, newest first: entries are applied to the first, the others are on their
-// way into Pebble. A list is never changed; a new one takes its place.
+// writeBuffers is a list of the in-memory write buffers that sit on top of Pebble, newest first. Entries are applied to
+// the first buffer, and the others are sealed and waiting to be flushed. A list is immutable: a change replaces the
+// whole list.
 //
-// The simple way would be to apply each entry to Pebble. Pebble keeps what is new in a skip list, in which each step misses the processor's cache, and
-// flushes many small tables, which it compacts again and again. The two took half of the processor's time for a SET. A write buffer finds rows by a
-// hash, in the memory in which their entry was encoded for the log, and puts rows in order only where somebody walks. Once it is full it goes to Pebble
-// behind, in the order of keys, each row once.
+// The simple way would be to apply each entry to Pebble. But Pebble's memtable is a skip list, in which every step
+// misses the CPU cache, and it flushes many small sstables, which are then compacted again and again. Together these
+// would take half of the CPU time of a SET. A write buffer instead finds rows through a hash table that points into the
+// encoded log entries, and sorts the rows only when a scan needs them. A full buffer is flushed in the background, in
+// key order, with only the last value of each row.
 //
-// The way of a buffer (flush.go):
+// The life of a buffer (flush.go):
 //
-//  1. Between two entries it is sealed: it gets the position, which is the last entry that it holds, and the counters as they are then. A new buffer
-//     takes the next entry.
-//  2. Its rows and the position are written as tables, which Pebble takes in one step (flush_ingest.go). Its memtable stays empty.
-//  3. It leaves the list. Once nobody holds it any more, the next buffers get its memory (writebuffer.Memory).
+//  1. It is sealed between two entries. It records its position, which is the last entry that it holds, and the
+//     counters at that entry. A new buffer takes the next entry.
+//  2. Its rows and its position are written as sstables, which Pebble ingests atomically (flush_ingest.go). Pebble's
+//     memtable stays empty.
+//  3. It is removed from the list. When the last reader unpins it, later buffers reuse its memory
+//     (writebuffer.Memory).
 //
-// What must hold:
+// Invariants:
 //
-//   - Whoever reads loads the list first and asks Pebble then. A buffer leaves the list only when Pebble has all of its rows, so this order may find a
-//     row twice, but never misses it. A walk, which needs all layers as they were at one moment, looks at the list again once it has Pebble's iterator,
-//     and begins anew where the list has changed.
-//   - The list holds its buffers, and so does whoever reads their rows or encodes an entry into one (pinAll). What is kept of a row beyond that is a copy.
-//   - The position is in Pebble together with all rows that it speaks of, and with the counters. After a crash the log is replayed from there. In files of the
-//     first release rows may be ahead of the position. The replay changes nothing for these, since entries hold rows and not commands, and makes the counters exact.
-//   - One buffer may be on its way. Where the next one is full too, writers wait, and so the memory has a bound.
+//   - A reader loads the list before it reads Pebble. A buffer leaves the list only after Pebble has all of its rows,
+//     so a reader may find a row twice but never misses it. A scan needs a consistent view of all buffers and Pebble,
+//     so it loads the list again after it has opened Pebble's iterator, and retries if the list has changed.
+//   - A buffer is pinned by the list, and by every goroutine that reads its rows or encodes an entry into it. A row
+//     that is needed after the buffer is unpinned must be copied.
+//   - Pebble receives a position atomically with the rows and counters up to that position. After a crash the log is
+//     replayed from there. In files written by the first release, rows may be ahead of the position. Replay is still
+//     correct for these files, because entries hold rows rather than commands, and it makes the counters exact.
+//   - One sealed buffer may wait to be flushed. If the next buffer fills up too, writers block, which bounds the
+//     memory.
 type writeBuffers []*writeBuffer
 
-// writeBuffer is a write buffer. Once it is sealed it has the position up to which it holds every entry.
+// writeBuffer is an in-memory table of recently applied rows. Its fields position and at are set when it is sealed.
 type writeBuffer struct {
 	*writebuffer.Buffer
-	position []byte   // a Pebble batch: the position row, and the counters that have changed; nil once give has added it to the buffer
-	at       *Applied // what position says
+	// A Pebble batch with the position row and the changed counters. It is nil again once flushBuffer has added it to
+	// the buffer.
+	position []byte
+	at       *Applied // The last log entry that the buffer holds.
 }
 
 // bufferList publishes the current write buffers. It is read without a lock, and replaced under applyState.mu.
@@ -48,16 +57,16 @@ type bufferList struct {
 // load returns the current buffers, newest first, without pinning them.
 func (b *bufferList) load() writeBuffers { return *b.list.Load() }
 
-// pinAll returns the list as it is now. The caller releases it.
+// pinAll returns the current list with all of its buffers pinned. The caller must call unpin.
 func (b *bufferList) pinAll() *writeBuffers {
 	for {
-		if l := b.list.Load(); l.pin() { // else a buffer has left the list meanwhile
+		if l := b.list.Load(); l.pin() { // Pinning fails if a buffer was flushed and freed after the list was loaded.
 			return l
 		}
 	}
 }
 
-// pinActive returns the write buffer that takes entries now. The caller releases it.
+// pinActive pins and returns the write buffer that new entries go to. The caller must call Release.
 func (b *bufferList) pinActive() *writeBuffer {
 	for {
 		if top := b.load()[0]; top.Hold() {
@@ -66,10 +75,10 @@ func (b *bufferList) pinActive() *writeBuffer {
 	}
 }
 
-// hasRoom reports whether the write buffer takes an entry now.
+// hasRoom reports whether an entry can be applied without waiting for a flush.
 func (b *bufferList) hasRoom() bool { return len(b.load()) <= 1+sealedMax }
 
-// pin holds all buffers or none.
+// pin pins all buffers in the list. If one of them was already freed, it pins none and returns false.
 func (l writeBuffers) pin() bool {
 	for i, b := range l {
 		if !b.Hold() {
@@ -86,7 +95,8 @@ func (l writeBuffers) unpin() {
 	}
 }
 
-// get looks for a row from the newest buffer down. If it isn't known, Pebble has it.
+// get looks a row up in the buffers, newest first. If known is false, no buffer has written or deleted the row, and the
+// caller must read Pebble.
 func (l writeBuffers) get(key []byte) (value []byte, exists, known bool) {
 	hash := l[0].Hash(key)
 	for _, b := range l {

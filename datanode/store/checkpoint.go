@@ -9,24 +9,26 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// Checkpoint is a frozen copy of the Pebble files: hard links, and a log that is pinned from where the
-// copy's replay starts.
+// Checkpoint describes a point-in-time copy of Pebble's files, made of hard links. Pin keeps the log entries after
+// From, which are needed to bring the copy up to To.
 type Checkpoint struct {
-	From    Applied // what the files hold at least
-	To      uint64  // index of the last entry that they may hold effects of
-	History string  // of that entry
+	From    Applied // The files contain the writes of all entries up to this one.
+	To      uint64  // Index of the last entry whose writes the files may contain.
+	History string  // The history that entry To belongs to.
 	Pin     *replog.Pin
 }
 
-// Checkpoint writes one into dir, which must not exist. It flushes first, so that little is to be
-// replayed. Runs and changes of role go on meanwhile; Close ends it. The caller releases the pin.
+// Checkpoint writes a checkpoint into dir, which must not exist. It flushes the write buffers first, so that little of
+// the log has to be replayed on top of the copy. It doesn't block transactions or role changes, and Close cancels it.
+// The caller must release c.Pin.
 func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
 	if !s.life.addUser() {
 		return c, ErrClosed
 	}
 	defer s.life.users.Done()
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
-		if err := s.flushSealed(ctx); err != nil { // as drain does
+		// As in flushAll, finish the pending flush before sealing another buffer, so that writers don't block.
+		if err := s.flushSealed(ctx); err != nil {
 			return err
 		}
 		s.applier.mu.Lock()
@@ -40,8 +42,8 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err e
 	return c, err
 }
 
-// checkpoint writes one of what give has handed to Pebble, which sets c.From.
-func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, give func(context.Context) error) (err error) {
+// checkpoint pins the log, calls flush, and then checkpoints Pebble into dir. The flush function must set c.From.
+func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, flush func(context.Context) error) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("checkpoint: %w", err)
@@ -58,23 +60,25 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, give 
 			c.Pin.Release()
 		}
 	}()
-	if err := give(ctx); err != nil {
+	if err := flush(ctx); err != nil {
 		return err
 	}
 	c.Pin.Move(c.From.Index)
 	return s.db.Checkpoint(dir)
 }
 
-// FreezePoint is the store as it was after one entry. Until Release, Pebble is given nothing newer, so that its files and the log
-// up to that entry can be copied as they were; runs go on meanwhile, and wait once two write buffers have filled.
+// FreezePoint fixes the log entry at which a checkpoint will be taken. Until Release, no newer entry is flushed, so
+// Pebble's files and the log up to At reproduce the store exactly as it was at that entry. Transactions continue in the
+// meantime, but writers block once two write buffers are full.
 type FreezePoint struct {
 	At       Applied
 	store    *Store
-	released chan struct{} // closed by Release
+	released chan struct{} // Closed by Release.
 	once     sync.Once
 }
 
-// Freeze holds the present moment. There is one at a time. Errors are ErrClosed and ErrFrozen.
+// Freeze creates a freeze point at the last applied entry. It returns ErrFrozen if another freeze point exists, and
+// ErrClosed if the store is closed.
 func (s *Store) Freeze() (*FreezePoint, error) {
 	if !s.life.addUser() {
 		return nil, ErrClosed
@@ -86,13 +90,15 @@ func (s *Store) Freeze() (*FreezePoint, error) {
 		s.life.users.Done()
 		return nil, ErrFrozen
 	}
-	if len(s.buffers.load()) == 1 { // else writers would wait for two; the log has what the newest one holds
+	// Seal only if no flush is pending, because two sealed buffers would block writers. If the active buffer stays
+	// unsealed, the copy gets its entries from the log.
+	if len(s.buffers.load()) == 1 {
 		s.sealLocked()
 	}
 	return m, nil
 }
 
-// Release lets Pebble have what is newer. It may be called more than once.
+// Release allows newer entries to be flushed again. It may be called more than once.
 func (m *FreezePoint) Release() {
 	m.once.Do(func() {
 		m.store.flusher.frozen.Store(nil)
@@ -101,7 +107,8 @@ func (m *FreezePoint) Release() {
 	})
 }
 
-// Checkpoint is the store's, of the moment, which it releases: the files, and the log from From up to the moment, are the store as it was then.
+// Checkpoint is like Store.Checkpoint, but copies the store as of the freeze point, and then releases the freeze point.
+// The files plus the log entries after c.From up to c.To reproduce that state.
 func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
 	defer m.Release()
 	s := m.store
@@ -114,8 +121,9 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 	return c, err
 }
 
-// CopyLog makes a log of its own in dir, which holds the entries from a checkpoint's position to index, fsynced.
-// Checkpoint's files and it are a store: with PebbleDir's, in one directory. The pin is still held.
+// CopyLog creates a new, fsynced log under dir that holds the entries after from, up to and including index. Together
+// with a checkpoint in PebbleDir(dir), this log makes dir a complete store. The caller must still hold the checkpoint's
+// pin.
 func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uint64) (err error) {
 	if !s.life.addUser() {
 		return ErrClosed
@@ -126,7 +134,7 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
-	sum, err := s.log.Sum(from.Index) // by which a restore tells whether a stored log continues this one
+	sum, err := s.log.Sum(from.Index) // A restore uses this checksum to check that an archived log continues the copy.
 	if err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
@@ -134,7 +142,7 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 	if err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
-	defer func() { err = errors.Join(err, to.Close()) }() // which fsyncs
+	defer func() { err = errors.Join(err, to.Close()) }() // Close also fsyncs the copy.
 	r, err := s.log.NewReader(from.Index + 1)
 	if err != nil {
 		return fmt.Errorf("copy the log: %w", err)
@@ -153,5 +161,6 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 	return nil
 }
 
-// PebbleDir is where the Pebble files of a store in dir are; a snapshot's go there.
+// PebbleDir returns the directory of Pebble's files for a store in dir. A checkpoint's files must be placed there to be
+// opened as a store.
 func PebbleDir(dir string, join func(...string) string) string { return join(dir, pebbleDir) }

@@ -14,47 +14,53 @@ import (
 )
 
 const (
-	groupBytes = 1 << 20  // a group stops growing above it; one run may be larger
-	largeBytes = 64 << 10 // what makes a run large
-	// MaxTxBytes bounds the effects of one run.
+	groupBytes = 1 << 20  // Size limit of a commit group. A single transaction may exceed it.
+	largeBytes = 64 << 10 // Transactions of at least this size go through admission control: see admit.
+	// MaxTxBytes is the limit on the encoded size of one transaction's writes.
 	MaxTxBytes = 768 << 20
-	// MaxRanges is how many ranges of rows a run may remove: each read looks at all of them.
+	// MaxRanges is the limit on range deletions in one transaction. It is small because each read in the transaction
+	// checks all of them.
 	MaxRanges   = 1000
 	batchHeader = 12
-	// entryMax is more than an entry has in front of its payload, but for deltaMax of each keyspace that it changes.
+	// An entry's header takes at most entryMax bytes, plus deltaMax for each keyspace whose counters the entry changes.
 	entryMax = 256
 	deltaMax = 6 * binary.MaxVarintLen64
 )
 
-// committer is the group commit: it makes entries of the log out of what runs have written.
+// committer implements group commit: it combines the writes of concurrent transactions into one log entry.
 //
-// The simple way would be that each run takes a lock, appends an entry of its own to the log, applies its rows, and lets go of the lock. That is
-// right, and slow: an append is a system call, whose cost is nearly the same for one small run and for fifty, and every run would pay for it while
-// all others wait. Handing entries to a goroutine that does nothing else would share the call, but cost two switches of goroutines for every commit,
-// also where nobody else commits.
+// The simple way would be for each transaction to take a mutex, append its own entry to the log and apply its rows.
+// That is correct but slow. An append is a system call that costs about the same for one small transaction as for
+// fifty, and every transaction would pay for it while all others wait. A dedicated writer goroutine would share the
+// system call, but would add two goroutine switches to every commit, even without contention.
 //
-// So runs queue. The first one that finds nobody at work becomes the leader: it takes what the queue holds by then, up to groupBytes, as one group,
-// writes one entry for all, applies that, and wakes the others. Who comes meanwhile makes the next group, whose first run is told to lead before the
-// group that is done is woken. A run that is alone pays for no switch: it leads itself. Before it does, it lets those go first that could run already, so
-// that they join. A group grows with the load by itself: the longer an entry takes, the more runs wait for the next one.
+// So transactions join a queue. A transaction that finds no commit in progress becomes the leader. It takes up to
+// groupBytes from the queue as one group, writes one entry for the group, applies the entry, and wakes the group's
+// members. Transactions that arrive in the meantime form the next group, and the first of them is woken as the next
+// leader before the finished group is woken. Without contention a transaction leads its own group and needs no
+// goroutine switch. It yields once before it leads, so that other runnable goroutines can join. Group size adapts to
+// the load: the longer an entry takes, the more transactions queue for the next one.
 //
-// What must hold:
+// Invariants:
 //
-//   - An entry is in the log before anybody sees its effects. The log is the truth, and what only memory had would be gone after a crash.
-//   - Entries are applied in the order of the log, by one goroutine at a time. Within a group no order is needed: each run holds the locks of its keys
-//     until its commit returns, so that two runs of a group never write the same row.
-//   - Whoever waits is woken, also after a panic. After a failure of which nobody knows how much has happened, all runs of the group get ErrMaybe, and
-//     the process ends.
-//   - Nothing that takes long happens here, since all tenants wait with it. An fsync comes later, without locks (Settled). Large runs wait for disk and
-//     Pebble before they queue (commit_admission.go), and write what nobody can see yet ahead of their entry (tx_spill.go).
-//   - A change of role, or Close, sets a field under the mutex and waits until nobody leads. From then on the log's end is final.
+//   - An entry is in the log before any reader sees its writes, because a write that is only in memory would be lost in
+//     a crash.
+//   - Entries are applied in log order, by one goroutine at a time. The order within a group doesn't matter: each
+//     transaction holds the locks of its keys until its commit returns, so no two members write the same row.
+//   - Every waiting transaction is woken, even after a panic. If a failure leaves the outcome unknown, all members of
+//     the group get ErrMaybe, and the process exits.
+//   - The leader does nothing slow, because all tenants wait for it. The fsync happens later, without locks (Settled).
+//     Large transactions wait for the disk and for flushes before they join the queue (commit_admission.go), and commit
+//     the sub rows of large values in earlier entries (tx_spill.go).
+//   - A role change or Close sets a field under the mutex and then waits until there is no leader. After that, no
+//     transaction can append to the log.
 //
-// The entry is encoded into the memory of the write buffer, which finds the rows there later: the log and the buffer share one copy.
+// The entry is encoded directly into the write buffer's memory, so the log append and the buffer share one copy.
 type committer struct {
 	mu          sync.Mutex
-	idle        sync.Cond // a group has ended
+	idle        sync.Cond // Signaled when the last group has finished and busy becomes false.
 	role        Role
-	roleChanged chan struct{} // closed when the role becomes another one; nil: nobody has asked
+	roleChanged chan struct{} // Closed when the role changes. It is nil until Duty asks for it.
 	epoch       uint64
 	queue       []*Tx
 	spare       []*Tx
@@ -63,22 +69,23 @@ type committer struct {
 
 	admission chan struct{} // Held by the large transaction that is being committed: see admit.
 
-	// Only the leader touches what follows.
+	// Only the current leader accesses the fields below.
 	entry         replog.Entry
 	deltas        []replog.Delta
-	unsyncedBytes int // bytes since an fsync was asked for
+	unsyncedBytes int // Bytes appended to the log since the committer last requested an fsync.
 }
 
 // commitRequest is a transaction's state in the commit queue.
 type commitRequest struct {
-	wake          chan bool     // Receives true to lead the next group, or false when another leader has committed.
-	err           error         // The result of the group's commit.
-	queued        bool          // Guarded by committer.mu.
-	deadline      time.Time     // For a spill step: how long it may wait for admission.
+	wake   chan bool // Receives true to lead the next group, or false when another leader has committed.
+	err    error     // The result of the group's commit.
+	queued bool      // Guarded by committer.mu.
+	// Set only when part of a large value is committed early (tx_spill.go): the time at which admit stops waiting.
+	deadline      time.Time
 	blockedOthers time.Duration // How long a large transaction kept other namespaces waiting.
 }
 
-// setRole gives the store its role. The lock is held.
+// setRole changes the store's role and wakes the goroutines that watch it. The caller holds c.mu.
 func (c *committer) setRole(role Role) {
 	if c.role == role {
 		return
@@ -102,14 +109,16 @@ func (c *committer) checkRole() error {
 	return nil
 }
 
-// checkPrimary returns the error of a commit where the store isn't a primary's.
+// checkPrimary returns the error that a commit would get because the store is closed or isn't an active primary, or
+// else nil.
 func (c *committer) checkPrimary() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.checkRole()
 }
 
-// Writable returns the error that a transaction which adds something would get from Commit, nil if none. It writes nothing.
+// Writable returns the error that Commit would now return for a transaction that adds data, or nil if the store accepts
+// writes. It doesn't write anything.
 func (s *Store) Writable() error {
 	if s.dirs.lost.Load() != nil {
 		return ErrLost
@@ -142,7 +151,9 @@ func (s *Store) commit(tx *Tx) error {
 	if err := s.health.check(); err != nil {
 		return err
 	}
-	if !s.IsSettled(0, Async) || s.Gathers(tx.durability) { // else another primary would know nothing of what is written here
+	// Refuse the write if the primary's lease isn't valid, or if it hasn't yet heard from enough replicas. Another node
+	// may be primary by now, and would never see the write.
+	if !s.IsSettled(0, Async) || s.Gathers(tx.durability) {
 		return ErrPrimaryUnconfirmed
 	}
 	if tx.queue.wake == nil {
@@ -160,8 +171,8 @@ func (s *Store) commit(tx *Tx) error {
 	tx.queue.err, tx.queue.queued = nil, true
 	c.queue = append(c.queue, tx)
 	if !c.busy && !tx.opts.Gathered && !tx.isLarge() {
-		// Connections that could run already do so first: what they have to commit joins the group, where each would have
-		// cost a write to the log and a batch of its own. Who is ready takes the lead meanwhile.
+		// Yield once, so that other runnable connections can join this group instead of each paying for a log append.
+		// One of them may become the leader in the meantime.
 		c.mu.Unlock()
 		runtime.Gosched()
 		c.mu.Lock()
@@ -175,14 +186,16 @@ func (s *Store) commit(tx *Tx) error {
 	} else {
 		c.busy = true
 		i := slices.Index(c.queue, tx)
-		c.queue[0], c.queue[i] = tx, c.queue[0] // a leader's group has its own run; others may have yielded before it
+		// Move tx to the front, because a leader must be in its own group. Transactions that are still yielding may be
+		// queued ahead of it.
+		c.queue[0], c.queue[i] = tx, c.queue[0]
 		c.mu.Unlock()
 	}
 	s.leadGroup(tx)
 	return tx.queue.err
 }
 
-// leadGroup commits one group, which contains self, and passes the lead on.
+// leadGroup commits one group, which contains self, and then wakes the next leader.
 func (s *Store) leadGroup(self *Tx) {
 	c := &s.committer
 	c.mu.Lock()
@@ -194,11 +207,13 @@ func (s *Store) leadGroup(self *Tx) {
 		self.opts.beforeWait()
 	}
 	err, began := ErrMaybe, time.Now()
-	defer func() { c.finishGroup(self, group, err, time.Since(began)) }() // whatever happens, or writers would wait for ever
+	// Deferred, so that the waiting transactions are woken even after a panic.
+	defer func() { c.finishGroup(self, group, err, time.Since(began)) }()
 	err = s.writeGroup(group, epoch)
 }
 
-// flushSealed wakes the next leader, then the writers of the group that is done, which took so long.
+// finishGroup wakes the next leader, and then passes err to the members of the finished group and wakes them. took is
+// the duration of the group's commit.
 func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Duration) {
 	c.mu.Lock()
 	c.recordBlocking(group, took)
@@ -227,7 +242,8 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 	c.mu.Unlock()
 }
 
-// takeGroup removes the next group from the queue. A run that isn't data is alone in its entry.
+// takeGroup removes the next group from the queue. A transaction whose entry isn't a data entry, such as a purge, forms
+// a group of its own. The caller holds c.mu.
 func (c *committer) takeGroup() []*Tx {
 	size, n := 0, 0
 	for _, tx := range c.queue {
@@ -244,7 +260,7 @@ func (c *committer) takeGroup() []*Tx {
 	return group
 }
 
-// writeGroup makes one entry of the group: in the log first, then in the write buffer.
+// writeGroup encodes the group as one entry, appends the entry to the log, and then applies it.
 func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -254,7 +270,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	if s.health.failed.Load() {
 		return ErrClosed
 	}
-	_ = s.awaitBufferRoom(s.life.ctx) // a store that closes takes what is under way
+	_ = s.awaitBufferRoom(s.life.ctx) // This fails only if the store is closing. A commit that has started still completes then.
 	c := &s.committer
 	e := &c.entry
 	st := s.applied.Load()
@@ -290,7 +306,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	if err := s.apply(e, buf, top); err != nil {
 		return s.fatal(err)
 	}
-	e.Payload = nil // the write buffer's, which may go before the next entry comes
+	e.Payload = nil // Drop the reference to the write buffer's memory, which may be freed before the next entry.
 	for _, tx := range group {
 		tx.index = e.Index
 	}
@@ -301,7 +317,8 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	return nil
 }
 
-// appendFailed says what an append's error means for the writers.
+// appendFailed handles an error from a log append, and returns the error to give to the writers. A full disk or a lost
+// data directory only rejects writes. Any other error is fatal.
 func (s *Store) appendFailed(err error) error {
 	if errors.Is(err, replog.ErrFull) {
 		if lost := s.checkDirs(); lost != nil {
@@ -314,7 +331,7 @@ func (s *Store) appendFailed(err error) error {
 	return s.fatal(err)
 }
 
-// fatal asks for the end of the process. Until then nothing is committed any more.
+// fatal calls Options.Fatal to end the process, and makes all later commits fail. It returns err wrapped in ErrMaybe.
 func (s *Store) fatal(err error) error {
 	s.health.failed.Store(true)
 	s.opts.Fatal(err)

@@ -6,21 +6,25 @@ import (
 )
 
 const (
-	// unsyncedBytes of entries are enough for the disk to be behind.
+	// unsyncedBytes is the amount of log data awaiting an fsync above which the disk counts as backlogged.
 	unsyncedBytes    = 4 * syncBytes
 	admissionPoll    = 2 * time.Millisecond
 	admissionWaitMax = time.Second
-	// cooldownFactor: after a large run that has kept another namespace waiting, the next one waits so many times as long. The
-	// group commit is then the others' for most of the time, and large runs go on at a quarter of their speed.
+	// cooldownFactor sets the pause after a large transaction that kept another namespace waiting: the next large
+	// transaction is admitted only after cooldownFactor times the duration of that commit. Under contention, large
+	// transactions thus get about a quarter of the committer's time.
 	cooldownFactor = 3
 )
 
-// admit lets large runs into the group commit one at a time, and holds up the next while a write would have to wait: for
-// the disk or for Pebble. There everybody would wait with it; here only what needs its keys does. After admissionWaitMax it goes
-// on all the same. If pace reports that the run has the place of large runs, the caller calls paced when the run is committed.
+// admit lets large transactions into the group commit one at a time, and delays them while fsyncs or flushes are
+// backlogged. Waiting inside the group commit would block all writers, whereas waiting here blocks only the
+// transactions that need the same keys. After admissionWaitMax the transaction proceeds anyway.
+//
+// admit reports whether the transaction took the admission slot. If so, the caller must call releaseAdmission after the
+// commit.
 func (s *Store) admit(tx *Tx) (taken bool) {
 	tx.yield()
-	tx.queue.blockedOthers = 0 // a run that is refused has held up nobody
+	tx.queue.blockedOthers = 0 // Reset the value, in case the commit is refused before recordBlocking sets it.
 	select {
 	case s.committer.admission <- struct{}{}:
 		if taken = true; !s.backlogged(len(tx.entry.records)) {
@@ -52,7 +56,8 @@ func (s *Store) admit(tx *Tx) (taken bool) {
 	return true
 }
 
-// releaseAdmission gives the place of large runs to the next one, after a rest if others have waited.
+// releaseAdmission frees the admission slot for the next large transaction. If tx kept other namespaces waiting, the
+// slot is freed only after a cooldown.
 func (s *Store) releaseAdmission(tx *Tx) {
 	if tx.queue.blockedOthers > 0 {
 		time.AfterFunc(min(cooldownFactor*tx.queue.blockedOthers, admissionWaitMax), func() { <-s.committer.admission })
@@ -62,8 +67,9 @@ func (s *Store) releaseAdmission(tx *Tx) {
 	tx.yield()
 }
 
-// yield lets others have the processor before and after the commit of a large run. A run that is large only since many clients share it keeps the
-// processor: the next turn of its loop would begin beside it, and wait for its locks.
+// yield lets other goroutines run before and after the commit of a large transaction. It does nothing for a transaction
+// that is large only because it batches the commands of many connections: the next batch of those connections would
+// start in the meantime and block on this transaction's locks.
 func (tx *Tx) yield() {
 	if !tx.opts.Gathered || len(tx.entry.records) >= heavyBytes {
 		tx.opts.beforeWait()
@@ -71,12 +77,14 @@ func (tx *Tx) yield() {
 	}
 }
 
-// isLarge says that a run is large, or a step of one.
+// isLarge reports whether the transaction needs admission control, because it writes at least largeBytes or commits
+// part of a large value (tx_spill.go).
 func (tx *Tx) isLarge() bool {
 	return len(tx.entry.records) >= largeBytes || !tx.queue.deadline.IsZero()
 }
 
-// recordBlocking notes for the large runs of a group whether another namespace has waited for its end. The mutex is held.
+// recordBlocking records, for each large transaction in group, how long its commit kept transactions of other
+// namespaces waiting. The caller holds c.mu.
 func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
 	for _, tx := range group {
 		tx.queue.blockedOthers = 0
@@ -87,7 +95,8 @@ func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
 	}
 }
 
-// backlogged reports whether a write of so many bytes would have to wait for what was written before.
+// backlogged reports whether a write of the given size would have to wait for earlier writes to be fsynced or flushed.
+// If the fsyncs are behind, it also requests one.
 func (s *Store) backlogged(bytes int) bool {
 	if st := s.log.State(); st.EndOffset-st.SyncedOffset > unsyncedBytes {
 		s.syncSoon()
@@ -96,7 +105,7 @@ func (s *Store) backlogged(bytes int) bool {
 	return !s.fitsInBuffer(bytes)
 }
 
-// fitsInBuffer reports whether the write buffer takes so many bytes without a wait for Pebble.
+// fitsInBuffer reports whether the given number of bytes can be applied without making writers wait for a flush.
 func (s *Store) fitsInBuffer(bytes int) bool {
 	l := s.buffers.load()
 	return len(l) <= sealedMax || len(l) == 1+sealedMax && l[0].Size()+bytes < s.opts.WriteBufferBytes

@@ -2,19 +2,23 @@ package store
 
 import "sync/atomic"
 
-// CommitWaiter is a group's word on the entries of its primary.
+// CommitWaiter tells a primary's store when its replication group has committed a log entry.
 //
-// The simple way to keep a promise that an entry outlives its primary would be to show the entry once the other members have it. But then the primary's next
-// run wouldn't see it, and each key would take one write for each round trip. So a run shows its rows at once, as ever, and it is the replies that wait: those
-// of the run itself, and those of whoever has read the rows. For that each stripe knows the last such entry that has changed one of its keys.
+// At the durability levels Replicated and Durable, an acknowledged write must survive the loss of the primary. The
+// simple way would be to apply an entry only once the replicas have it. But the next transaction couldn't see the write
+// until then, which would limit each key to one write per network round trip. So a transaction's writes become visible
+// at once, and only replies wait: the reply to the write, and the replies to all reads that saw it. For this purpose
+// each lock stripe records the last such entry that changed one of its keys.
 type CommitWaiter interface {
-	// Kept reports whether Keep would return now.
+	// Kept reports whether Keep would return without blocking.
 	Kept(index uint64, d Durability) bool
-	// Takes reports whether a write that promises to outlive the primary is worth executing: enough members answer now, or a new primary has yet to hear of them.
+	// Takes reports whether a write that needs replication can be committed. now means that enough members of the group
+	// are reachable. soon means that the primary is new and still expects to hear from them.
 	Takes() (now, soon bool)
-	// Appending is told of a `durable` entry before the log has it.
+	// Appending is called just before an entry with a Durable write is appended to the log.
 	Appending(index uint64)
-	// Keep returns once the group keeps an entry as d says, and the node may answer. Index 0 is of no entry. The error is ErrMaybe.
+	// Keep blocks until the group has committed the entry at durability level d, and the primary is allowed to
+	// reply. With index 0 it waits only for the lease. The only error is ErrMaybe.
 	Keep(index uint64, d Durability) error
 }
 
@@ -22,19 +26,22 @@ type CommitWaiter interface {
 type commitWaiters struct {
 	current atomic.Pointer[CommitWaiter] // Nil if replies don't wait for a group.
 	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
-	// inherited is the last entry at the time the store became a primary, or 0 if that entry was already committed.
+	// inherited is the index of the last log entry at the time the store became a primary, or 0 if that entry was
+	// already committed.
 	inherited atomic.Uint64
 }
 
-// KeptBy gives a store its group's word.
+// KeptBy sets the CommitWaiter that replies wait for, with immediate effect.
 func (s *Store) KeptBy(k CommitWaiter) { s.waiter.current.Store(&k) }
 
-// KeptNextBy gives the group's word on what the store does as a primary: from the next BeginEpoch or Resume on. These wait for the runs that are under way,
-// which were let in by a replica. If such runs waited for the word on a primary, each would wait for the other.
+// KeptNextBy sets the CommitWaiter that takes effect at the next BeginEpoch or Resume. Setting it earlier could
+// deadlock: those methods wait for the transactions that began while the store was a replica, and these transactions
+// would in turn wait for the node to become primary.
 func (s *Store) KeptNextBy(k CommitWaiter) { s.waiter.next.Store(&k) }
 
-// beginLeading begins the store's time as a primary, which has inherited the entries up to an index. No run is under way. Until the group has said that it keeps all of
-// these, whoever reads in a namespace whose writes outlive the primary waits for that: nobody knows which rows the last entries have changed.
+// beginLeading installs the CommitWaiter of a new primary whose log ends at the index inherited. No transaction may be
+// running. The lock stripes don't record which keys the inherited entries changed, so all reads in namespaces with
+// replicated durability wait until the group has committed these entries.
 func (s *Store) beginLeading(inherited uint64) {
 	if k := s.waiter.next.Swap(nil); k != nil {
 		s.waiter.current.Store(k)
@@ -45,7 +52,7 @@ func (s *Store) beginLeading(inherited uint64) {
 	s.waiter.inherited.Store(inherited)
 }
 
-// IsSettled reports whether Settled would return at once.
+// IsSettled reports whether Settled would return without blocking.
 func (s *Store) IsSettled(index uint64, d Durability) bool {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) && s.log.State().SyncedIndex < index {
@@ -61,13 +68,15 @@ func (s *Store) IsSettled(index uint64, d Durability) bool {
 	return (*k).Kept(index, d)
 }
 
-// Takes reports whether a write of a durability is worth executing on a primary, now or in a moment.
+// Takes reports whether enough replicas for a write at durability level d are reachable, or are expected to be soon. It
+// is always true for levels that need no replicas.
 func (s *Store) Takes(d Durability) bool {
 	now, soon := s.waiter.quorumReachable(d)
 	return now || soon
 }
 
-// Gathers reports whether a primary has yet to hear of members that a write of a durability needs. Commit returns ErrPrimaryUnconfirmed then.
+// Gathers reports whether a new primary is still waiting to hear from the replicas that a write at durability level d
+// needs. During that time Commit returns ErrPrimaryUnconfirmed.
 func (s *Store) Gathers(d Durability) bool {
 	now, soon := s.waiter.quorumReachable(d)
 	return soon && !now
@@ -84,15 +93,19 @@ func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 	return (*k).Takes()
 }
 
-// Promise says what replies to the namespace's runs promise from now on, by the view of a revision. What was written before that rests on the end of the log
-// as it is when entries begin to outlive the primary. A run that is under way then is either in the log by that moment, or vouches for its entry.
+// Promise sets the namespace's durability level. revision is the revision of the cluster metadata that d comes from,
+// and calls with an older revision are ignored.
+//
+// Writes below the level Replicated aren't tracked per key. So when the level rises to Replicated or above, all later
+// reads depend on the last entry applied at that time. A concurrent write is covered either way: it is already applied,
+// or recordReplicatedWrite sees the new level.
 func (n *Namespace) Promise(d Durability, revision uint64) {
 	if Durability(n.durabilityPublished.Load()) == d {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if revision < n.durabilityRevision { // a session that has yet to see the newer view
+	if revision < n.durabilityRevision { // The calling session hasn't seen the newer metadata yet.
 		return
 	}
 	n.durabilityRevision = revision
@@ -102,7 +115,8 @@ func (n *Namespace) Promise(d Durability, revision uint64) {
 	n.durabilityPublished.Store(uint32(d))
 }
 
-// recordReplicatedWrite notes the run's entry for the keys whose locks it has.
+// recordReplicatedWrite records the transaction's log entry as the last write to the keys that it has locked, so that
+// later reads of these keys wait for the entry's replication. It does nothing below the level Replicated.
 func (tx *Tx) recordReplicatedWrite() {
 	n := tx.ns
 	if tx.durability < Replicated && Durability(n.durability.Load()) < Replicated {
@@ -117,7 +131,8 @@ func (tx *Tx) recordReplicatedWrite() {
 	}
 }
 
-// readDependency returns the last entry with a promise that has changed a key which the run may have read. The run has its locks.
+// readDependency returns the index of the last entry that must be replicated before the transaction's reads may be
+// reported to the client, or 0. The transaction must still hold its locks.
 func (tx *Tx) readDependency() uint64 {
 	if tx.durability < Replicated {
 		return 0
@@ -142,10 +157,13 @@ func storeMax(v *atomic.Uint64, to uint64) {
 	}
 }
 
-// Await makes a run that was committed as Async as durable as d says. It gives up the run's locks: what must happen under
-// them comes between the two. Meanwhile others may read what isn't on the disk yet, and write over it: should it be lost,
-// theirs is too, since the log is one. A hot key would otherwise take one write for each fsync, and what large values hold
-// would make others wait for this one's.
+// Await waits until a transaction that was committed as Async has reached durability level d. Work that needs the
+// transaction's locks must be done between Commit and Await, because Await releases the locks and the memory before it
+// blocks. Otherwise a hot key would be limited to one write per fsync, and the memory of large values would keep other
+// transactions waiting.
+//
+// Other transactions may read and overwrite the data before it is durable. That is safe because there is only one log:
+// if this entry is lost, all later entries are lost too.
 func (tx *Tx) Await(d Durability) error {
 	if d == Later {
 		return nil
@@ -164,9 +182,12 @@ func (tx *Tx) Await(d Durability) error {
 	return tx.store.Settled(index, d)
 }
 
-// RestsOn returns the entry that has to be Settled before anyone is told what a committed run has done or found; 0 if there is none. Where entries are
-// promised to outlive the primary, a run also rests on what it has read of them. Else a writing run that has changed nothing rests on the last entry, which
-// may have made what it has found.
+// RestsOn returns the index of the log entry that must be durable (see Settled) before the result of a committed
+// transaction is sent to the client, or 0 if there is none.
+//
+// If the transaction wrote an entry, the result is that entry. Otherwise, at the level Replicated or above, it is the
+// last write that the transaction may have read. At lower levels, a write transaction that changed nothing depends on
+// the last applied entry, which may have produced the state that it found.
 func (tx *Tx) RestsOn() uint64 {
 	switch {
 	case tx.index != 0:

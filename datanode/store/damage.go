@@ -13,14 +13,14 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// health records the failures after which the store rejects writes for good.
+// health records the failures after which the store rejects all writes until it is reopened.
 type health struct {
 	damage      atomic.Pointer[error] // The first corruption that was found.
 	loggedFiles sync.Map              // Paths of the damaged files that were logged.
 	failed      atomic.Bool           // Options.Fatal was called.
 }
 
-// check says what keeps the store from writing anything, also what frees space.
+// check returns an error if the store must reject all writes, including those that free space.
 func (h *health) check() error {
 	switch {
 	case h.damage.Load() != nil:
@@ -31,14 +31,14 @@ func (h *health) check() error {
 	return nil
 }
 
-// Damage is the panic value of a read that failed inside a run. The executor recovers it.
+// Damage is the panic value of a read that fails inside a transaction. The command executor recovers from the panic.
 type Damage struct{ Err error }
 
 func (d Damage) Error() string { return d.Err.Error() }
 
 func (d Damage) Unwrap() error { return d.Err }
 
-// panicOnReadError panics with a Damage: a run can't go on without the row it asked for.
+// panicOnReadError panics with a Damage, because a transaction can't continue without the row that it asked for.
 func panicOnReadError(what string, err error) {
 	kind := ErrUnreadable
 	if isDamage(err) {
@@ -47,16 +47,16 @@ func panicOnReadError(what string, err error) {
 	panic(Damage{fmt.Errorf("%w: %s: %w", kind, what, err)})
 }
 
-// isDamage tells bytes that are wrong or missing from a disk that gives none just now. A read beyond the end
-// comes from a file that was cut while it was open.
+// isDamage reports whether err means that stored data is corrupt or missing, as opposed to an I/O error that may be
+// temporary. EOF counts as corruption, because it means that a file was truncated while it was open.
 func isDamage(err error) bool {
 	return errors.Is(err, ErrDamage) || errors.Is(err, replog.ErrDamaged) || pebble.IsCorruptionError(err) ||
 		oserror.IsNotExist(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// NoteDamage makes the store refuse writes for the rest of its life if err says that rows are damaged. The
-// in-sync set of this version is the primary alone: what it holds may be the only copy, and a write may rest
-// on a read of what is damaged. Reads of everything else go on, and so does a replica's applier.
+// NoteDamage makes the store reject writes until it is reopened, if err means that stored data is corrupt. Writing on
+// would be unsafe because a write may depend on a read of corrupt data. Reads of intact data continue, since this store
+// may hold the only copy, and a replica keeps applying entries.
 func (s *Store) NoteDamage(err error) {
 	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
@@ -64,8 +64,10 @@ func (s *Store) NoteDamage(err error) {
 	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` tells what is hit", "err", err.Error())
 }
 
-// LogUnreadable is told that the log's entry index can't be read. Where the rows have all of it, that part of the log is dropped, and replicas
-// that need it take a full sync; else the store is damaged. What fails on the way is done when the next reader comes to that place.
+// LogUnreadable must be called when the log entry at index can't be read. It flushes the write buffers and, if Pebble
+// then covers the unreadable part of the log, drops that part. Replicas that still need it will do a full sync.
+// Otherwise it marks the store as damaged. If a step fails, the work is retried when the next reader reaches the same
+// entry.
 func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.addUser() {
 		return
@@ -81,14 +83,15 @@ func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	dropped, err := s.log.Forget(index, floor)
 	switch {
 	case dropped:
-		s.opts.Logger.Error("a part of the log can't be read, and was dropped: the rows have all of it, and a replica that needs it takes a full sync",
+		s.opts.Logger.Error("dropped an unreadable part of the log; its entries are already flushed, and replicas that need them will do a full sync",
 			"up_to_index", index, "err", errors.Join(why, err))
-	case err == nil && index >= s.log.State().First: // else another reader has told
+	// If the log now starts after index, another reader has already had the entry dropped.
+	case err == nil && index >= s.log.State().First:
 		s.NoteDamage(why)
 	}
 }
 
-// Damaged returns the first damage that was found since the store was opened, or nil.
+// Damaged returns the first corruption that was found since the store was opened, or nil.
 func (s *Store) Damaged() error {
 	if err := s.health.damage.Load(); err != nil {
 		return *err
@@ -96,10 +99,11 @@ func (s *Store) Damaged() error {
 	return nil
 }
 
-// onCorruption is Pebble's word of a damaged file, from a read or a compaction.
+// onCorruption is called by Pebble when a read or a compaction finds a corrupt file.
 func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
 	if _, said := s.health.loggedFiles.LoadOrStore(i.Path, nil); !said {
-		args := []any{"file", i.Path, "err", i.Details.Error()} // its long form is a stack trace
+		// Log only the message, because the error's verbose form includes a stack trace.
+		args := []any{"file", i.Path, "err", i.Details.Error()}
 		if from, _, ok := decodeNumber(i.Bounds.Start); ok {
 			args = append(args, "from_namespace_id", from)
 		}

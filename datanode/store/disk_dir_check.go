@@ -13,18 +13,19 @@ import (
 // dirCheck detects that the store's directories were removed or replaced while it is open.
 type dirCheck struct {
 	list  []openDir
-	ready atomic.Bool           // list is complete.
+	ready atomic.Bool           // Set once list is complete.
 	lost  atomic.Pointer[error] // Why the open files are no longer those in Options.Dir, or nil.
 }
 
-// openDir is a directory as it was when the store was opened. It is held open, so that the filesystem gives its number to no other.
+// openDir records the identity of a directory at the time the store was opened. The directory is kept open, so that the
+// filesystem can't reuse its inode number.
 type openDir struct {
 	path string
 	dir  vfs.File
 	info vfs.FileInfo
 }
 
-// open takes note of where the store's files are.
+// open opens the store's directories and records their identities.
 func (d *dirCheck) open(fs vfs.FS, root string) error {
 	for _, path := range [...]string{root, fs.PathJoin(root, logDir), fs.PathJoin(root, pebbleDir)} {
 		dir, err := fs.OpenDir(path)
@@ -50,10 +51,11 @@ func (d *dirCheck) close() error {
 	return err
 }
 
-// checkDirs notes whether the store's files are where they were. A process can go on reading and writing files that have no name
-// any more: what it acknowledged would end with it. What was moved away and back is as good as before.
+// checkDirs checks that the store's directories and log files are still in place, and records the result for Lost. A
+// process can keep writing to unlinked files, but the writes that it acknowledged would vanish when it exits. If a
+// directory was moved away and is moved back, the store accepts writes again.
 func (s *Store) checkDirs() error {
-	if !s.dirs.ready.Load() { // it opens or closes
+	if !s.dirs.ready.Load() { // The store is still opening, or is closing.
 		return nil
 	}
 	var err error
@@ -67,13 +69,13 @@ func (s *Store) checkDirs() error {
 	}
 	if err == nil {
 		if s.dirs.lost.Swap(nil) != nil {
-			s.opts.Logger.Warn("the store's files are back; taking writes again")
+			s.opts.Logger.Warn("the store's files are back; accepting writes again")
 		}
 		return nil
 	}
 	err = fmt.Errorf("%w: %w", ErrLost, err)
 	if s.dirs.lost.Swap(&err) == nil {
-		s.opts.Logger.Error("the store's files are gone; refusing writes. What this process still reads can be saved as long as it runs", "err", err)
+		s.opts.Logger.Error("the store's files are gone; refusing writes. Data that is still readable can be saved while this process runs", "err", err)
 	}
 	return err
 }
@@ -91,14 +93,16 @@ func (p *openDir) check(fs vfs.FS) error {
 	return nil
 }
 
-// sameFile says whether two files are one, as far as the filesystem tells.
+// sameFile reports whether a and b have the same device and inode. It returns true if the filesystem has no inode
+// numbers.
 func sameFile(a, b vfs.FileInfo) bool {
 	x, ok := a.Sys().(*syscall.Stat_t)
 	y, both := b.Sys().(*syscall.Stat_t)
 	return !ok || !both || x.Dev == y.Dev && x.Ino == y.Ino
 }
 
-// Lost returns which of the store's files were removed or replaced while it is open, if any: it takes no writes then.
+// Lost returns an ErrLost that names the file or directory that was removed or replaced while the store is open, or nil
+// if all are in place. The store rejects writes while the result isn't nil.
 func (s *Store) Lost() error {
 	if err := s.dirs.lost.Load(); err != nil {
 		return *err

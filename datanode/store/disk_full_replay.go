@@ -8,14 +8,16 @@ import (
 	"syscall"
 )
 
-// diskFullAttempts are how many hand-overs in a row may find no room while the log is replayed, each some 50 ms after the other.
+// diskFullAttempts is the number of flush attempts that may fail on a full disk before the log replay gives up. The
+// attempts are about 50 ms apart.
 const diskFullAttempts = 100
 
-// replayCanceler ends the replay of the log where the disk has no room for its tables: a hand-over tries on for ever, and the replay waits for it.
+// replayCanceler cancels the log replay in Open if the disk has no room for the sstables that the replay flushes.
+// Without it Open would hang, because a flush retries forever and the replay waits for the flush.
 type replayCanceler struct {
 	mu     sync.Mutex
-	cancel context.CancelCauseFunc // nil: no replay is under way
-	full   int                     // tries that found no room
+	cancel context.CancelCauseFunc // Nil unless a replay is running.
+	full   int                     // Number of attempts that failed because the disk was full.
 }
 
 func (r *replayCanceler) begin() (ctx context.Context, done func()) {
@@ -30,7 +32,8 @@ func (r *replayCanceler) begin() (ctx context.Context, done func()) {
 	}
 }
 
-// noteError is told why a hand-over or a compaction has failed.
+// noteError counts a failed flush or compaction if the cause is a full disk, and cancels the replay after
+// diskFullAttempts such failures.
 func (r *replayCanceler) noteError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -38,19 +41,21 @@ func (r *replayCanceler) noteError(err error) {
 		return
 	}
 	if r.full++; r.full == diskFullAttempts {
-		r.cancel(fmt.Errorf("%w: the store can't be opened before there is room for what its log holds: %w", ErrDiskFull, err))
+		r.cancel(fmt.Errorf("%w: the store needs free space to replay its log: %w", ErrDiskFull, err))
 	}
 }
 
-// trimLogBeforeReplay drops what the log holds for replicas that are away, where the disk is short of room: the replay may need that. The rows have
-// those entries durably.
+// trimLogBeforeReplay frees space for the replay if disk space is low. It deletes the log segments that are already
+// flushed to Pebble and are only retained for disconnected replicas.
 func (s *Store) trimLogBeforeReplay() error {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
 	if err != nil || s.lsm.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}
 	s.log.SetFree(u.AvailBytes, true)
-	if s.recordManifestSync() != nil { // without room for the note, a break of the MANIFEST would need them
+	// The MANIFEST's fsync couldn't be recorded. Keep the segments, which recovery would need if the MANIFEST's tail
+	// were lost.
+	if s.recordManifestSync() != nil {
 		return nil
 	}
 	return s.log.Retire(s.flusher.position.Load().Index)

@@ -11,35 +11,37 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// reclaimQueue is what was removed and takes space on the disk yet, and which namespaces are gone for good.
+// reclaimQueue tracks deleted rows that still take disk space, and the namespaces whose purge is complete.
 type reclaimQueue struct {
-	bytes atomic.Int64 // of rows that the newest write buffer has removed, about
+	bytes atomic.Int64 // Estimated size of the rows deleted since a write buffer was last sealed.
 	wake  signal
 
 	mu     sync.Mutex
 	ranges []*removal
-	purged []uint64 // flushed, sorted
+	purged []uint64 // Sorted ids of the namespaces whose purge is flushed and compacted.
 }
 
-// removal is a range of rows that an entry has removed.
+// removal is a key range that a log entry has deleted.
 type removal struct {
 	span
-	index  uint64 // of the entry
-	sized  bool   // what the range takes was added to reclaimQueue.bytes
-	purged uint64 // the namespace that it was all of, 0 if it wasn't
+	index  uint64 // Index of the log entry.
+	sized  bool   // The range's size on disk has been added to reclaimQueue.bytes.
+	purged uint64 // The namespace's id if the range is a whole purged namespace, or else 0.
 }
 
 const (
-	// rangesMax bounds the ranges that are remembered. Of one that is forgotten Pebble gives back all but the edges.
+	// rangesMax limits the length of reclaimQueue.ranges. If a range is dropped from the queue, Pebble still deletes
+	// the sstables that it covers completely, but the sstables at its edges aren't compacted early.
 	rangesMax = 1024
-	// Removed rows are worth a flush if they take as much as this part of a write buffer; the second is for a disk that will soon be full.
-	// Pebble then rewrites a few times what it gives back.
-	flushShare, scarceShare = 8, 64
-	// garbageShare: removed rows are worth a compaction if they take as much as this part of all tables.
+	// Deleted rows trigger a flush once their size reaches 1/flushShare of a write buffer, or 1/lowSpaceShare if disk
+	// space is low. Pebble then rewrites a few times as many bytes as it frees.
+	flushShare, lowSpaceShare = 8, 64
+	// Rows deleted one by one trigger a compaction only once they take 1/garbageShare of Pebble's disk space.
 	garbageShare = 8
 )
 
-// add is told of a range when its removal is applied.
+// add queues a range whose deletion is being applied. If the queue is full, it drops the oldest range that isn't a
+// purge.
 func (d *reclaimQueue) add(r *removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -51,15 +53,17 @@ func (d *reclaimQueue) add(r *removal) {
 	d.ranges = append(d.ranges, r)
 }
 
-// queuePurge is called where a purge entry is applied, and at open for those of the past.
+// queuePurge queues the key range of a purged namespace. It is called when a purge entry is applied, and during Open
+// for every namespace that was purged earlier.
 func (s *Store) queuePurge(id uint64) {
 	prefix := namespacePrefix(id)
 	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
 	s.removed.wake.notify()
 }
 
-// reclaimLoop gives the space of removed rows back. They are hidden already, and a crash keeps that, so this may come late. It also has stairs
-// compacted (pebble_l0_chain.go).
+// reclaimLoop frees the disk space of deleted rows in the background. Correctness doesn't depend on its timing, because
+// the deletions are already in the log and visible. It also compacts chains of overlapping L0 tables
+// (pebble_l0_chain.go).
 func (s *Store) reclaimLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
@@ -78,19 +82,21 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 			err = s.compactL0Chain(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepRetryDelay)
+			s.opts.Logger.Error("reclaim the space of deleted rows", "err", err, "retry_in", sweepRetryDelay)
 			retry.Sleep(ctx, sweepRetryDelay)
 		}
 	}
 }
 
-// reclaim tells Pebble what was removed, if that is worth a flush: else it would stay in a write buffer for as long as nobody
-// writes much, and what it hides on the disk. Pebble then drops the sstables that a range covers as a whole, and compacts those with
-// many removed rows. The edges of a range are compacted here, unless it takes so little that rewriting its neighbours would
-// cost more. Pebble's Excise would be faster, but takes a failed read at the edge for the end of a table's rows, and drops the
-// neighbours' rows there.
+// reclaim frees the disk space of deleted ranges. If enough data was deleted, it flushes the write buffer first.
+// Otherwise, on a store with few writes, the tombstones would stay in memory and the deleted rows on disk. After the
+// flush, Pebble drops the sstables that a range covers completely, and compacts those with many deleted rows. reclaim
+// compacts the sstables at the edges of each range, unless the range is too small to justify rewriting its neighbours.
+//
+// Pebble's Excise would be faster, but it mistakes a failed read at the edge of the range for the end of the sstable,
+// and then loses the neighbouring rows.
 func (s *Store) reclaim(ctx context.Context) error {
-	if s.Damaged() != nil { // the rows are hidden; their space isn't worth a risk
+	if s.Damaged() != nil { // Don't risk compacting a corrupt store just to free space.
 		return nil
 	}
 	s.removed.mu.Lock()
@@ -117,7 +123,8 @@ func (s *Store) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// worthFlush says whether what was removed since the last flush takes much of the disk. A purge is worth one always: the cluster waits for it.
+// worthFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. A purge
+// always justifies one, because the cluster waits for purges to complete.
 func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 	for _, r := range ranges {
 		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
@@ -127,17 +134,18 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		r.sized = true // only this goroutine uses it
+		r.sized = true // Only this goroutine uses the field, so it needs no lock.
 		s.removed.bytes.Add(int64(size))
 	}
 	share := flushShare
 	if s.disk.low.Load() {
-		share = scarceShare
+		share = lowSpaceShare
 	}
 	return worth || s.removed.bytes.Load() >= int64(s.opts.WriteBufferBytes/share), nil
 }
 
-// estimateDiskUsage returns what a removed range takes of the disk. It reads tables, and is called for up to rangesMax ranges in a row.
+// estimateDiskUsage returns the approximate size of a deleted range on disk, in bytes. It yields first, because it
+// reads sstables and may be called for rangesMax ranges in a row.
 func (s *Store) estimateDiskUsage(r *removal) (uint64, error) {
 	s.opts.Yield()
 	size, err := s.db.EstimateDiskUsage(r.from, r.to)
@@ -147,7 +155,8 @@ func (s *Store) estimateDiskUsage(r *removal) (uint64, error) {
 	return size, nil
 }
 
-// compactEdges rewrites the sstables that have rows of a removed range beside others.
+// compactEdges compacts a deleted range, which rewrites the sstables that hold both deleted and live rows. It skips a
+// range that takes less disk space than one write buffer.
 func (s *Store) compactEdges(ctx context.Context, r *removal) error {
 	size, err := s.estimateDiskUsage(r)
 	if err != nil || size < uint64(s.opts.WriteBufferBytes) {
@@ -156,13 +165,13 @@ func (s *Store) compactEdges(ctx context.Context, r *removal) error {
 	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {
 		return fmt.Errorf("compact removed rows: %w", err)
 	}
-	s.opts.Logger.Debug("gave back the space of removed rows", "bytes", size, "purged_namespace_id", r.purged)
+	s.opts.Logger.Debug("reclaimed the space of deleted rows", "bytes", size, "purged_namespace_id", r.purged)
 	return nil
 }
 
-// compactEmptied rewrites keyspaces that have lost most of their rows one by one, as a cache does whose keys run out. Pebble compacts level 0 by the
-// number of its tables alone, and a table that only removes rows would lie there until others come. What is rewritten is less
-// than what is given back.
+// compactEmptied compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
+// cache expired. Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
+// in L0 until more writes arrive. A keyspace qualifies only if the compaction frees at least as much as it rewrites.
 func (s *Store) compactEmptied(ctx context.Context) error {
 	m := s.db.Metrics()
 	least := int64(s.opts.WriteBufferBytes / flushShare)
@@ -183,12 +192,12 @@ func (s *Store) compactEmptied(ctx context.Context) error {
 		if err := s.db.Compact(ctx, ks.prefix, prefixEnd(ks.prefix), false); err != nil {
 			return fmt.Errorf("compact a keyspace: %w", err)
 		}
-		s.opts.Logger.Debug("gave back the space of removed rows", "namespace_id", ks.ns.id, "keyspace", ks.number)
+		s.opts.Logger.Debug("reclaimed the space of deleted rows", "namespace_id", ks.ns.id, "keyspace", ks.number)
 	}
 	return nil
 }
 
-// complete is told of ranges whose space is free.
+// complete removes ranges whose space has been freed from the queue, and records the purges among them as complete.
 func (d *reclaimQueue) complete(ranges []*removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

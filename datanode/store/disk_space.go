@@ -5,28 +5,31 @@ import (
 	"sync/atomic"
 )
 
-// A disk with less room than its reserve takes only what frees some, and a replica its primary's entries, down to a part of the
-// reserve: these write to the log too, and Pebble needs room to compact.
+// When free space falls below Options.ReserveBytes, the store accepts only writes that free space and, on a replica,
+// the primary's entries. Even these stop at a fraction of the reserve, because they also grow the log, and Pebble needs
+// room to compact.
 const (
-	reserveFloorShare = 4 // the part that nothing is written into is a quarter
-	// spaceFactor is how many times an entry's bytes may be on the disk at once: in the log, in a table, and in one that a compaction makes
-	// of that.
+	reserveFloorShare = 4 // All writes stop when only 1/reserveFloorShare of the reserve is free.
+	// spaceFactor is the number of copies of an entry's data that may be on disk at once: in the log, in an sstable,
+	// and in the output of a compaction of that sstable.
 	spaceFactor = 3
-	// lowSpaceFactor times the reserve is so little that the log is kept for no replica that is away, and removed rows are given back sooner.
+	// Disk space counts as low below lowSpaceFactor times the reserve. The log is then no longer retained for
+	// disconnected replicas, and the space of deleted rows is reclaimed sooner.
 	lowSpaceFactor = 2
 )
 
-// diskSpace is what checkSpace last found out about the free space.
+// diskSpace holds the results of the last call of checkSpace.
 type diskSpace struct {
 	mu          sync.Mutex    // Serializes checkSpace.
 	full        atomic.Bool   // Free space is below the reserve.
 	low         atomic.Bool   // Free space is below lowSpaceFactor times the reserve.
-	free        atomic.Uint64 // In bytes.
+	free        atomic.Uint64 // Free space in bytes.
 	allowance   atomic.Int64  // While full is set: the log bytes that may still be written before the next check.
 	earlyExpiry earlyExpiry
 }
 
-// checkSpace refuses writes before the disk is full, and takes them again when there is room.
+// checkSpace measures the free disk space. It makes the store reject writes before the disk is completely full, and
+// accept them again once there is room.
 func (s *Store) checkSpace() {
 	s.disk.mu.Lock()
 	defer s.disk.mu.Unlock()
@@ -34,21 +37,24 @@ func (s *Store) checkSpace() {
 		return
 	}
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
-	// An in-memory filesystem can't say; a failed append has set the flag, and the next one may try again.
+	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. This clears the flag that
+	// a failed append has set, so that the next append can try again.
 	full := err == nil && u.AvailBytes < s.opts.ReserveBytes
 	if err == nil {
 		s.disk.free.Store(u.AvailBytes)
-		scarce := u.AvailBytes < lowSpaceFactor*s.opts.ReserveBytes
-		s.disk.low.Store(scarce)
-		if scarce && s.Role() == Primary {
+		low := u.AvailBytes < lowSpaceFactor*s.opts.ReserveBytes
+		s.disk.low.Store(low)
+		if low && s.Role() == Primary {
 			s.expireDetachedForSpace(int64(lowSpaceFactor*s.opts.ReserveBytes - u.AvailBytes))
 		}
-		s.log.SetFree(u.AvailBytes, scarce)
+		s.log.SetFree(u.AvailBytes, low)
 	}
-	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor { // else retireLog may come too late
+	// Count the log segments that retireLog is about to delete as free, unless space is so low that the deletion might
+	// come too late.
+	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor {
 		full = u.AvailBytes+s.log.DroppableBytes(s.flusher.position.Load().Index) < s.opts.ReserveBytes
 	}
-	if full { // before anyone may ask for it
+	if full { // Set the allowance before the flag, because reserve reads it as soon as the flag is set.
 		s.disk.allowance.Store(int64((u.AvailBytes - min(u.AvailBytes, s.opts.ReserveBytes/reserveFloorShare)) / spaceFactor))
 	}
 	if s.disk.full.Swap(full) != full {
@@ -57,13 +63,15 @@ func (s *Store) checkSpace() {
 	}
 }
 
-// reserve reports whether the disk has room for so many bytes of the log, which free space or must be taken in their order.
+// reserve reports whether the given number of bytes may be appended to the log. It is for writes that are allowed on a
+// nearly full disk: those that free space, and entries from the primary. On such a disk it deducts the bytes from the
+// allowance.
 func (d *diskSpace) reserve(bytes int) bool {
 	n := int64(bytes)
 	return !d.full.Load() || d.allowance.Load() >= n && d.allowance.Add(-n) >= 0
 }
 
-// markFull refuses everything until the space is looked at again: an append found none.
+// markFull rejects all writes until the next checkSpace. It is called after a log append has failed for lack of space.
 func (d *diskSpace) markFull() {
 	d.allowance.Store(0)
 	d.full.Store(true)

@@ -7,43 +7,49 @@ import (
 )
 
 var (
-	// ErrNotPrimary is returned by Commit on a node that doesn't hold the group's epoch. Nothing happened.
+	// ErrNotPrimary is returned by Commit on a node that isn't the primary of its replication group. Nothing was
+	// written.
 	ErrNotPrimary = errors.New("this node is not the primary")
-	// ErrQuiesced is returned by Commit while a planned promotion is under way. Nothing happened.
+	// ErrQuiesced is returned by Commit during a planned switchover to another primary. Nothing was written.
 	ErrQuiesced = errors.New("writes are paused for a promotion")
-	// ErrPrimaryUnconfirmed is returned by Commit while the group may have another primary, or is about to. Nothing happened.
+	// ErrPrimaryUnconfirmed is returned by Commit while the node can't be sure that it is still the primary, because it
+	// has no lease or hasn't yet heard from enough replicas. Nothing was written.
 	ErrPrimaryUnconfirmed = errors.New("the group may have another primary")
-	// ErrDiskFull is returned by Commit when the disk is short of space. Nothing happened.
+	// ErrDiskFull is returned by Commit when free disk space is below the reserve. Nothing was written.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrMaybe is returned by Commit when the write may or may not have happened.
 	ErrMaybe = errors.New("the write may or may not have happened")
-	// ErrTooLarge is returned by Commit for a run whose effects exceed one entry. Nothing happened.
+	// ErrTooLarge is returned by Commit for a transaction whose writes don't fit into one log entry. Nothing was
+	// written.
 	ErrTooLarge = errors.New("the effects exceed the size of one log entry")
-	// ErrPurged is returned by Commit for a namespace that was deleted meanwhile, or since the backup from which the metadata was
-	// restored. Nothing happened.
+	// ErrPurged is returned by Commit for a namespace whose data has been purged. Either the namespace was just
+	// deleted, or the cluster metadata was restored from a backup that predates the deletion. Nothing was written.
 	ErrPurged = errors.New("the namespace is deleted")
-	// ErrImporting is returned by Commit while an import has the namespace to itself. Nothing happened.
+	// ErrImporting is returned by Commit while an import has locked the namespace against other writes. Nothing was
+	// written.
 	ErrImporting = errors.New("the namespace is being imported")
-	// errNotReplica is returned where a replica's part is asked of a primary.
+	// errNotReplica is returned when a store that isn't a replica is asked to append or apply a primary's entries.
 	errNotReplica = errors.New("this node is not a replica")
-	// ErrClosed is returned by Commit after Close. Nothing happened.
+	// ErrClosed is returned by Commit after Close. Nothing was written.
 	ErrClosed = errors.New("store is closed")
-	// ErrReadOnly is returned by Commit once damage was found. Nothing happened.
+	// ErrReadOnly is returned by Commit after corrupt data was found. Nothing was written.
 	ErrReadOnly = errors.New("damaged data was found, and no writes are taken")
-	// ErrLost is returned by Commit while the store's files aren't where they were. Nothing happened.
+	// ErrLost is returned by Commit if the store's files were removed or replaced while it is open. Nothing was
+	// written.
 	ErrLost = errors.New("the data directory was removed or replaced")
-	// ErrFrozen is returned by Freeze while another moment is held.
-	ErrFrozen = errors.New("another moment of the store is held")
-	// ErrDamage marks rows that are damaged.
+	// ErrFrozen is returned by Freeze while another FreezePoint hasn't been released.
+	ErrFrozen = errors.New("another checkpoint has frozen the store")
+	// ErrDamage means that stored data is corrupt or missing.
 	ErrDamage = pebblecheck.ErrDamage
-	// ErrUnreadable marks rows that the disk doesn't give, whatever they are.
+	// ErrUnreadable means that a read failed with an I/O error. The stored data may still be intact.
 	ErrUnreadable = errors.New("stored data can't be read")
-	// ErrFormat is returned for a store of another version of the format.
+	// ErrFormat is returned for a store whose format version this program can't read.
 	ErrFormat = pebblecheck.ErrFormat
 )
 
-// Refusal is the panic value of a write inside a run that the store doesn't take: rows that go ahead of the run. Nothing of the run happened.
-// The executor recovers it.
+// Refusal is the panic value used when the store rejects a write in the middle of a transaction. This can happen
+// because the rows of a large value are committed early (tx_spill.go). The transaction has no visible effect, and the
+// command executor recovers from the panic.
 type Refusal struct{ Err error }
 
 func (r Refusal) Error() string { return r.Err.Error() }

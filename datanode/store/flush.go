@@ -13,9 +13,9 @@ import (
 )
 
 const (
-	// sealedMax write buffers may be on their way into Pebble; then writers wait.
+	// sealedMax is the number of sealed write buffers that may wait to be flushed. With more than that, writers block.
 	sealedMax = 1
-	// diskFullRetryDelay is how long a full disk is given before another try.
+	// diskFullRetryDelay is the pause before a write that failed on a full disk is retried.
 	diskFullRetryDelay = 100 * time.Millisecond
 )
 
@@ -31,14 +31,15 @@ type flusher struct {
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 }
 
-// seal begins a new write buffer, between two entries. The old one goes to Pebble behind.
+// seal closes the active write buffer between two entries and starts a new one. The sealed buffer is flushed in the
+// background. seal does nothing if no entry was applied since the last seal.
 func (s *Store) seal() {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
 	s.sealLocked()
 }
 
-// sealLocked is seal for who applies entries.
+// sealLocked is like seal, but the caller holds s.applier.mu.
 func (s *Store) sealLocked() {
 	l := s.buffers.load()
 	st := s.applied.Load()
@@ -53,7 +54,7 @@ func (s *Store) sealLocked() {
 	s.flusher.wake.notify()
 }
 
-// flushLoop gives sealed write buffers to Pebble.
+// flushLoop flushes write buffers in the background as they are sealed.
 func (s *Store) flushLoop(ctx context.Context) {
 	for {
 		select {
@@ -67,7 +68,8 @@ func (s *Store) flushLoop(ctx context.Context) {
 	}
 }
 
-// flushSealed gives every sealed write buffer to Pebble, oldest first. What a caller that gives up has begun is done again.
+// flushSealed flushes all sealed write buffers, oldest first, and waits for a FreezePoint to be released if necessary.
+// If ctx is canceled during a flush, the buffer stays in the list and the next call flushes it again.
 func (s *Store) flushSealed(ctx context.Context) error {
 	for {
 		m, err := s.flushUntilFrozen(ctx)
@@ -77,15 +79,16 @@ func (s *Store) flushSealed(ctx context.Context) error {
 		select {
 		case <-m.released:
 		case <-ctx.Done():
-			return fmt.Errorf("hand rows over: %w", ctx.Err())
+			return fmt.Errorf("flush write buffer: %w", ctx.Err())
 		}
 	}
 }
 
-// flushUntilFrozen is flushSealed up to the moment that is held, which it returns if there is more.
+// flushUntilFrozen flushes the sealed write buffers, oldest first. If it reaches a buffer that is newer than the
+// current FreezePoint, it stops and returns that FreezePoint.
 func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
 	if err := s.flusher.lock(ctx); err != nil {
-		return nil, fmt.Errorf("hand rows over: %w", err)
+		return nil, fmt.Errorf("flush write buffer: %w", err)
 	}
 	defer s.flusher.unlock()
 	for {
@@ -93,21 +96,22 @@ func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
 		if len(l) == 1 {
 			return nil, nil
 		}
-		// After the list: a moment that begins later has all that the list has sealed.
+		// Load the freeze point after the list. A freeze point that is created after this check is at least as new as
+		// every sealed buffer in the list, so flushing them is safe.
 		if m := s.flusher.frozen.Load(); m != nil && l[len(l)-1].at.Index > m.At.Index {
 			return m, nil
 		}
 		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {
-			return nil, fmt.Errorf("hand rows over: %w", err)
+			return nil, fmt.Errorf("flush write buffer: %w", err)
 		}
 		s.flusher.position.Store(l[len(l)-1].at)
 		s.dropOldestBuffer()
 	}
 }
 
-// dropOldestBuffer drops the oldest write buffer, which Pebble has.
+// dropOldestBuffer removes the oldest write buffer from the list after it has been flushed.
 func (s *Store) dropOldestBuffer() {
-	s.applier.mu.Lock() // seal changes the list too
+	s.applier.mu.Lock() // The lock keeps seal from replacing the list at the same time.
 	l := s.buffers.load()
 	s.buffers.list.Store(new(slices.Clone(l[:len(l)-1])))
 	s.applier.mu.Unlock()
@@ -115,12 +119,13 @@ func (s *Store) dropOldestBuffer() {
 	s.flusher.done.notify()
 }
 
-// flushBuffer makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
+// flushBuffer writes a buffer's rows and position to Pebble, atomically and durably. If the disk is full or fails, it
+// retries until ctx is canceled.
 func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 	if err := s.recordFlushIndex(ctx, l.at.Index); err != nil {
 		return err
 	}
-	if l.position != nil { // else an attempt before has added it
+	if l.position != nil { // The position is nil if an earlier call has already added it.
 		if err := l.Add(l.position, 0); err != nil {
 			return err
 		}
@@ -134,10 +139,13 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		if err == nil || s.health.failed.Load() {
 			return err
 		}
-		if ctx.Err() != nil { // that is why there is no other attempt, whatever this one has met
+		// Report the cancellation rather than this attempt's error, because the cancellation is why the retries stop.
+		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if s.backgroundError(err); !again { // the second attempt is of another kind
+		// Retry at once after the first failure, because the second attempt writes a single sstable, which may succeed:
+		// see ingest.
+		if s.backgroundError(err); !again {
 			continue
 		}
 		if err := s.lsm.fs.wait(ctx); err != nil {
@@ -146,7 +154,9 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 	}
 }
 
-// recordFlushIndex has the next process show what Pebble is about to get. On a disk that takes no note rows wait in memory.
+// recordFlushIndex records in the log that the entries up to index are applied, so that the next Open applies at least
+// the entries that Pebble is about to receive. It retries while the disk is full, and the rows stay in memory until
+// then.
 func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 	for {
 		err := s.log.NoteShown(index)
@@ -159,7 +169,7 @@ func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// lock is called before write buffers are given to Pebble, by one at a time.
+// lock waits until no other goroutine is flushing, or until ctx is canceled.
 func (f *flusher) lock(ctx context.Context) error {
 	select {
 	case f.sem <- struct{}{}:
@@ -171,10 +181,12 @@ func (f *flusher) lock(ctx context.Context) error {
 
 func (f *flusher) unlock() { <-f.sem }
 
-// awaitL0Room returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
+// awaitL0Room blocks while L0 has too many sublevels. Pebble itself applies no backpressure to ingestion, however far
+// its compactions are behind. An offline store doesn't wait, because it never compacts.
 func (s *Store) awaitL0Room(ctx context.Context) error {
 	for !s.lsm.offline && l0Full(s.db.Metrics()) {
-		// Pebble looks for a compaction when a snapshot ends. Nothing else would make it look once the pause is over that follows a failed one.
+		// Closing a snapshot makes Pebble check whether it should start a compaction. Nothing else would trigger that
+		// check after the pause that follows a failed compaction.
 		if err := s.db.NewSnapshot().Close(); err != nil {
 			return err
 		}
@@ -185,8 +197,8 @@ func (s *Store) awaitL0Room(ctx context.Context) error {
 	return nil
 }
 
-// flushAll has Pebble hold everything that is applied now, durably. It seals a buffer only when no other is on its way: writers would
-// wait for both.
+// flushAll flushes all entries that have been applied so far. It finishes the pending flushes before it seals the
+// active buffer, because two sealed buffers would block writers.
 func (s *Store) flushAll(ctx context.Context) error {
 	if err := s.flushSealed(ctx); err != nil {
 		return err
@@ -195,11 +207,11 @@ func (s *Store) flushAll(ctx context.Context) error {
 	return s.flushSealed(ctx)
 }
 
-// awaitBufferRoom returns once the write buffer takes an entry. On a replica its caller holds no gate, since readers must not wait
-// with it.
+// awaitBufferRoom blocks until the write buffers have room for another entry. On a replica the caller must hold no lock
+// that readers need, or they would be blocked too.
 func (s *Store) awaitBufferRoom(ctx context.Context) error {
 	if s.life.ctx == nil {
-		return s.flushSealed(ctx) // replaying at open: nobody else does it
+		return s.flushSealed(ctx) // Open is replaying the log, and flushLoop isn't running yet.
 	}
 	for !s.buffers.hasRoom() {
 		select {

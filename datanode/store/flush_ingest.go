@@ -14,16 +14,19 @@ import (
 )
 
 const (
-	// writeBackBytes of a table are sent to the disk while the rest is written, so that its fsync is short.
+	// writeBackBytes is the interval at which write-back of a new sstable is started, so that the final fsync is short.
 	writeBackBytes = 512 << 10
-	// yieldEvery so many rows a long piece of work looks whether it is still wanted.
+	// yieldEvery is the number of rows that a long loop processes between two checks for cancellation.
 	yieldEvery = 256
 )
 
-// ingest writes a buffer as tables, and has Pebble take all of them or none. When it returns nil they are durable.
+// ingest writes a write buffer as sstables and has Pebble ingest them atomically. If it returns nil, the rows are
+// durable.
 //
-// To place a table, Pebble reads older tables that enclose it, and fails where these are damaged. No table encloses one that begins with the position row, so a
-// buffer that is written whole, as one table, gets in beside any damage.
+// If whole is set, ingest writes a single sstable, which succeeds even if existing sstables are corrupt. To choose a
+// level for a new sstable, Pebble reads the existing sstables whose key range encloses it, and fails if these are
+// corrupt. But the single sstable begins with the position row, which has the smallest key, so no other sstable
+// encloses it.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
 	t := &tableWriter{s: s, ctx: ctx}
 	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
@@ -54,10 +57,10 @@ type tableWriter struct {
 	s            *Store
 	ctx          context.Context
 	splitter     tableSplitter
-	rangeDeletes []span   // that no table has yet, ascending
-	starts       [][]byte // of those among them that the writing hasn't come to
+	rangeDeletes []span   // Range deletions that aren't written to an sstable yet, in key order.
+	starts       [][]byte // Start keys of the range deletions that the writer hasn't reached yet.
 	paths        []string
-	current      *sstable.Writer // of the last path
+	current      *sstable.Writer // Writes the last file in paths. It is nil between two sstables.
 	rows         int
 }
 
@@ -86,7 +89,8 @@ func (t *tableWriter) set(r writebuffer.Row) error {
 	return t.current.Set(r.Key, r.Value)
 }
 
-// advanceRanges goes on to the ranges that begin at or before a key; nil: to all.
+// advanceRanges advances the writer to the start of each range deletion that begins at or before key, so that an
+// sstable is open for it. A nil key stands for the end of the key space.
 func (t *tableWriter) advanceRanges(key []byte) error {
 	for ; len(t.starts) > 0 && (key == nil || bytes.Compare(t.starts[0], key) <= 0); t.starts = t.starts[1:] {
 		if err := t.advanceTo(t.starts[0], false); err != nil {
@@ -96,9 +100,10 @@ func (t *tableWriter) advanceRanges(key []byte) error {
 	return nil
 }
 
-// advanceTo sees to it that the open table is the one for a key.
+// advanceTo makes sure that the sstable that key belongs in is open. It first finishes the current sstable if that is
+// full, or if the splitter ends it before key.
 func (t *tableWriter) advanceTo(key []byte, full bool) error {
-	if cut := t.splitter.splitBefore(key); t.current != nil && (cut || full) {
+	if split := t.splitter.splitBefore(key); t.current != nil && (split || full) {
 		if err := t.finishTable(key); err != nil {
 			return err
 		}
@@ -109,17 +114,19 @@ func (t *tableWriter) advanceTo(key []byte, full bool) error {
 	return t.openTable()
 }
 
-// newTableSuffix is that of Pebble's temporary files, so Pebble removes at its next open what a crash leaves.
+// newTableSuffix is the suffix of sstables that Pebble hasn't ingested yet. Pebble uses the same suffix for its
+// temporary files, so it removes any leftovers from a crash when it opens.
 const newTableSuffix = ".dbtmp"
 
 func isNewTable(path string) bool { return strings.HasSuffix(path, newTableSuffix) }
 
-// openTable makes the next file.
+// openTable creates the next temporary sstable.
 func (t *tableWriter) openTable() error {
 	fs := t.s.lsm.fs
 	t.s.flusher.tablesWritten++
 	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.flusher.tablesWritten, newTableSuffix))
-	f, err := fs.wrap(fs.FS.Create(path, vfs.WriteCategoryUnspecified)) // without the pause that is for Pebble's retries
+	// Bypass logFirstFS.Create, whose pause after a failure is meant for Pebble's own retries.
+	f, err := fs.wrap(fs.FS.Create(path, vfs.WriteCategoryUnspecified))
 	if err != nil {
 		return err
 	}
@@ -129,8 +136,9 @@ func (t *tableWriter) openTable() error {
 	return nil
 }
 
-// finishTable gives the open table what was removed before a key, nil: all that is left, and fsyncs it. A range removes only rows of older tables: Pebble gives all of a
-// table one sequence number.
+// finishTable adds the range deletions below the key before to the current sstable, and then closes and fsyncs it. A
+// nil key adds all remaining range deletions. They don't delete rows in the same sstable, because Pebble gives
+// everything in an ingested sstable the same sequence number.
 func (t *tableWriter) finishTable(before []byte) error {
 	for len(t.rangeDeletes) > 0 && (before == nil || bytes.Compare(t.rangeDeletes[0].from, before) < 0) {
 		r := t.rangeDeletes[0]
@@ -148,16 +156,16 @@ func (t *tableWriter) finishTable(before []byte) error {
 	return w.Close()
 }
 
-// discard removes the files after a failure: the next attempt may need their room.
+// discard removes the sstables of a failed flush, because the next attempt may need their space.
 func (t *tableWriter) discard() {
 	var err error
 	if t.current != nil {
-		_ = t.current.Close() // fails as a rule, for the reason that is known
+		_ = t.current.Close() // This usually fails with the same error that the caller already has.
 	}
 	for _, path := range t.paths {
 		err = errors.Join(err, t.s.lsm.fs.Remove(path))
 	}
 	if err != nil {
-		t.s.opts.Logger.Debug("remove tables that Pebble hasn't taken; they go at the next start", "err", err)
+		t.s.opts.Logger.Debug("remove the sstables of a failed flush; the next start will remove them", "err", err)
 	}
 }

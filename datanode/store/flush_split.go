@@ -7,36 +7,42 @@ import (
 )
 
 const (
-	// tableBytes end a table of a write buffer.
+	// tableBytes is the target size of a flushed sstable.
 	tableBytes = 32 << 20
-	// A buffer that has less than this share of its size is one table.
+	// A write buffer that is less than 1/singleTableShare full is flushed as a single sstable.
 	singleTableShare = 16
-	// A collection gets tables of its own if it has this share of a write buffer's samples, and at least as many of them.
+	// A collection gets its own sstables if it has at least 1/ownTableShare of the keys sampled from the write buffer,
+	// and at least ownTableShare samples.
 	ownTableShare = 8
-	// splitsMax bounds the cuts of one buffer, since each table is fsynced while writers may be waiting.
+	// splitsMax limits the splits in one flush, because each sstable needs an fsync while writers may be waiting.
 	splitsMax = 16
-	// Below level 0, smallTables may have less than smallTableBytes, and a quarter of all tables besides.
+	// The levels below L0 may hold smallTables sstables smaller than smallTableBytes, plus a quarter of their total
+	// number of sstables. With more small sstables than that, flushes split only by size.
 	smallTables, smallTableBytes = 64, 1 << 20
 )
 
-// tableSplitter says where the tables of a write buffer end. That decides what compactions have to rewrite:
+// tableSplitter decides where a flush ends one sstable and begins the next. The split points determine how much
+// compactions have to rewrite later:
 //
-//   - Pebble puts a table into the lowest level above all rows that it overlaps. So rows that continue a list or a stream go to the bottom at once, and are never
-//     compacted, provided that their table holds nothing else. Tables end around a collection that has much of the buffer, and behind the node's own rows, which
-//     every buffer changes.
-//   - A compaction rewrites all that lies between a table's first and last row in the level below. So a table ends where the next row is behind a whole table
-//     of that level, which holds the rows of an idle tenant, say.
+//   - Pebble ingests an sstable into the lowest level that is above all data that it overlaps. Rows appended to a list
+//     or a stream therefore go straight to the bottom level and are never compacted, provided that their sstable holds
+//     nothing else. So the splitter splits around each collection that takes a large part of the buffer, and after the
+//     system rows, which change in every flush.
+//   - A compaction rewrites all sstables in the next level that lie between its input's first and last key. So the
+//     splitter splits wherever the next row skips a whole sstable of that level, such as one that holds an idle
+//     tenant's rows.
 //
-// What lies between two cuts may be a few rows, and Pebble never merges tables at the bottom that nothing overlaps. So a store that has many small tables gets no
-// cuts but those by size. The zero value makes none at all.
+// A split may produce an sstable of only a few rows, and Pebble never merges bottom-level sstables that nothing
+// overlaps. A store that already has many small sstables is therefore split only by size. The zero value never splits.
 type tableSplitter struct {
-	keys          [][]byte // at which another table begins, ascending
-	baseLevelKeys [][]byte // the first key of each table in the level that level 0 is compacted into
+	keys          [][]byte // Keys at which a new sstable begins, in ascending order.
+	baseLevelKeys [][]byte // The first key of each sstable in the level that L0 is compacted into.
 	splits        int
-	targetBytes   uint64 // of a table; 0: no bound
+	targetBytes   uint64 // Target size of an sstable, or 0 for no limit.
 }
 
-// newTableSplitter returns the cuts of a buffer with these samples of its keys, over these tables.
+// newTableSplitter returns the splitter for one flush. samples are sorted sample keys from the write buffer, and levels
+// are Pebble's current sstables.
 func newTableSplitter(samples [][]byte, levels [][]pebble.SSTableInfo) tableSplitter {
 	c := tableSplitter{targetBytes: tableBytes}
 	all, small := 0, 0
@@ -69,7 +75,7 @@ func newTableSplitter(samples [][]byte, levels [][]pebble.SSTableInfo) tableSpli
 	return c
 }
 
-// splitBefore reports whether a table ends between the key of the last call and this one, which is not below it.
+// splitBefore reports whether a new sstable should begin at key. Successive calls must pass keys in ascending order.
 func (c *tableSplitter) splitBefore(key []byte) bool {
 	keys, below := dropUpTo(&c.keys, key), dropUpTo(&c.baseLevelKeys, key)
 	if keys == 0 && below < 2 || c.splits == splitsMax {
@@ -79,7 +85,7 @@ func (c *tableSplitter) splitBefore(key []byte) bool {
 	return true
 }
 
-// dropUpTo drops the keys up to one from the front of a list, and returns how many these were.
+// dropUpTo removes all keys less than or equal to key from the front of a sorted list, and returns their number.
 func dropUpTo(keys *[][]byte, key []byte) (n int) {
 	for n < len(*keys) && bytes.Compare((*keys)[n], key) <= 0 {
 		n++

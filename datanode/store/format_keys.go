@@ -6,23 +6,35 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// A row's key is
+// The Pebble key of a tenant's row is
 //
-//	namespace id | keyspace number | kind | ...
+//	namespace id | keyspace number | kind | rest
 //
-// where both numbers are order-preserving varints, and what follows depends on the kind:
+// Both numbers are order-preserving varints (appendNumber). The rest depends on the kind, with sizes in bytes:
 //
 //	kindKey     user key
-//	kindMember  length of user key (varint) | user key | version (8) | place (4) | member or field, or a list's index (8)
-//	kindScore   length of user key (varint) | user key | version (8) | score (8) | member
+//	kindMember  owner | hash (4) | set member, sorted set member or hash field
+//	            owner | index (8) of a list element or of a piece of a long string
+//	kindScore   owner | score (8) | member
 //	kindExpiry  Unix milliseconds (8) | user key
 //	kindGarbage version (8)
-//	kindEntry   length of user key (varint) | user key | version (8) | a stream entry's id (16)
-//	kindGroup   length of user key (varint) | user key | version (8) | a row of a stream's consumer groups
-//	kindTime    length of user key (varint) | user key | version (8) | TimeOf | place | field, or TimeAt | Unix milliseconds (8) | place | field
+//	kindEntry   owner | stream entry id (16)
+//	kindGroup   owner | name of a row of a stream's consumer groups
+//	kindTime    owner | TimeOf | hash (4) | field
+//	            owner | TimeAt | Unix milliseconds (8) | hash (4) | field
 //
-// Numbers of 8 bytes are big endian. Namespace 0 is the node's own: its rows are a kind and varints.
-// The kinds are part of the format and append-only; a namespace sharded by slot will have kinds of its own.
+// The user key is the Redis key, and its kindKey row is called the key row. Rows with an owner are called sub rows, and
+// hold the parts of a value. The owner is
+//
+//	length of user key (varint) | user key | version (8)
+//
+// The kindExpiry rows form the expiry index. A kindGarbage row is a garbage marker, which tells the sweeper to delete the
+// sub rows of a version. Numbers of 8 bytes are big-endian.
+//
+// Namespace 0 holds the system rows, which are the store's own metadata. Their keys are 0, a sys kind, and varints.
+//
+// The kinds are part of the stored format, so existing numbers must never change. A namespace that is sharded by slot
+// would get new kinds.
 const (
 	kindKey     = 0x01
 	kindMember  = 0x02
@@ -33,16 +45,19 @@ const (
 	kindGroup   = 0x07
 	kindTime    = 0x08
 
-	sysPosition = 0x01 // the position that the store holds at least
-	sysMapping  = 0x02 // namespace, database -> keyspace number
-	sysCounters = 0x03 // namespace, keyspace -> absolute counters at the position
-	sysDropped  = 0x04 // namespace, keyspace: no database has it, and its rows are still there; the value says until when (keyspace_detach.go)
-	sysPurged   = 0x05 // namespace: its rows are deleted for good
-	sysImport   = 0x06 // namespace, name of an import: how far it is (namespace_import.go)
+	sysPosition = 0x01 // The last log entry that is flushed to Pebble.
+	sysMapping  = 0x02 // Maps (namespace, database) to a keyspace number.
+	sysCounters = 0x03 // Maps (namespace, keyspace) to the counters as of the flushed position.
+	// Marks a (namespace, keyspace) that no database uses but whose rows still exist. The value says how long the rows
+	// are retained (keyspace_detach.go).
+	sysDropped = 0x04
+	sysPurged  = 0x05 // Marks a namespace whose rows are permanently deleted.
+	sysImport  = 0x06 // Maps (namespace, import name) to the import's progress (namespace_import.go).
 )
 
-// comparer orders keys by their bytes. Its Split tells Pebble which part of a key the bloom filters
-// hold: the whole of a key row, all but the member of a sub row. It is part of the format.
+// comparer returns the Pebble comparer, which orders keys bytewise. Its Split function selects the key prefix that the
+// Bloom filters index: the whole key for a key row, and everything up to and including the version for a sub row. The
+// comparer is part of the stored format.
 func comparer() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Name = "atoll.v1"
@@ -50,25 +65,30 @@ func comparer() *pebble.Comparer {
 	return &c
 }
 
-// isSub says whether a kind is one of sub rows.
+// isSub reports whether rows of this kind are sub rows, which hold the parts of a value and have a version in their
+// key.
 func isSub(kind byte) bool {
 	return kind == kindMember || kind == kindScore || kind == kindEntry || kind == kindGroup || kind == kindTime
 }
 
-// ListHead is the index of the first element of a list that begins to spread: each end has room for 2^63 elements.
+// ListHead is the index of a list's first element when the list is first stored in sub rows. It leaves room for 2^63
+// elements at each end.
 const ListHead = 1 << 63
 
-// isElement reports whether the key of a member's row looks like that of a list's element: its name is an index within 2^32 of ListHead.
+// isElement reports whether the key of a member row looks like that of a list element: it ends in an 8-byte index
+// within 2^32 of ListHead.
 //
-// A list's key row says which elements there are, and most of them are read once or never. So the filter doesn't know them, and a full row cache takes them when
-// they are read, not when they are written: a busy queue would push out everybody's rows. Writers and readers both go by the key alone, so a member that looks
-// like an element by chance is treated as one, and still found.
+// List elements are cached differently from other members, because the list's key row already says which elements
+// exist, and most elements are read at most once. The key filter doesn't track them, and a full row cache admits them
+// on reads but not on writes, so that a busy queue can't evict all other rows. Readers and writers both decide by the
+// key alone, so a false positive is harmless: the member is treated as an element and is still found.
 func isElement(key []byte) bool {
 	at := len(key) - headSize
 	return at > 0 && (binary.BigEndian.Uint64(key[at:])-ListHead+1<<32)>>33 == 0 && splitKey(key) == at
 }
 
-// isPiece reports whether the key of a member's row looks like that of a string's piece: its name is a number below 2^32. Only the row cache asks.
+// isPiece reports whether the key of a member row looks like that of a piece of a long string: it ends in an 8-byte
+// number below 2^32. The result only affects the row cache's admission policy.
 func isPiece(key []byte) bool {
 	at := len(key) - headSize
 	return at > 0 && binary.BigEndian.Uint32(key[at:]) == 0 && splitKey(key) == at
@@ -97,7 +117,7 @@ func splitKey(k []byte) int {
 	return int(end)
 }
 
-// appendNumber appends v so that the bytes order as the numbers do: SQLite 4's varint.
+// appendNumber appends v as an SQLite 4 varint, an encoding whose bytewise order equals the numeric order.
 func appendNumber(b []byte, v uint64) []byte {
 	switch {
 	case v <= 240:
@@ -116,7 +136,7 @@ func appendNumber(b []byte, v uint64) []byte {
 	return append(append(b, byte(247+n)), be[8-n:]...)
 }
 
-// decodeNumber reads what appendNumber wrote.
+// decodeNumber decodes a number written by appendNumber from the start of b, and returns the remaining bytes.
 func decodeNumber(b []byte) (v uint64, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, nil, false
@@ -151,14 +171,14 @@ func skipNumber(b []byte) ([]byte, bool) {
 	return rest, ok
 }
 
-// keyspacePrefix is what every row of a keyspace starts with.
+// keyspacePrefix returns the key prefix that all rows of a keyspace share.
 func keyspacePrefix(ns, ks uint64) []byte {
 	return appendNumber(appendNumber(nil, ns), ks)
 }
 
 func namespacePrefix(ns uint64) []byte { return appendNumber(nil, ns) }
 
-// prefixEnd returns the first key after all that start with p.
+// prefixEnd returns the smallest key that is greater than all keys with the prefix p, or nil if there is none.
 func prefixEnd(p []byte) []byte {
 	end := append([]byte(nil), p...)
 	for i := len(end) - 1; i >= 0; i-- {
@@ -192,11 +212,11 @@ func appendGarbageRow(b, prefix []byte, version uint64) []byte {
 	return binary.BigEndian.AppendUint64(b, version)
 }
 
-// rowKey is a key taken apart: the rest of a row of a namespace after its kind, or of a system row.
+// rowKey is a parsed row key. Its field rest holds the bytes after the kind. For a system row, ns and ks are 0.
 type rowKey struct {
 	ns, ks uint64
 	kind   byte
-	prefix []byte // of the keyspace
+	prefix []byte // The bytes before the kind: the encoded namespace id and keyspace number.
 	rest   []byte
 }
 
@@ -218,7 +238,7 @@ func parseRowKey(k []byte) (r rowKey, ok bool) {
 	return r, true
 }
 
-// systemRow makes the key of one of the node's own rows.
+// systemRow returns the key of a system row, which is a row in namespace 0 that holds the store's own metadata.
 func systemRow(kind byte, numbers ...uint64) []byte {
 	b := []byte{0, kind}
 	for _, n := range numbers {

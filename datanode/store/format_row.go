@@ -6,10 +6,11 @@ import (
 	"math"
 )
 
-// Type is the tag of a value's type. Tags are part of the format and append-only.
+// Type identifies the Redis data type of a value. The numbers are stored on disk, so they must never change, and new
+// types are added at the end.
 type Type uint8
 
-// The types.
+// The Redis data types.
 const (
 	TypeNone   Type = 0
 	TypeString Type = 1
@@ -19,33 +20,39 @@ const (
 	TypeSet    Type = 5
 	TypeStream Type = 6
 
-	TypesEnd = TypeStream + 1 // no type
+	TypesEnd = TypeStream + 1 // Not a type: one more than the highest type.
 )
 
-// Row is the value of a key. A spread collection keeps its members in sub rows, named by Version, and a spread string its pieces.
+// Row is the decoded key row of a Redis key. A small value is stored inline, in Data. If Spread is set, the value is
+// stored in separate sub rows whose keys contain Version: one or more for each member of a collection, or one for each
+// piece of a long string. Package datatype maintains Data, the counts and sizes, and the expiry times of hash fields.
 type Row struct {
 	Type     Type
 	Spread   bool
-	ExpireMS int64  // Unix milliseconds; 0: none
-	NextMS   int64  // a hash: when the next of its fields runs out, in Unix milliseconds; 0: none does. Datatype keeps it, and LastMS
-	LastMS   int64  // a hash whose fields all run out: when the last one does, and the hash with it; else 0
-	Data     []byte // not Spread: the string, or the packed form; of a stream what it knows of itself. Datatype owns it
-	Version  uint64 // Spread: names the sub rows
-	Count    uint64 // Spread: members; datatype keeps it
-	Bytes    uint64 // Spread: sum of SubSize of all sub rows; datatype keeps it
-	Head     uint64 // a spread list: the index of its first element; datatype keeps it
-	Length   uint64 // a spread string: its bytes; datatype keeps it
-	Piece    uint8  // a spread string: each of its rows has up to 1<<Piece bytes of it
-	Groups   uint64 // a stream: the part of Bytes that its consumer groups take; datatype keeps it
-	Timed    uint64 // a spread hash: how many of its fields run out; datatype keeps it
+	ExpireMS int64  // When the key expires, in Unix milliseconds, or 0 for never.
+	NextMS   int64  // Hashes: when the next field expires, in Unix milliseconds, or 0 if no field has an expiry.
+	LastMS   int64  // Hashes in which every field has an expiry: when the last field, and thus the hash, expires. Otherwise 0.
+	Data     []byte // The string or packed collection if Spread isn't set. For a stream, its metadata.
+	Version  uint64 // If Spread: the version in the keys of the sub rows.
+	Count    uint64 // If Spread: the number of members.
+	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows.
+	Head     uint64 // Lists, if Spread: the index of the first element.
+	Length   uint64 // Strings, if Spread: the length in bytes.
+	Piece    uint8  // Strings, if Spread: each sub row holds up to 1<<Piece bytes.
+	Groups   uint64 // Streams: the part of Bytes that belongs to consumer groups.
+	Timed    uint64 // Hashes, if Spread: the number of fields that have an expiry.
 }
 
-// A key row's value is a tag byte (type, flags), the expiry if there is one (8, big endian), then the
-// data, or of a spread value version (8), count and bytes (varints), and of a list head (8, big endian), and of a string
-// piece (1) and length (varint). A stream is always spread, and has the bytes of its groups (varint) and its data behind these.
+// The value of a key row consists of the following parts. Numbers of 8 bytes are big-endian.
 //
-// A hash with fields that run out says so in its tag. It has, behind the expiry, when the next one does (8, big endian)
-// and how long after that, and 1 ms more, all have (varint; 0: some stay); spread, it ends with the number of such fields (varint).
+//  1. A tag byte with the type and the flags below.
+//  2. With tagExpiry: ExpireMS (8 bytes).
+//  3. With tagTimed, which marks a hash with expiring fields: NextMS (8 bytes), and LastMS-NextMS+1 (varint), which is
+//     0 if some fields never expire.
+//  4. Without tagSpread: Data, which ends the value.
+//  5. With tagSpread: Version (8 bytes), Count and Bytes (varints), and a part that depends on the type. A list has
+//     Head (8 bytes). A string has Piece (1 byte) and Length (varint). A stream, which always has tagSpread, has Groups
+//     (varint) and Data. A hash with tagTimed has Timed (varint).
 const (
 	tagType   = 0x0f
 	tagSpread = 0x10
@@ -53,8 +60,9 @@ const (
 	tagTimed  = 0x40
 	tagKnown  = tagType | tagSpread | tagExpiry | tagTimed
 
-	rowHeaderMax = 1 + 8 + 8 + binary.MaxVarintLen64 // what a row that isn't spread has before its data
-	headSize     = 8                                 // of Head, and of an element's or a piece's name
+	rowHeaderMax = 1 + 8 + 8 + binary.MaxVarintLen64 // Maximum size of the parts before Data in an inline value.
+	// Size of Row.Head, and of the index in the key of a list element or string piece.
+	headSize = 8
 )
 
 func appendRow(b []byte, r *Row) []byte {
@@ -104,7 +112,7 @@ func (r *Row) appendTimes(b []byte) []byte {
 	return binary.AppendUvarint(b, uint64(r.LastMS-r.NextMS)+1)
 }
 
-// readTimes reads what appendTimes wrote, and returns what follows.
+// readTimes decodes the field expiry times written by appendTimes, and returns the remaining bytes.
 func (r *Row) readTimes(b []byte) ([]byte, error) {
 	if len(b) < 8 || r.Type != TypeHash {
 		return nil, fmt.Errorf("%w: key row of type %d without the times of its fields", ErrDamage, r.Type)
@@ -120,14 +128,14 @@ func (r *Row) readTimes(b []byte) ([]byte, error) {
 	return b[8+n:], nil
 }
 
-// decodeRow parses a key row's value; Data points into v.
+// decodeRow decodes the value of a key row. The result's Data aliases v.
 func decodeRow(v []byte) (r Row, err error) {
 	err = r.decode(v)
 	return r, err
 }
 
-// decode is decodeRow into a zero Row, for the path of every command: to copy a Row that was just filled takes longer than to fill it. Most rows are a type and
-// data, which is quick.
+// decode is like decodeRow, but fills in r, which must be zero. Commands use it because copying a Row costs more than
+// decoding one. It has a fast path for the common row without flags.
 func (r *Row) decode(v []byte) error {
 	if len(v) > 0 && v[0]-1 < tagType {
 		r.Type, r.Data = Type(v[0]), v[1:]
@@ -136,7 +144,7 @@ func (r *Row) decode(v []byte) error {
 	return r.decodeFlagged(v)
 }
 
-// mustDecode is decode in a run: it panics with a Damage.
+// mustDecode is like decode, but panics with a Damage on error. It is for use inside a transaction.
 func (r *Row) mustDecode(v []byte) {
 	if err := r.decode(v); err != nil {
 		panic(Damage{err})
@@ -190,7 +198,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 	}
 	if r.NextMS != 0 {
 		if r.Timed, n = binary.Uvarint(b); n <= 0 || r.Timed == 0 || r.Timed > r.Count {
-			return fmt.Errorf("%w: key row of a hash with a wrong number of fields that run out", ErrDamage)
+			return fmt.Errorf("%w: key row of a hash with a wrong number of expiring fields", ErrDamage)
 		}
 		b = b[n:]
 	}
@@ -202,10 +210,10 @@ func (r *Row) decodeFlagged(v []byte) error {
 	return nil
 }
 
-// pieceMax is the most that Piece may be.
+// pieceMax is the highest valid value of Row.Piece.
 const pieceMax = 20
 
-// readPieces reads what the key row of a spread string ends with.
+// readPieces decodes Piece and Length, which end the key row of a string that is stored in sub rows.
 func (r *Row) readPieces(b []byte) error {
 	if len(b) > 1 {
 		var n int
@@ -217,7 +225,7 @@ func (r *Row) readPieces(b []byte) error {
 	return fmt.Errorf("%w: key row of a string without its length", ErrDamage)
 }
 
-// expired says whether a row's time has come.
+// expired reports whether the key, or every field of a hash, has expired at now, in Unix milliseconds.
 func (r *Row) expired(now int64) bool { return r.state(now) != Live }
 
 func (r *Row) state(now int64) State {
@@ -230,10 +238,11 @@ func (r *Row) state(now int64) State {
 	return Live
 }
 
-// due is when the row changes by itself; 0 is never. It is the row's place in the expiry index, where the sweeper looks.
+// due returns the next time at which the key or one of its hash fields expires, or 0 for never. The key is listed under
+// this time in the expiry index, which the sweeper scans.
 func (r *Row) due() int64 { return earliest(r.ExpireMS, r.NextMS) }
 
-// earliest returns the earlier of two times; 0 is never.
+// earliest returns the earlier of two times, where 0 means never.
 func earliest(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
@@ -241,5 +250,5 @@ func earliest(a, b int64) int64 {
 	return a
 }
 
-// SubSize is what a sub row counts for in Row.Bytes.
+// SubSize returns the number of bytes that a sub row adds to Row.Bytes.
 func SubSize(name, value []byte) uint64 { return uint64(len(name) + len(value)) }

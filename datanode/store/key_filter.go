@@ -12,45 +12,46 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// keyFilter knows, within a bound of memory, of key rows and members that they are not there: what most writes of
-// new ones and many reads would otherwise ask every write buffer and sstable for. It may take an absent row for a present
-// one, never the other way round: each applied row is added, deletions take nothing away. Where members would take
-// it over its bound, it knows the key rows alone. It knows no elements of lists (isElement).
+// keyFilter is an in-memory Bloom filter over all key rows and member rows. It lets most inserts, and reads of missing
+// rows, skip the lookup in the write buffers and sstables. It has false positives but no false negatives: every applied
+// row is added, and deletions remove nothing. If the members don't fit into the memory limit, it covers only key rows.
+// It never covers list elements (isElement).
 //
-// It is built behind, by a scan, at open and when more rows have come than it has room for. A row that is
-// applied while the scan runs is added to the new filter too, and the scan begins after that: so a row is
-// seen by the one or by the other.
+// A background scan builds the filter after Open, and rebuilds it when it is over capacity. The new filter is published
+// in next before the scan starts, and rows applied from then on are added to it too. So every row reaches the new
+// filter through the scan or through add.
 type keyFilter struct {
-	current     atomic.Pointer[filterBits] // holds every row; nil while none does
-	next        atomic.Pointer[filterBits] // is being built
-	build       sync.Mutex                 // one at a time: next is one
-	limit       int64                      // bytes
-	rowsMin     int64                      // rows that a filter has room for
-	lastMembers int64                      // members at the last scan; only the builder uses it
-	full        signal                     // whole has no more room
+	current     atomic.Pointer[filterBits] // The complete filter, or nil if there is none.
+	next        atomic.Pointer[filterBits] // The filter that is being built, or nil.
+	build       sync.Mutex                 // Serializes builds, which share next.
+	limit       int64                      // Memory limit of one filter, in bytes.
+	rowsMin     int64                      // Minimum capacity of a filter, in rows.
+	lastMembers int64                      // Number of members that the last scan found. Guarded by build.
+	full        signal                     // Notified when current is over capacity.
 }
 
-// filterBits is a split block Bloom filter: each row sets one bit in each of the eight words of one block, so
-// a question costs one line of the processor's cache. (Putze, Sanders, Singler: "Cache-, Hash- and
-// Space-Efficient Bloom Filters"; Apache Parquet's BloomFilter.md.)
+// filterBits is a split block Bloom filter. Each row sets one bit in each of the eight words of one block, so a lookup
+// touches a single CPU cache line. See Putze, Sanders and Singler, "Cache-, Hash- and Space-Efficient Bloom Filters",
+// and Apache Parquet's BloomFilter.md.
 type filterBits struct {
 	words    []atomic.Uint32
-	members  bool  // holds them too
-	capacity int64 // rows
+	members  bool  // The filter covers member rows as well as key rows.
+	capacity int64 // Number of rows that the filter is sized for.
 	rows     atomic.Int64
 }
 
 const (
 	blockWords = 8
-	blockRows  = 21 // about 12 bits a row: one absent row in two hundred is taken for a present one
+	blockRows  = 21 // Rows per block. This is about 12 bits per row, for a false positive rate of about 0.5%.
 
 	filterRowsMin = 1 << 20
-	filterTries   = 3 // scans for one filter: how many members there are is known after the first
-	// filterScanMax is the size of rows, in bytes, up to which a filter is built: a scan may read them all.
+	filterTries   = 3 // Maximum number of scans per build. The number of members is only known after the first scan.
+	// filterScanMax is the total size of the data, in bytes, above which no filter is built, because a build may read
+	// all of the data.
 	filterScanMax = 2 << 30
 )
 
-// filterSalts are the odd constants of Parquet's filter.
+// filterSalts are the multipliers that select a bit in each word. They are taken from Parquet's Bloom filter.
 var filterSalts = [blockWords]uint32{0x47b6137b, 0x44974d91, 0x8824ad5b, 0xa2b7289d, 0x705495c7, 0x2df1424b, 0x9efc4947, 0x5c6bfb31}
 
 func newFilterBits(rows int64, members bool) *filterBits {
@@ -58,7 +59,8 @@ func newFilterBits(rows int64, members bool) *filterBits {
 	return &filterBits{words: make([]atomic.Uint32, blocks*blockWords), capacity: blocks * blockRows, members: members}
 }
 
-// prefault has the kernel map the filter's memory. Else the first rows would each wait for a page, in commits that all tenants wait for.
+// prefault touches every page of the filter, so that the kernel maps them now. Otherwise the page faults would happen
+// inside the group commit, where they delay all tenants.
 func (b *filterBits) prefault(yield func()) {
 	const pageWords, stepPages = 4 << 10 / 4, 16
 	for page := 0; page*pageWords < len(b.words); page++ {
@@ -70,7 +72,7 @@ func (b *filterBits) prefault(yield func()) {
 
 func filterBytes(rows int64) int64 { return rows / blockRows * blockWords * 4 }
 
-// block returns the words of a row's block; hash is the xxhash of its key.
+// block returns the block for a row. hash is the xxhash of the row's key.
 func (b *filterBits) block(hash uint64) []atomic.Uint32 {
 	blocks := uint64(len(b.words) / blockWords)
 	at := (hash >> 32) * blocks >> 32 * blockWords
@@ -101,42 +103,43 @@ func (b *filterBits) has(hash uint64) bool {
 	return true
 }
 
-// absent says that a row is certainly not there. Its caller holds the row's stripe.
+// absent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock stripe of the
+// row's key.
 func (f *keyFilter) absent(hash uint64, member bool) bool {
 	b := f.current.Load()
 	return b != nil && (b.members || !member) && !b.has(hash)
 }
 
-// prefetch asks the processor for the block of a row.
+// prefetch starts loading a row's block into the CPU cache.
 func (f *keyFilter) prefetch(hash uint64) {
 	if b := f.current.Load(); b != nil {
 		prefetch.Slice(b.block(hash))
 	}
 }
 
-// add takes a row that was applied. It loads next before whole: when a build ends, next becomes whole, so this order never misses
-// the new filter.
+// add adds an applied row to the filters. It must load next before current: a finishing build stores its filter in
+// current and then clears next, so this order can't miss the new filter.
 func (f *keyFilter) add(hash uint64, member bool) {
-	next, whole := f.next.Load(), f.current.Load()
+	next, current := f.next.Load(), f.current.Load()
 	if next != nil && (next.members || !member) {
 		next.add(hash)
 	}
-	if whole == nil || whole == next || (member && !whole.members) {
+	if current == nil || current == next || (member && !current.members) {
 		return
 	}
-	if whole.add(hash); whole.rows.Load() > whole.capacity {
+	if current.add(hash); current.rows.Load() > current.capacity {
 		f.full.notify()
 	}
 }
 
-// filterDelay is how long a store that was opened serves before its keys are scanned: a restart, or the end of
-// a full sync, has more urgent work for the processor.
+// filterDelay is the time between Open and the first build of the filter. Right after a restart or a full sync, the CPU
+// is needed for more urgent work.
 const filterDelay = time.Second
 
-// filterRetryInterval is between two looks at whether a filter that was given up is possible now.
+// filterRetryInterval is how often a store without a filter tries again to build one.
 const filterRetryInterval = 10 * time.Minute
 
-// filterLoop builds the filter, and a larger one when it gets crowded.
+// filterLoop builds the filter, and rebuilds it with a larger capacity whenever it is over capacity.
 func (s *Store) filterLoop(ctx context.Context) {
 	if !retry.Sleep(ctx, filterDelay) {
 		return
@@ -145,9 +148,9 @@ func (s *Store) filterLoop(ctx context.Context) {
 	defer again.Stop()
 	for {
 		if err := s.buildFilter(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("build the filter of keys; reads go without it", "err", err)
+			s.opts.Logger.Error("build the key filter; continuing without it", "err", err)
 		}
-		select { // rows that came meanwhile are in the new one
+		select { // Discard a notification that the old filter sent during the build.
 		case <-s.filter.full:
 		default:
 		}
@@ -157,15 +160,16 @@ func (s *Store) filterLoop(ctx context.Context) {
 				return
 			case <-s.filter.full:
 				wait = false
-			case <-again.C: // there may be fewer rows now, or a disk that can be read again
+			case <-again.C: // If there is no filter, try again: the data may have shrunk, or a read error may be gone.
 				wait = s.filter.current.Load() != nil
 			}
 		}
 	}
 }
 
-// buildFilter replaces the filter by one with room for twice the rows that there are: for keys and members, or,
-// where that would take more than its limit, for keys alone, or by none.
+// buildFilter replaces the filter with one that has room for at least twice the current number of rows. The new filter
+// covers keys and members if these fit into the memory limit, and otherwise only keys. If the keys don't fit either, or
+// the data exceeds filterScanMax, the store is left without a filter.
 func (s *Store) buildFilter(ctx context.Context) error {
 	f := &s.filter
 	f.build.Lock()
@@ -196,12 +200,13 @@ func (s *Store) buildFilter(ctx context.Context) error {
 			f.next.CompareAndSwap(b, nil)
 			return nil
 		}
-		guess = max(2*saw, 2*guess) // there were more members than anybody knew
+		guess = max(2*saw, 2*guess) // The scan found more members than estimated, so try again with a larger filter.
 	}
 }
 
-// nextCapacity returns how many rows the next filter has room for at least. A crowded one is followed by a much larger one, as far as the limit goes: each
-// scan reads all rows, and takes most of a processor from the load that has just added them.
+// nextCapacity returns the minimum capacity of the next filter, in rows. An overfull filter grows by a large factor, up
+// to the memory limit, so that rebuilds are rare: each rebuild scans all rows, and takes most of a CPU core away from
+// the workload.
 func (f *keyFilter) nextCapacity() int64 {
 	const growth = 16
 	b := f.current.Load()
@@ -211,8 +216,8 @@ func (f *keyFilter) nextCapacity() int64 {
 	return min(growth*b.capacity, f.limit/(blockWords*4)*blockRows)
 }
 
-// scanInto fills a filter with every row, while those that are applied go into it too, and returns the number of
-// members.
+// scanInto adds all existing rows to b, and returns the number of member rows that it added. It first publishes b in
+// filter.next, so that rows applied during the scan are added too.
 func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err error) {
 	s.filter.next.Store(b)
 	defer func() {
@@ -220,7 +225,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 			s.filter.next.Store(nil)
 		}
 	}()
-	if err := s.flushAll(ctx); err != nil { // Pebble alone is scanned
+	if err := s.flushAll(ctx); err != nil { // Flush first, because the scan reads only Pebble.
 		return 0, err
 	}
 	it, err := s.db.NewIter(nil)
@@ -246,7 +251,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 		case k.kind == kindMember && b.members:
 			b.add(xxhash.Sum64(it.Key()))
 			members++
-		default: // what is no member: on to the next keyspace
+		default: // Key rows and member rows sort first in a keyspace, so skip to the next keyspace.
 			ok = it.SeekGE(prefixEnd(keyspacePrefix(k.ns, k.ks)))
 			continue
 		}

@@ -10,28 +10,37 @@ import (
 	"time"
 )
 
-// A keyspace that no database has is *dropped*, and its row says until when its rows stay: the value of an empty row is "not at all", which is all that the
-// first release knows. Until then it is *aside*, and keeps its counters: they count for no database, and so for no limit. There are two ways into that state.
+// detachment describes a detached keyspace: a keyspace that no database maps to, but whose rows are retained for a
+// grace period.
 //
-//   - FLUSHDB and FLUSHALL set aside what a database had, for Options.FlushGrace. Adopt brings it back.
-//   - A Stage takes rows that come from elsewhere, a restore's for example, in as many entries as it likes. Nobody sees them before Adopt, whose one entry
-//     gives databases their new keyspaces. What is abandoned, since the process or the primary is gone, the sweeper deletes when its time is over.
+// Every unmapped keyspace has a sysDropped row. If the row's value is empty, the keyspace is dropped, and the sweeper
+// deletes its rows. The first release knows only this form. Otherwise the value holds a detachment and the end of the
+// grace period. A detached keyspace keeps its counters, but they count towards no database and no quota. A keyspace
+// becomes detached in two ways:
 //
-// So a restore in the place of what is there and the end of a flush's grace need neither room for a large entry nor work that a crash could cut in two.
+//   - FLUSHDB and FLUSHALL detach the database's old keyspace for Options.FlushGrace. Adopt reattaches it.
+//   - A Stage fills a new keyspace with rows from elsewhere, such as a restore, in any number of log entries. The rows
+//     are invisible until Adopt maps the databases to their new keyspaces in a single entry. If the stage is abandoned
+//     because the process exits or the primary changes, the sweeper deletes it after the grace period.
+//
+// Restoring over existing data and undoing a FLUSHDB are therefore atomic even across a crash, and need no large log
+// entry.
 type detachment struct {
-	flushID uint64 // see newFlushID: what one command has emptied has the same; 0: staged
-	db      int    // that had it
-	since   int64  // Unix milliseconds
+	flushID uint64 // Shared by all keyspaces that one command detached: see newFlushID. It is 0 for a Stage.
+	db      int    // The database that the keyspace belonged to, or is staged for.
+	since   int64  // When the keyspace was detached, in Unix milliseconds.
 }
 
 const (
-	// detachedMax keyspaces of a namespace are kept after flushes; then the oldest goes. Tests empty databases thousands of times.
+	// detachedMax limits the keyspaces that a namespace retains after FLUSHDB or FLUSHALL. Beyond it the oldest are
+	// deleted early. The limit is needed because test suites empty their databases thousands of times.
 	detachedMax = 64
-	// stageGrace is how long a stage that nobody writes to stays. Who writes renews it at half of that.
+	// stageGrace is how long an idle Stage is retained. Stage.Flush renews the period once half of it has passed.
 	stageGrace = time.Hour
 )
 
-// ErrNotDetached says that there is nothing to adopt: it was never there, its grace is over, or somebody has adopted it.
+// ErrNotDetached means that a detached keyspace can't be reattached, because it never existed, its grace period has
+// ended, or it was already reattached.
 var ErrNotDetached = errors.New("this data isn't kept any more")
 
 func (a *detachment) encode(until int64) []byte {
@@ -41,7 +50,8 @@ func (a *detachment) encode(until int64) []byte {
 	return binary.AppendVarint(b, a.since)
 }
 
-// decodeDetachment reads the row of a dropped keyspace. The zero time is that of an empty row.
+// decodeDetachment decodes the value of a sysDropped row. until is the end of the grace period, in Unix milliseconds.
+// For an empty value, a is nil and until is 0.
 func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	if len(b) == 0 {
 		return nil, 0, true
@@ -65,14 +75,15 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	return a, until, n > 0 && n == len(b)
 }
 
-// observeDropped is told of a keyspace's row as dropped, or that the row is gone: then the rows are too, or a database has them again.
+// observeDropped updates the in-memory state of a keyspace whose sysDropped row was set or deleted. A deletion means
+// that the keyspace was reattached, or that the sweeper has removed all of its rows.
 func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 	if !set {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if ks := n.spaces[number]; ks != nil && n.isMapped(ks) {
 			ks.detached.Store(nil)
-			ks.scheduleSweep(0) // keys may have run out meanwhile
+			ks.scheduleSweep(0) // Keys may have expired while the keyspace was detached.
 			return
 		}
 		delete(n.spaces, number)
@@ -80,7 +91,7 @@ func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 	}
 	ks := n.keyspace(number)
 	a, until, ok := decodeDetachment(value)
-	if a == nil || !ok { // the audit says it
+	if a == nil || !ok { // A malformed value is treated like an empty one. Verify reports it.
 		ks.detached.Store(nil)
 		ks.dropped.Store(true)
 		ks.scheduleSweep(0)
@@ -93,7 +104,7 @@ func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 	ks.scheduleSweep(until)
 }
 
-// isMapped reports whether a database has the keyspace.
+// isMapped reports whether one of the namespace's databases maps to ks.
 func (n *Namespace) isMapped(ks *keyspace) bool {
 	for i := range n.dbs {
 		if n.dbs[i].Load() == ks {
@@ -103,22 +114,23 @@ func (n *Namespace) isMapped(ks *keyspace) bool {
 	return false
 }
 
-// DetachedFlush is what one flush has left of a namespace's databases, and can be adopted again.
+// DetachedFlush is the data that one FLUSHDB or FLUSHALL removed and that is still retained. Tx.Adopt can bring it
+// back.
 type DetachedFlush struct {
-	Flush     uint64 // stands for the flush
-	SinceMS   int64  // Unix milliseconds
-	UntilMS   int64  // when it is deleted, unless the disk needs the room before
+	Flush     uint64 // Identifies the command. Later commands have higher numbers.
+	SinceMS   int64  // When the command ran, in Unix milliseconds.
+	UntilMS   int64  // When the data will be deleted, in Unix milliseconds. Low disk space may end the grace period sooner.
 	Databases []DetachedDatabase
 }
 
-// DetachedDatabase is what a database had.
+// DetachedDatabase is the retained content of one database.
 type DetachedDatabase struct {
 	DB int
 	Counters
 	ks *keyspace
 }
 
-// Aside lists what is kept after flushes, the newest first.
+// Aside lists the data that is retained after FLUSHDB and FLUSHALL commands in this namespace, newest first.
 func (n *Namespace) Aside() []DetachedFlush {
 	var list []DetachedFlush
 	for _, ks := range n.keyspaces() {
@@ -140,16 +152,19 @@ func (n *Namespace) Aside() []DetachedFlush {
 	return list
 }
 
-// Aside is Namespace.Aside of the run's namespace.
+// Aside lists the data that is retained after FLUSHDB and FLUSHALL commands in the transaction's namespace, newest
+// first.
 func (tx *Tx) Aside() []DetachedFlush { return tx.ns.Aside() }
 
-// detach keeps a keyspace that a database loses, and reports false where it is to be dropped at once.
+// detach retains the keyspace that db is about to lose for the grace period. It returns false if the keyspace should be
+// dropped at once instead.
 func (tx *Tx) detach(db DB) bool {
 	grace := time.Duration(0)
 	if tx.store.opts.FlushGrace != nil {
 		grace = tx.store.opts.FlushGrace()
 	}
-	if grace <= 0 || tx.Still() || db.ks.keys.Load() == 0 { // an import has what it empties from its source
+	// An import (tx.Still) needs no grace period, because the data that it discards came from its source server.
+	if grace <= 0 || tx.Still() || db.ks.keys.Load() == 0 {
 		return false
 	}
 	if tx.flushID == 0 {
@@ -161,9 +176,10 @@ func (tx *Tx) detach(db DB) bool {
 	return true
 }
 
-// newFlushID returns the number of a new flush, which is above those of the namespace's earlier ones. Tenants see it, so it is the time in Unix
-// milliseconds: a version would tell how many collections other namespaces have made. Versions are used only while a node that numbers flushes by them
-// may become the primary, since its later flushes would be listed as the older ones.
+// newFlushID returns the id of a new FLUSHDB or FLUSHALL, which is higher than all earlier ids in the namespace.
+// Tenants can see the id, so it is based on the time in Unix milliseconds. A version number would reveal how many
+// collections other namespaces have created. Version numbers are still used while a node of an older release may become
+// primary, because that node's ids would otherwise sort before ours.
 func (tx *Tx) newFlushID() uint64 {
 	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
 		return tx.NewVersion()
@@ -172,7 +188,8 @@ func (tx *Tx) newFlushID() uint64 {
 	return tx.ns.lastFlushID.Add(1)
 }
 
-// detachedByFlush returns what flushes have left of the namespace, and nobody has given up yet.
+// detachedByFlush returns the namespace's keyspaces that FLUSHDB or FLUSHALL detached, except those whose grace period
+// was ended early.
 func (n *Namespace) detachedByFlush() []*keyspace {
 	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool {
 		a := ks.detached.Load()
@@ -182,7 +199,7 @@ func (n *Namespace) detachedByFlush() []*keyspace {
 
 func byAge(a, b *keyspace) int { return cmp.Compare(a.detachedAt(), b.detachedAt()) }
 
-// detachedAt is when a keyspace was set aside.
+// detachedAt returns when the keyspace was detached, in Unix milliseconds, or 0 if it isn't detached.
 func (ks *keyspace) detachedAt() int64 {
 	if a := ks.detached.Load(); a != nil {
 		return a.since
@@ -190,7 +207,8 @@ func (ks *keyspace) detachedAt() int64 {
 	return 0
 }
 
-// expireOldestDetached ends the grace of all but so many keyspaces that flushes have left.
+// expireOldestDetached ends the grace period of the oldest keyspaces that FLUSHDB or FLUSHALL detached, so that at most
+// the given number remain.
 func (n *Namespace) expireOldestDetached(most int) {
 	list := n.detachedByFlush()
 	if len(list) <= most {
@@ -202,7 +220,7 @@ func (n *Namespace) expireOldestDetached(most int) {
 	}
 }
 
-// detachedBytes is what flushes have left of all namespaces.
+// detachedBytes returns the total size of the detached keyspaces of all namespaces.
 func (s *Store) detachedBytes() (bytes int64) {
 	s.namespaces.Range(func(_, v any) bool {
 		n := v.(*Namespace)
@@ -218,20 +236,23 @@ func (s *Store) detachedBytes() (bytes int64) {
 	return bytes
 }
 
-// endGrace has the sweeper delete a keyspace now. Only a primary's does, and the next primary decides anew.
+// endGrace ends a detached keyspace's grace period, so that the sweeper deletes it now. The decision is kept only in
+// memory, so after a failover the new primary decides for itself.
 func (ks *keyspace) endGrace() {
 	ks.detachedUntilMS.Store(0)
 	ks.scheduleSweep(0)
 	ks.ns.store.sweeper.trigger()
 }
 
-// earlyExpiry is flushed data whose grace was ended for want of room, and which takes some yet.
+// earlyExpiry tracks the detached data whose grace period was recently ended for lack of disk space. That space may not
+// be free yet, so it is counted here to avoid deleting more data than necessary.
 type earlyExpiry struct {
 	bytes atomic.Int64
-	at    atomic.Int64 // Unix milliseconds
+	at    atomic.Int64 // When bytes last grew, in Unix milliseconds.
 }
 
-// expireDetachedForSpace ends the graces of flushed data, oldest first, until that gives back what the disk lacks. Pebble needs a while for that.
+// expireDetachedForSpace ends the grace periods of keyspaces that FLUSHDB or FLUSHALL detached, oldest first, until
+// their sizes add up to lacking bytes. Pebble frees the space some time later.
 func (s *Store) expireDetachedForSpace(lacking int64) {
 	now := s.opts.Now().UnixMilli()
 	if now-s.disk.earlyExpiry.at.Load() > sweepRetryDelay.Milliseconds() {
@@ -248,22 +269,23 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 			return
 		}
 		size, a := ks.bytes.Load(), ks.detached.Load()
-		if a == nil { // adopted or dropped since it was listed
+		if a == nil { // The keyspace was reattached or dropped after it was listed.
 			continue
 		}
 		s.disk.earlyExpiry.bytes.Add(size)
 		s.disk.earlyExpiry.at.Store(now)
 		ks.endGrace()
-		s.opts.Logger.Warn("the disk is short of room: what was flushed is deleted before its grace is over", "namespace_id", ks.ns.id,
+		s.opts.Logger.Warn("disk space is low; deleting data retained after FLUSHDB or FLUSHALL before its grace period ends", "namespace_id", ks.ns.id,
 			"database", a.db, "flushed_at", time.UnixMilli(a.since).UTC(), "bytes", size)
 	}
 }
 
-// Adopt gives databases what a flush has left of them, or a stage holds, in an exclusive run. What they have now is set aside in its place, so that the
-// same can be done backwards. It returns ErrNotDetached if any of it is gone.
+// Adopt reattaches detached keyspaces, from a FLUSHDB, a FLUSHALL or a Stage, to their databases. The databases'
+// current keyspaces are detached in turn, so that the operation can be undone. The transaction must be exclusive. Adopt
+// returns ErrNotDetached, and changes nothing, if any of the keyspaces is no longer detached.
 func (tx *Tx) Adopt(list []DetachedDatabase) error {
 	if !tx.opts.Exclusive {
-		panic("store: Adopt outside an exclusive run")
+		panic("store: Adopt outside an exclusive transaction")
 	}
 	for _, d := range list {
 		taken := slices.ContainsFunc(tx.remap, func(r remap) bool { return r.ks == d.ks })
@@ -283,20 +305,23 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error {
 	return nil
 }
 
-// dropNow has the sweeper delete the rows of a keyspace, which count for nothing from this entry on.
+// dropNow marks a keyspace as dropped and zeroes its counters in this transaction's entry. The sweeper deletes its rows
+// later.
 func (tx *Tx) dropNow(ks *keyspace) {
 	d := tx.delta(ks)
 	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
 	tx.write(systemRow(sysDropped, tx.ns.id, ks.number), nil)
 }
 
-// sweepDetached ends the time of a keyspace, in an entry of its own: its rows go in several, and nobody may adopt a part of them.
+// sweepDetached drops a detached keyspace whose grace period has ended. It commits the drop in an entry of its own
+// before any rows are deleted, so that Adopt can't reattach a partly deleted keyspace.
 func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
 	return 1, now, s.sweepTx(tx, ks, nil, func() {
-		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now { // else it was adopted meanwhile
+		// Check again under the lock, because the keyspace may have been reattached.
+		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
 			tx.dropNow(ks)
 		}
 	}, nil)

@@ -7,11 +7,11 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// FlushDB empties a database in constant time, in an exclusive run: it gets a new keyspace number, and
-// the rows of the old one are set aside, or swept behind.
+// FlushDB empties a database in constant time by mapping it to a new keyspace. The old keyspace is either retained for
+// a grace period or deleted in the background. The transaction must be exclusive.
 func (tx *Tx) FlushDB(db DB) {
 	if !tx.opts.Exclusive {
-		panic("store: FlushDB outside an exclusive run")
+		panic("store: FlushDB outside an exclusive transaction")
 	}
 	tx.flushID = 0
 	tx.emptyDB(db)
@@ -21,12 +21,14 @@ func (tx *Tx) emptyDB(db DB) {
 	tx.touchWatched(db)
 	tx.notify(DB{}, nil, Everything)
 	if !tx.releaseKeyspace(db) {
-		return // nothing to leave behind
+		return // The keyspace is already empty, so the database keeps it.
 	}
 	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewVersion()))
 }
 
-// releaseKeyspace is called for what a database has when it is about to get another keyspace. It reports false where the present one is empty, and can stay.
+// releaseKeyspace prepares db for getting another keyspace. It discards the transaction's pending writes to the current
+// keyspace, and then detaches or drops that keyspace. It returns false if the keyspace is empty, in which case the
+// database may keep it.
 func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
@@ -37,9 +39,12 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 		}
 	}
 	for i := range tx.spill.versions {
-		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old // their garbage rows go with the rest
+		// Large values that were already committed in part to the old keyspace (tx_spill.go) won't get a key row. Their
+		// garbage markers stay, and are deleted with the keyspace.
+		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old
 	}
-	*tx.delta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number} // of what the run has changed there nothing is left
+	// Reset the counter changes, because the pending writes were discarded.
+	*tx.delta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number}
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {
 		return false
 	}
@@ -49,16 +54,17 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 	return true
 }
 
-// setKeyspace gives a database another keyspace.
+// setKeyspace maps a database to another keyspace.
 func (tx *Tx) setKeyspace(db int, ks *keyspace) {
 	tx.write(systemRow(sysMapping, tx.ns.id, uint64(db)), appendNumber(nil, ks.number))
 	tx.remap = append(slices.DeleteFunc(tx.remap, func(r remap) bool { return r.db == db }), remap{db, ks})
 }
 
-// SwapDB has two databases change places in constant time, in an exclusive run: each gets the other's keyspace.
+// SwapDB swaps the contents of two databases in constant time by exchanging their keyspaces. The transaction must be
+// exclusive.
 func (tx *Tx) SwapDB(a, b DB) {
 	if !tx.opts.Exclusive {
-		panic("store: SwapDB outside an exclusive run")
+		panic("store: SwapDB outside an exclusive transaction")
 	}
 	if a.i == b.i {
 		return
@@ -71,10 +77,10 @@ func (tx *Tx) SwapDB(a, b DB) {
 	}
 }
 
-// FlushAll empties every database of the namespace, in an exclusive run.
+// FlushAll empties every database of the namespace. The transaction must be exclusive.
 func (tx *Tx) FlushAll() {
 	if !tx.opts.Exclusive {
-		panic("store: FlushAll outside an exclusive run")
+		panic("store: FlushAll outside an exclusive transaction")
 	}
 	tx.flushID = 0
 	tx.notify(DB{}, nil, Everything)

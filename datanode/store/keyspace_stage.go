@@ -6,25 +6,30 @@ import (
 	"fmt"
 )
 
-// Stage takes the rows of a namespace from another store, such as a save: see aside. It is for one goroutine. What was added and not adopted the sweeper
-// deletes after stageGrace.
+// Stage loads a namespace's rows from another store, such as a backup, into detached keyspaces (keyspace_detach.go).
+// The rows stay invisible until Tx.AdoptStage. If the stage is abandoned, the sweeper deletes them after stageGrace. A
+// Stage isn't safe for concurrent use.
 type Stage struct {
 	ns       *Namespace
 	revision uint64
 	spaces   [Databases]*keyspace
-	until    int64 // of the rows that say that they are staged; 0: one isn't written yet
-	tx       Tx    // collects the rows
-	commitTx Tx    // commits them; reused, so that its buffers are
+	// End of the grace period in the keyspaces' sysDropped rows, in Unix milliseconds. It is 0 if one of these rows
+	// isn't written yet.
+	until    int64
+	tx       Tx // Collects the rows until the next Flush.
+	commitTx Tx // Commits the collected rows. It is kept so that its buffers are reused.
 }
 
-// Stage begins a stage of a namespace. Versions is the highest one that the other store has handed out: this group's go on above it. The revision is that of
-// the view by which the namespace is known.
+// Stage returns an empty stage for a namespace. versions is the highest version that the source store has assigned, and
+// this store continues above it, so that versions stay unique. revision is the revision of the cluster metadata in
+// which the caller found the namespace.
 func (s *Store) Stage(namespace, versions, revision uint64) *Stage {
 	storeMax(&s.versions, versions)
 	return &Stage{ns: s.Namespace(namespace), revision: revision}
 }
 
-// Add copies a row of a database, as Rows yields it. Rows are committed in steps, in their order.
+// Add copies a row of a database, in the form that EachRow yields. Rows are committed in batches, in the order in which
+// they were added.
 func (g *Stage) Add(db int, row, value []byte) error {
 	if db < 0 || db >= Databases {
 		return fmt.Errorf("stage rows: database %d, the highest is %d", db, Databases-1)
@@ -47,7 +52,7 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	return g.Flush()
 }
 
-// count adds what a row counts for, as account does for the rows of a run.
+// count adds a row to the pending counter changes of its keyspace, as accountKeyRow does for a normal transaction.
 func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 	g.tx.ns = g.ns
 	d := g.tx.delta(ks)
@@ -67,7 +72,7 @@ func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 	return nil
 }
 
-// Flush commits what was added.
+// Flush commits the rows that were added since the last Flush. They remain invisible.
 func (g *Stage) Flush() error {
 	s := g.ns.store
 	if g.tx.entry.count == 0 {
@@ -78,20 +83,21 @@ func (g *Stage) Flush() error {
 		return ErrClosed
 	}
 	defer in.Leave()
-	run := &g.commitTx
-	if !g.ns.Begin(run, TxOptions{Write: true, Revision: g.revision, Patient: true}) {
+	tx := &g.commitTx
+	if !g.ns.Begin(tx, TxOptions{Write: true, Revision: g.revision, Patient: true}) {
 		return errScript
 	}
-	defer run.End()
+	defer tx.End()
 	if g.ns.purged.Load() {
 		return ErrPurged
 	}
 	for _, ks := range g.spaces {
-		if ks != nil && (ks.dropped.Load() || g.ns.findKeyspace(ks.number) != ks) { // its time was over, and its rows are going
+		// The stage's grace period has ended, and the sweeper is deleting its rows.
+		if ks != nil && (ks.dropped.Load() || g.ns.findKeyspace(ks.number) != ks) {
 			return ErrNotDetached
 		}
 	}
-	if now := run.now; g.until-now < stageGrace.Milliseconds()/2 {
+	if now := tx.now; g.until-now < stageGrace.Milliseconds()/2 {
 		g.until = now + stageGrace.Milliseconds()
 		for db, ks := range g.spaces {
 			if ks != nil {
@@ -100,15 +106,17 @@ func (g *Stage) Flush() error {
 			}
 		}
 	}
-	step := run.beginSpillStep()
+	step := tx.beginSpillStep()
 	step.entry.records, g.tx.entry.records = g.tx.entry.records, step.entry.records[:0]
 	step.entry.deltas, g.tx.entry.deltas = g.tx.entry.deltas, step.entry.deltas[:0]
 	step.entry.count, g.tx.entry.count = g.tx.entry.count, 0
 	return s.commit(step)
 }
 
-// EachRow yields the rows of a namespace's databases in a store that nobody writes to: what is behind the keyspace in each key, and the value. Both are good for
-// one call. Rows of dead collections are left out. Versions is for Stage.
+// EachRow calls yield for each row in a namespace's databases, with the row's key minus its keyspace prefix, and with
+// its value. Both slices are valid only during the call. Garbage markers and the sub rows that they mark are skipped.
+// The store must not be written to in the meantime. EachRow returns the highest version in the store, which Store.Stage
+// needs.
 func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int, row, value []byte) error) (versions uint64, err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -129,11 +137,11 @@ func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int
 }
 
 func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {
-	dead, rows := make(map[uint64]bool), 0
+	unreferenced, rows := make(map[uint64]bool), 0
 	garbage := append(append([]byte(nil), ks.prefix...), kindGarbage)
 	for k := range s.scanRows(garbage, prefixEnd(garbage)) {
 		if len(k) == len(garbage)+8 {
-			dead[binary.BigEndian.Uint64(k[len(garbage):])] = true
+			unreferenced[binary.BigEndian.Uint64(k[len(garbage):])] = true
 		}
 	}
 	for k, v := range s.scanRows(ks.prefix, prefixEnd(ks.prefix)) {
@@ -144,8 +152,8 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 		if row[0] == kindGarbage {
 			continue
 		}
-		if isSub(row[0]) && len(dead) > 0 {
-			if _, version := (&rowKey{kind: row[0], rest: row[1:]}).userKey(); dead[version] {
+		if isSub(row[0]) && len(unreferenced) > 0 {
+			if _, version := (&rowKey{kind: row[0], rest: row[1:]}).userKey(); unreferenced[version] {
 				continue
 			}
 		}
@@ -156,7 +164,8 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 	return nil
 }
 
-// AdoptStage gives the databases what a stage holds, in an exclusive run, and empties those that it has no rows of.
+// AdoptStage replaces the contents of all databases with the staged rows. A database without staged rows is emptied.
+// The transaction must be exclusive.
 func (tx *Tx) AdoptStage(g *Stage) error {
 	var list []DetachedDatabase
 	for db, ks := range g.spaces {

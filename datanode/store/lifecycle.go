@@ -9,8 +9,9 @@ import (
 
 // lifecycle tracks the transactions and goroutines that Close and role changes have to wait for.
 type lifecycle struct {
-	// Every transaction enters the gate. A role change or Close locks it. A replica's applier waits for the readers
-	// in it before it applies the first entry that needs a newer view.
+	// Every transaction enters the gate, and a role change or Close locks it exclusively. A replica's applier also uses
+	// the gate to wait for running transactions before it applies an entry that needs a newer revision of the cluster
+	// metadata.
 	gate     epochGate
 	closed   bool           // Guarded by gate.
 	users    sync.WaitGroup // Users of Pebble outside the gate: see addUser.
@@ -22,7 +23,8 @@ type lifecycle struct {
 	workers sync.WaitGroup
 }
 
-// Enter lets a run in, which has to Leave by the same door. It returns nil once the generation is closed.
+// Enter registers the caller as a user of the store, so that role changes and Close wait for it. Call it before
+// beginning a transaction, and call Leave on the result afterwards. It returns nil if the store is closed.
 func (s *Store) Enter() *ReaderEpoch { return s.life.enter() }
 
 func (l *lifecycle) enter() *ReaderEpoch {
@@ -45,11 +47,12 @@ func (l *lifecycle) addUser() bool {
 	return true
 }
 
-// Close waits for runs, flushes, and closes the store. Later Enters and Commits fail.
+// Close waits for running transactions, flushes the write buffers, and closes the store. Later calls of Enter and
+// Commit fail.
 func (s *Store) Close() error { return s.close(true) }
 
-// CloseUnflushed is Close, and leaves the store as the end of the process would: what Pebble lacks is replayed from the log at the next open, as far as that shows
-// the log.
+// CloseUnflushed is like Close, but doesn't flush the write buffers, so it leaves the files as a process exit would.
+// The next Open replays the unflushed entries from the log, up to the recorded commit index.
 func (s *Store) CloseUnflushed() error { return s.close(false) }
 
 func (s *Store) close(flush bool) error {
@@ -73,7 +76,8 @@ func (s *Store) close(flush bool) error {
 	c.mu.Unlock()
 	s.life.users.Wait()
 	var err error
-	if flush && !s.health.failed.Load() && s.checkDirs() == nil { // else nobody knows what the disk holds, or it holds nothing
+	// Skip the flush if a fatal error left the disk in an unknown state, or if the data directory is gone.
+	if flush && !s.health.failed.Load() && s.checkDirs() == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), closeFlush)
 		defer cancel()
 		err = s.flushAll(ctx)

@@ -9,45 +9,52 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A page is the elements of a list that lie side by side, packed into one value of the row cache. It is on no disk.
+// A list page is a group of consecutive list elements, packed into one value of the row cache. Pages exist only in
+// memory.
 //
-// A walk costs some 100 ns for each row, in Pebble's merging of levels above all, and a page costs one look-up. It holds all elements whose indexes differ only in
-// the last bits, so a push or a pop spoils the page at its end, and leaves the others. Apply drops the page of each element that it changes (apply_caches.go).
+// A scan costs about 100 ns per row, mostly for merging Pebble's levels, whereas a page costs one cache lookup. A page
+// holds the elements whose indexes differ only in the lowest bits, so a push or a pop invalidates only the page at that
+// end of the list. The applier drops the page of each element that it changes (apply_caches.go).
 //
-// A run that holds the list's stripe and writes nothing makes a page that has been missed since its last change. So the end of a busy queue is walked, and pushes
-// nothing out of the cache. Elements asks for no page behind one that isn't made, so a new range gets its pages one read after the other.
+// Pages are built by read-only transactions that hold the list's lock stripe, and only on the second cache miss since
+// the page last changed. The end of a busy queue is therefore always scanned, and evicts nothing from the cache.
+// Elements stops at the first missing page, so repeated reads of a new range build its pages one after another.
 //
-// The value is the place of the first element in the page (1 byte), and then each element behind its length (varint). An empty value says that
-// these elements make no page.
+// A page is encoded as the offset of its first element within the page (1 byte), followed by the length (varint) and
+// bytes of each element. An empty value records that the elements can't form a page.
 
 const (
-	// PageElements are in a page, whose first index is a multiple of that.
+	// PageElements is the maximum number of elements in a page. A page covers the indexes from one multiple of
+	// PageElements up to the next.
 	PageElements = 32
-	pageBytes    = 16 << 10 // at most
-	// pageMark follows the index of a page's first element in its key. No row of a list has so long a name.
+	pageBytes    = 16 << 10 // Size limit of a page.
+	// pageMark is appended to the key of a page's first index to form the page's cache key. The extra byte keeps that
+	// key from colliding with the key of an element.
 	pageMark = 0xff
 )
 
-// appendPageKey appends the key of the page that an element is in.
+// appendPageKey appends the cache key of the page that contains the element with the given row key.
 func appendPageKey(dst, element []byte) []byte {
 	dst = append(dst, element...)
 	dst[len(dst)-1] &^= PageElements - 1
 	return append(dst, pageMark)
 }
 
-// Paged reports whether the run may read a list by pages. Such a run writes nothing.
+// Paged reports whether the transaction may read a list through cached pages. It must be read-only, hold the key's
+// lock, and not read from a snapshot.
 func (tx *Tx) Paged(db DB, key []byte) bool {
 	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.Holds(HashKey(db.i, key))
 }
 
-// Elements calls fn with up to n elements of a list from an index on, as far as pages have them, until it returns false. The caller walks over the rest.
-// A value is good for one call.
+// Elements calls fn for up to n elements of a list, starting at index from, until fn returns false. It reads only pages
+// and stops at the first missing page, so the caller must scan for any remaining elements. Each value is valid only
+// during the call.
 func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	if !tx.Paged(db, key) {
 		return
 	}
 	memory := arena.Arena{Buf: tx.page}
-	tx.page = nil // fn may read another list
+	tx.page = nil // Take the scratch buffer out of tx, because fn may read another list.
 	defer func() { tx.page = memory.Buf }()
 	for taken := int64(0); taken < n; {
 		index := from + uint64(taken)
@@ -73,7 +80,8 @@ func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func
 	}
 }
 
-// pageOf returns the page of an element in the arena of into; nothing where it has none.
+// pageOf returns the page that contains the element at index, allocated from into. The result is empty if there is no
+// such page.
 func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena) []byte {
 	var name [headSize]byte
 	binary.BigEndian.PutUint64(name[:], index)
@@ -88,14 +96,15 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena
 	if found.Hit || !c.MissedBefore(n) {
 		return found.Value
 	}
-	pageKey = bytes.Clone(pageKey) // the walk needs the scratch
+	pageKey = bytes.Clone(pageKey) // Copy the key, because the scan in appendPage reuses the scratch buffer that holds it.
 	into.Buf = tx.appendPage(into.Buf, db, key, version, index&^(PageElements-1))
 	c.Fill(n, pageKey, rowcache.Read{Value: into.Buf, Meta: memberMeta(into.Buf, true), Kind: rowcache.ElementRow, Seq: found.Seq})
 	return into.Buf
 }
 
-// appendPage appends the page that begins at an index to an empty slice. It appends nothing where the elements are too long, or where one is missing
-// between others: the caller's own walk reports that damage.
+// appendPage scans the elements of the page that begins at index first, and encodes them into page, which must be
+// empty. The result is empty if the elements are too large, or if an element in the middle is missing. The latter is
+// corruption, which the caller's own scan will report.
 func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) []byte {
 	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+PageElements)}
 	var next byte
@@ -114,7 +123,7 @@ func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) 
 	return page
 }
 
-// dropPages has the row cache forget the pages of the elements among rows that were applied.
+// dropPages evicts from the row cache the page of every list element in rows.
 func (s *Store) dropPages(rows []cachedRow) {
 	var last []byte
 	for i := range rows {

@@ -9,19 +9,20 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// Edit is a key that an entry of the log has written or removed, or, where Whole is set, a database of which that is true as a whole: it was
-// emptied, or has changed places with another one.
+// Edit identifies a key that a log entry has written or deleted. If Whole is set, it identifies a whole database
+// instead, which the entry has emptied or mapped to another keyspace.
 type Edit struct {
 	Namespace uint64
-	DB        int // FunctionsDB: Key is the name of a library of functions
+	DB        int // If DB is FunctionsDB, Key is the name of a function library.
 	Key       []byte
 	Whole     bool
 }
 
-// FunctionsDB stands for the database that holds a namespace's functions.
+// FunctionsDB is the number of the hidden database that holds a namespace's Redis functions.
 const FunctionsDB = functionsDB
 
-// Hash stands for an edit where many are compared, also by other nodes. A key's is never that of a database.
+// Hash returns a hash of the edit, for comparing large sets of edits. It is the same on every node. Edits of keys and
+// edits of whole databases are hashed from different inputs.
 func (e *Edit) Hash() uint64 {
 	b := make([]byte, 0, 64)
 	b = binary.LittleEndian.AppendUint64(b, e.Namespace)
@@ -31,14 +32,16 @@ func (e *Edit) Hash() uint64 {
 	return xxhash.Sum64(append(append(b, byte(e.DB)), e.Key...))
 }
 
-// Edits calls yield for what an entry has changed, perhaps more than once for a key, until that returns false. Keys point into the entry. What has
-// run out and was removed for that is no edit: nobody has made it, and every copy does the same. Rows of a database that has been emptied since
-// are left out, since a later entry has the edit of all of it.
+// Edits calls yield for each key or database that an entry has changed, until yield returns false. A key may be
+// reported more than once, and its bytes alias the entry.
+//
+// The deletion of an expired key isn't an edit, because no client made it and every copy of the data expires the same
+// keys. Rows of a database that was emptied later are skipped too, because the later entry reports the whole database.
 func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	if e.Kind != replog.KindData || len(e.Payload) <= batchHeader {
 		return nil
 	}
-	over, err := expiredKeyRows(e)
+	expired, err := expiredKeyRows(e)
 	if err != nil {
 		return err
 	}
@@ -52,7 +55,7 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 			continue
 		}
 		c, edited := s.editOf(k, kind == pebble.InternalKeyKindSet)
-		if !edited || over[string(key)] && kind != pebble.InternalKeyKindSet {
+		if !edited || expired[string(key)] && kind != pebble.InternalKeyKindSet {
 			continue
 		}
 		if !yield(c) {
@@ -61,7 +64,9 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	}
 }
 
-// editOf says what a row tells of. Whoever removes a sub row changes the key row too, and the sweeper removes some of keys that stay as they are.
+// editOf returns the edit that writing (set) or deleting a row stands for, if any. Deletions of sub rows are ignored: a
+// command that deletes a sub row also changes the key row, and the sweeper deletes old sub rows of keys that haven't
+// changed.
 func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	switch {
 	case k.ns == 0 && k.kind == sysMapping && set:
@@ -86,7 +91,8 @@ func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	return c, c.DB >= 0
 }
 
-// expiredKeyRows returns the rows of the keys whose time was over when the entry was made. Their places in the expiry index go with them.
+// expiredKeyRows returns the set of key rows that had already expired when the entry was written. It finds them through
+// the expiry index rows that the entry deletes.
 func expiredKeyRows(e *replog.Entry) (rows map[string]bool, err error) {
 	for r := batchrepr.Read(e.Payload); ; {
 		kind, key, _, ok, err := r.Next()

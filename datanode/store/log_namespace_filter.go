@@ -10,8 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// AppendNamespaceEntry appends the record of an entry as it would be if only one namespace had written: what others have changed is left out. A log of such
-// entries makes of a store's rows what that namespace had at each of them, in the time that this namespace's writes take. Namespace 0 leaves nothing out.
+// AppendNamespaceEntry appends to rec the log record of e, with the changes of all other namespaces removed. Replaying
+// a log of such records reproduces the namespace's state at each entry, without the cost of replaying other tenants'
+// writes. If namespace is 0, nothing is removed.
 func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
 	if namespace == 0 || e.Kind == replog.KindEpoch {
 		return append(replog.AppendHeader(rec, e), e.Payload...), nil
@@ -48,7 +49,8 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 	return rec, nil
 }
 
-// belongsTo reports whether a row, or a range that begins there, is of a namespace, or one of the node's own about it.
+// belongsTo reports whether key, which is the key of a row or the start of a range deletion, is in the namespace or is
+// that of a system row about the namespace.
 func belongsTo(key []byte, namespace uint64) bool {
 	id, rest, ok := decodeNumber(key)
 	if ok && id == 0 && len(rest) > 0 {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
-// spaceCheckTime is how often the free space and the log's segments are looked at.
+// spaceCheckTime is the interval between checks for free disk space and for log segments that can be deleted.
 const spaceCheckTime = time.Second
 
 // logRetention is what retireLog remembers between two calls.
@@ -18,7 +18,8 @@ type logRetention struct {
 	lastApplied uint64        // The applied index at the previous call, to detect an idle store.
 }
 
-// retireLoop lets go of log segments. It is apart from syncLoop, which must not wait while files are removed.
+// retireLoop periodically deletes old log segments. It is separate from syncLoop, so that deleting files never delays
+// an fsync.
 func (s *Store) retireLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
@@ -31,14 +32,15 @@ func (s *Store) retireLoop(ctx context.Context) {
 		}
 		err := s.retireLog()
 		if err != nil && ctx.Err() == nil && !failing {
-			s.opts.Logger.Error("drop old log segments; trying on", "err", err)
+			s.opts.Logger.Error("drop old log segments; retrying", "err", err)
 		}
 		failing = err != nil
 	}
 }
 
-// retireLog drops old segments below the position that Pebble holds and the MANIFEST's note covers. It drops what it can before it
-// writes that note, which may need the space on a full disk.
+// retireLog deletes the log segments that are past their retention and that recovery no longer needs. That requires
+// their entries to be flushed to Pebble, and the MANIFEST's fsync to be recorded. retireLog first deletes the segments
+// that were already safe, because on a full disk recording the fsync may need their space.
 func (s *Store) retireLog() error {
 	if s.log.Droppable(s.retention.safeIndex.Load()) {
 		if err := s.log.Retire(s.retention.safeIndex.Load()); err != nil {
@@ -46,7 +48,9 @@ func (s *Store) retireLog() error {
 		}
 	}
 	last := s.applied.Load().Index
-	if last == s.retention.lastApplied && s.log.Droppable(last) { // no write buffer fills by itself
+	// The store is idle, so its write buffer would never fill up. Seal the buffer, so that its entries are flushed and
+	// their segments can be deleted.
+	if last == s.retention.lastApplied && s.log.Droppable(last) {
 		s.seal()
 	}
 	s.retention.lastApplied = last
@@ -61,8 +65,8 @@ func (s *Store) retireLog() error {
 	return s.log.Retire(floor)
 }
 
-// Flush makes everything that is applied durable in Pebble, so that the log isn't needed for it even if the MANIFEST
-// breaks, and returns the index of the last entry of it.
+// Flush writes all applied entries to Pebble and records the MANIFEST's fsync, after which recovery no longer needs
+// these entries from the log. It returns the index of the last flushed entry.
 func (s *Store) Flush(ctx context.Context) (uint64, error) {
 	if err := s.flushAll(ctx); err != nil {
 		return s.flusher.position.Load().Index, err
@@ -71,7 +75,9 @@ func (s *Store) Flush(ctx context.Context) (uint64, error) {
 	return floor, s.recordManifestSync()
 }
 
-// recordManifestSync makes sure that the MANIFEST's last fsync is noted, as what the log is retired for must be.
+// recordManifestSync makes sure that the size of Pebble's MANIFEST at its last fsync is durably recorded. This must
+// precede the deletion of log segments, so that a later truncation of the MANIFEST is detected as corruption instead of
+// silently losing rows.
 func (s *Store) recordManifestSync() error {
 	err := s.lsm.manifest.CatchUp()
 	if err != nil && !errors.Is(err, diskfile.ErrNoSync) {

@@ -5,11 +5,12 @@ import (
 	"time"
 )
 
-// syncBytes of entries are fsynced at once, and not when SyncEvery is over: many short fsyncs hold up the
-// appends beside them less than a long one.
+// syncBytes is the amount of appended log data that triggers an fsync before Options.SyncEvery has passed. Many short
+// fsyncs delay concurrent appends less than one long fsync does.
 const syncBytes = 8 << 20
 
-// syncLoop keeps the promise of async durability, an fsync within a second, and watches the free space.
+// syncLoop fsyncs the log every Options.SyncEvery, which bounds the writes that a power failure can lose at the level
+// Async. It also fsyncs on request, and checks the free disk space.
 func (s *Store) syncLoop(ctx context.Context) {
 	tick := time.NewTicker(s.opts.SyncEvery)
 	defer tick.Stop()
@@ -33,7 +34,8 @@ func (s *Store) syncLoop(ctx context.Context) {
 	}
 }
 
-// syncLog fsyncs the log, and on a replica how much of it is shown, and reports whether that went well.
+// syncLog fsyncs the log and, on a replica, the recorded commit index. It returns false after a failure, which is
+// fatal.
 func (s *Store) syncLog() bool {
 	err := s.log.Sync()
 	if err == nil {
@@ -49,10 +51,10 @@ func (s *Store) syncLog() bool {
 	return true
 }
 
-// syncSoon has the log fsynced now.
+// syncSoon asks syncLoop to fsync the log now, and doesn't wait for the fsync.
 func (s *Store) syncSoon() { s.syncWake.notify() }
 
-// SyncLog fsyncs what the log holds. After ErrClosed nothing happened; any other error ends the process.
+// SyncLog fsyncs the log. It returns ErrClosed if the store is closed. After any other error the process must exit.
 func (s *Store) SyncLog() error {
 	if !s.life.addUser() {
 		return ErrClosed
@@ -61,13 +63,15 @@ func (s *Store) SyncLog() error {
 	return s.log.Sync()
 }
 
-// Settled returns once an entry is as durable as d says. It is the one place where replies wait for that: those of a run, of what was gathered
-// from many connections, of a client that others have served, and WAITAOF's. Index 0 is of no entry. Whoever comes while an fsync runs waits for
-// the next one with all others, and nobody else does: entries go on being appended and applied. After an error nobody knows, and the process ends.
+// Settled blocks until the log entry at index has reached durability level d. Index 0 stands for no entry. Every reply
+// that waits for durability waits here, including those of transactions, of batches from many connections, of forwarded
+// sessions, and of WAITAOF. Callers that arrive during an fsync share the next fsync, and entries continue to be
+// appended and applied in the meantime. A failed fsync leaves the outcome unknown and ends the process.
 //
-// On a group's primary it also returns no sooner than the node may answer at all (Keeper). After ErrMaybe that isn't so: another node may lead by now.
+// On the primary of a replication group, Settled also waits until the node is allowed to reply (see CommitWaiter). It
+// returns ErrMaybe if that can't be confirmed, because another node may be primary by now.
 //
-// It needs no lease: a store that closes has fsynced its log before.
+// The caller doesn't have to keep the store open, because Close fsyncs the log.
 func (s *Store) Settled(index uint64, d Durability) error {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) {

@@ -8,60 +8,62 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Databases is the number of numbered databases of a namespace.
+// Databases is the number of Redis databases in each namespace.
 const Databases = 16
 
 const (
-	// A namespace starts with few stripes, since most of many thousands are idle, and gets many once it
-	// has shown itself busy.
+	// A namespace starts with fewStripes lock stripes, because most of a node's thousands of namespaces are idle. It
+	// grows to manyStripes after busyTxCount transactions.
 	fewStripes  = 16
 	manyStripes = 1024
 	busyTxCount = 4096
 )
 
-// Namespace is the runtime of one tenant in one generation: its gate, its lock stripes, its keyspaces.
+// Namespace is the in-memory state of one tenant in a store: its locks, its keyspaces and their counters.
 type Namespace struct {
 	id                 uint64
 	store              *Store
-	gate               sync.RWMutex // exclusive: a command that needs the whole namespace
+	gate               sync.RWMutex // Held exclusively by a transaction that needs the whole namespace, and shared by all others.
 	stripes            []stripe
-	lastExclusiveWrite uint64        // for all keys, what a stripe has for its own; the gate guards it
-	lastWrite          atomic.Uint64 // the highest of what stripes have: for reads that name no keys
-	durabilityRaisedAt atomic.Uint64 // the last entry when the namespace began to promise more than its primary's disk
-	durability         atomic.Uint32 // the Durability of what its runs write
-	// durabilityPublished is promise, once floor is as high as that wants.
+	lastExclusiveWrite uint64        // Like stripe.lastWrite, but for writes that may have changed any key. Guarded by gate.
+	lastWrite          atomic.Uint64 // The last replicated write to any key. Reads that don't name their keys depend on it.
+	durabilityRaisedAt atomic.Uint64 // The last applied entry at the time the durability level rose to Replicated or above.
+	durability         atomic.Uint32 // The Durability of the namespace's writes.
+	// durabilityPublished equals durability once durabilityRaisedAt is up to date. The lock-free fast path of Promise
+	// checks it.
 	durabilityPublished atomic.Uint32
-	durabilityRevision  uint64 // revision of the view that promise is by; mu guards it
+	durabilityRevision  uint64 // The metadata revision that durability comes from. Guarded by mu.
 	txCount             atomic.Int32
-	scripts             atomic.Int32  // runs of them that have locks, or wait for some
-	applierWaiting      atomic.Int32  // a replica's applier waits for locks
-	heavySlots          chan struct{} // has a place for each heavy run
-	largeSlots          chan struct{} // has a place for each large run
-	hugeSlot            chan struct{} // has a place for the one huge run
-	purged              atomic.Bool   // by an entry that was applied; no run writes from then on
-	due                 dueTime       // of its keyspaces
+	scripts             atomic.Int32  // Number of script transactions that hold or wait for locks.
+	applierWaiting      atomic.Int32  // Nonzero while a replica's applier waits for locks here.
+	heavySlots          chan struct{} // Semaphore for transactions of at least heavyBytes.
+	largeSlots          chan struct{} // Semaphore for transactions that hold much memory: see tx_memory.go.
+	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
+	purged              atomic.Bool   // A purge entry was applied, so all further writes fail.
+	due                 dueTime       // The earliest due time of the namespace's keyspaces.
 	watches             watches
-	applierLocks        *namespaceLocks     // by a replica's applier; only that looks
-	derived             atomic.Pointer[any] // what was made of its functions; nil once one has changed
-	importing           atomic.Bool         // an import has it to itself
-	imports             map[string]Import   // by name; mu guards them
+	// The locks here for the entry that a replica is applying. Only the applier accesses it.
+	applierLocks *namespaceLocks
+	derived      atomic.Pointer[any] // The value cached by Tx.Derive. It is cleared when a function changes.
+	importing    atomic.Bool         // An import has locked the namespace against other writes.
+	imports      map[string]Import   // Running imports, by name. Guarded by mu.
 
-	lastFlushID atomic.Uint64 // the highest number of a flush that this process has seen
+	lastFlushID atomic.Uint64 // The highest FLUSHDB or FLUSHALL id that this process has seen: see newFlushID.
 
 	dbs [Databases]atomic.Pointer[keyspace]
-	mu  sync.Mutex // guards spaces and since
-	// spaces has every keyspace that was used or has counters, also dropped ones.
+	mu  sync.Mutex // Guards spaces, imports and durabilityRevision.
+	// spaces holds, by number, every keyspace that was used or has counters, including dropped keyspaces.
 	spaces map[uint64]*keyspace
 }
 
-// stripe is the lock of some of a namespace's keys.
+// stripe is the lock for all keys of a namespace that hash to it.
 type stripe struct {
 	sync.RWMutex
-	lastWrite uint64 // the last entry that has changed one of them and was promised to outlive the primary
+	lastWrite uint64 // The last log entry that changed one of these keys at the level Replicated or above.
 }
 
-// keyspace is what is known in memory about one numbered set of rows. Its counters change only where
-// entries are applied.
+// keyspace is the in-memory state of a numbered key range, which normally holds the rows of one database. Its counters
+// change only when log entries are applied.
 type keyspace struct {
 	ns              *Namespace
 	number          uint64
@@ -71,19 +73,20 @@ type keyspace struct {
 	expires         atomic.Int64
 	timed           atomic.Int64
 	garbage         atomic.Int64
-	removed         atomic.Int64 // bytes of rows that were removed since the keyspace was last compacted for that
+	removed         atomic.Int64 // Bytes deleted since compactEmptied last compacted the keyspace.
 	due             dueTime
-	expiryCursor    sweepCursor // of its expiry index
-	garbageCursor   sweepCursor // of its notes of dead collections
+	expiryCursor    sweepCursor // Where the sweeper resumes in the expiry index.
+	garbageCursor   sweepCursor // Where the sweeper resumes among the garbage markers.
 	dropped         atomic.Bool
-	detached        atomic.Pointer[detachment] // no database has it, and its rows stay until a time
-	detachedUntilMS atomic.Int64               // Unix milliseconds
-	dirty           bool                       // counters differ from the stored row; only the applier looks
-	sweepBatch      int                        // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
+	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
+	detachedUntilMS atomic.Int64               // When that retention ends, in Unix milliseconds.
+	dirty           bool                       // The counters changed since the last seal. Only the applier accesses it.
+	// Expired keys to delete per transaction, or 0 for sweepKeys. Only the sweeper accesses it.
+	sweepBatch int
 }
 
-// dueTime is the earliest time, in Unix milliseconds, at which the sweeper has something to do. It may ring
-// too early, never too late; the zero value rings at once.
+// dueTime is the earliest time, in Unix milliseconds, at which the sweeper has work to do. It may be too early but
+// never too late. The zero value is due at once.
 type dueTime struct{ atomic.Int64 }
 
 func (a *dueTime) lower(ms int64) {
@@ -94,16 +97,17 @@ func (a *dueTime) lower(ms int64) {
 	}
 }
 
-// scheduleSweep sets the alarms, inner before outer: the sweeper clears them the other way round.
+// scheduleSweep makes the sweeper visit the keyspace no later than ms, in Unix milliseconds. It lowers the due times
+// from the keyspace outwards. The sweeper resets them in the opposite order, so no request is lost.
 func (ks *keyspace) scheduleSweep(ms int64) {
 	ks.due.lower(ms)
 	ks.ns.due.lower(ms)
 	ks.ns.store.sweeper.due.lower(ms)
 }
 
-// Counters of a database or a namespace, exact as of the last applied entry. Keys counts expired rows
-// that are not yet swept, as Redis' DBSIZE does. Bytes sums keys and values, without overhead. Expires counts keys with an
-// expiry, Timed hashes with fields that run out.
+// Counters are the statistics of a database or a namespace, exact as of the last applied entry. Keys includes expired
+// keys that aren't deleted yet, as Redis' DBSIZE does. Bytes is the total size of keys and values, without overhead.
+// Expires counts the keys that have an expiry, and Timed counts the hashes that have fields with an expiry.
 type Counters struct {
 	Keys, Bytes, Expires, Timed int64
 }
@@ -112,7 +116,7 @@ func (c *Counters) merge(o Counters) {
 	c.Keys, c.Bytes, c.Expires, c.Timed = c.Keys+o.Keys, c.Bytes+o.Bytes, c.Expires+o.Expires, c.Timed+o.Timed
 }
 
-// Namespace returns the runtime of a namespace, making it at first use.
+// Namespace returns the in-memory state of a namespace, and creates it on first use.
 func (s *Store) Namespace(id uint64) *Namespace {
 	if n, ok := s.namespaces.Load(id); ok {
 		return n.(*Namespace)
@@ -123,12 +127,13 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	return got.(*Namespace)
 }
 
-// HashKey is what the executor passes in Run.Hashes for a key that a command names.
+// HashKey returns the hash that selects a key's lock stripe. Callers pass it in TxOptions.Hashes for each key that a
+// command names.
 func HashKey(db int, key []byte) uint64 {
 	return xxhash.Sum64(key) + uint64(db)*0x9e3779b97f4a7c15
 }
 
-// keyspace returns a keyspace by its number, making it if it isn't known.
+// keyspace returns the keyspace with the given number, and creates it on first use.
 func (n *Namespace) keyspace(number uint64) *keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -140,8 +145,8 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 	return ks
 }
 
-// database returns the keyspace that a database has now. Database i has keyspace i until a logged
-// mapping row gives it another.
+// database returns the keyspace that database i currently maps to. That is keyspace i, unless a sysMapping row says
+// otherwise.
 func (n *Namespace) database(i int) *keyspace {
 	if ks := n.dbs[i].Load(); ks != nil {
 		return ks
@@ -168,7 +173,7 @@ func (n *Namespace) DBCounters(i int) Counters {
 	return ks.counters()
 }
 
-// Counters returns the sum over the namespace's databases, with the bytes of its functions.
+// Counters returns the sum of the counters of the namespace's databases. Bytes also includes the size of its functions.
 func (n *Namespace) Counters() Counters {
 	var sum Counters
 	for i := range Databases {
@@ -178,7 +183,7 @@ func (n *Namespace) Counters() Counters {
 	return sum
 }
 
-// FunctionBytes returns what the namespace's functions count for.
+// FunctionBytes returns the stored size of the namespace's Redis functions.
 func (n *Namespace) FunctionBytes() int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -200,7 +205,8 @@ func (s *Store) NamespacesWithData() (ids []uint64) {
 	return ids
 }
 
-// Usage returns a namespace's counters; zero of one that has none. Unlike Namespace it makes nothing.
+// Usage returns a namespace's counters, or zero for an unknown namespace. Unlike Store.Namespace, it doesn't create the
+// namespace.
 func (s *Store) Usage(id uint64) Counters {
 	if n, ok := s.namespaces.Load(id); ok {
 		return n.(*Namespace).Counters()

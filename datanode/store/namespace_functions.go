@@ -1,12 +1,12 @@
 package store
 
-// functionsDB is the database that holds a namespace's functions, behind those with numbers. No command on keys reaches it: they name
-// databases below Databases, and FLUSHALL empties these. Its rows are those of strings, in a keyspace of their own, whose number is never given
-// to an emptied database. So they are replicated, saved, compared, checked and purged as all others are, and a program that knows nothing of
-// functions keeps them without showing them.
+// functionsDB is the number of the hidden database, and of the keyspace, that holds a namespace's Redis functions. No
+// key command can reach it, because commands, including FLUSHALL, only use databases below Databases. FLUSHDB never
+// assigns this keyspace number either. Functions are stored as ordinary string rows, so they are replicated, backed up,
+// verified and purged like all other rows, and an older release without functions preserves them without exposing them.
 //
-// A run that changes functions has the namespace for itself, and so has a replica's applier (apply_locks.go). Every other run therefore sees
-// the functions stay as they are until it ends, without any lock of its own.
+// A transaction that changes functions locks the whole namespace, and so does a replica's applier (apply_locks.go). All
+// other transactions can therefore read functions without taking a further lock.
 const functionsDB = Databases
 
 // txFunctions is a transaction's private view of the value that Derive caches.
@@ -15,10 +15,12 @@ type txFunctions struct {
 	derived any
 }
 
-// Functions returns the database that holds the namespace's functions. Only an exclusive run may change it.
+// Functions returns the hidden database that holds the namespace's functions. Only an exclusive transaction may change
+// it.
 func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
-// Derived returns what Derive was given last, nil if a function has changed since. It costs a call next to nothing to ask.
+// Derived returns the value that was last passed to Derive, or nil if a function has changed since then. It is cheap
+// enough to call for every command.
 func (tx *Tx) Derived() any {
 	switch {
 	case tx.functions.changed:
@@ -29,7 +31,8 @@ func (tx *Tx) Derived() any {
 	return tx.ns.Derived()
 }
 
-// Derived is what the transaction that begins next will probably find.
+// Derived returns the namespace's cached value (see Tx.Derive) without taking a lock. The result is only a hint,
+// because a function may change before the caller's next transaction begins.
 func (n *Namespace) Derived() any {
 	if v := n.derived.Load(); v != nil {
 		return *v
@@ -37,8 +40,9 @@ func (n *Namespace) Derived() any {
 	return nil
 }
 
-// Derive keeps what somebody has made of the namespace's functions as the run sees them, until one of them changes. What a run has made of
-// changes of its own is kept for that run alone until it commits.
+// Derive caches a value that the caller has computed from the namespace's functions, such as their compiled form, until
+// a function changes. If the transaction has itself changed a function, other transactions see the value only after the
+// commit.
 func (tx *Tx) Derive(v any) {
 	if tx.functions.changed {
 		tx.functions.derived = v
@@ -47,8 +51,9 @@ func (tx *Tx) Derive(v any) {
 	}
 }
 
-// publishDerived is called after a commit, which has cleared the namespace's derived value if it changed functions. The run still has the namespace to
-// itself, so what it derived after its last change is current.
+// publishDerived shares the transaction's private derived value after a commit that changed functions and thus cleared
+// the namespace's value. The transaction still holds the exclusive lock, so a value that it derived after its last
+// change is current.
 func (tx *Tx) publishDerived() {
 	if tx.functions.derived != nil {
 		v := tx.functions.derived
@@ -56,10 +61,10 @@ func (tx *Tx) publishDerived() {
 	}
 }
 
-// changesFunctions is called before a row of functions is put or deleted.
+// changesFunctions must be called before a row in the functions database is written or deleted.
 func (tx *Tx) changesFunctions() {
 	if !tx.opts.Exclusive {
-		panic("store: functions changed outside an exclusive run")
+		panic("store: functions changed outside an exclusive transaction")
 	}
 	tx.functions.changed, tx.functions.derived = true, nil
 }

@@ -8,16 +8,16 @@ import (
 	"strings"
 )
 
-// Import is how far a namespace has taken over the data of another server. It is written in the run that takes over the data, so that both are there
-// after a crash, or neither.
+// Import records the progress of importing another server's data into a namespace. It is written in the same
+// transaction as the imported data, so the two are consistent after a crash.
 type Import struct {
-	Name     string // 1 to ImportNameMax bytes; a namespace may take over from several servers at once
-	Position []byte // the importer's own word for it, up to ImportPositionMax bytes
-	// Held says that until the import has ended nothing but it changes the namespace, and no key goes since its time has run out.
+	Name     string // Name has 1 to ImportNameMax bytes. It tells concurrent imports from several servers apart.
+	Position []byte // Position is opaque to the store, and has up to ImportPositionMax bytes.
+	// Held locks the namespace until the import ends: only imports may write to it, and expired keys aren't deleted.
 	Held bool
 }
 
-// The bounds of an import's row.
+// Size limits of an Import's fields, in bytes, and constants of its encoding.
 const (
 	ImportNameMax     = 128
 	ImportPositionMax = 1 << 10
@@ -26,7 +26,7 @@ const (
 	importHeld    = 0x01
 )
 
-// An import's row is a version, flags, and the position.
+// An import's row holds a version byte, a flags byte, and the position.
 
 func (i *Import) encode() []byte {
 	flags := byte(0)
@@ -45,14 +45,15 @@ func decodeImport(name, value []byte) (Import, error) {
 
 func importRow(ns uint64, name string) []byte { return append(systemRow(sysImport, ns), name...) }
 
-// Imports returns the imports that are under way, by their names. An exclusive run sees them stay as they are.
+// Imports returns the namespace's running imports, sorted by name. They can't change while the caller has an exclusive
+// transaction.
 func (n *Namespace) Imports() []Import {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.SortedFunc(maps.Values(n.imports), func(a, b Import) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Held reports whether an import has the namespace to itself.
+// Held reports whether an import has locked the namespace against other writes.
 func (n *Namespace) Held() bool { return n.importing.Load() }
 
 func (n *Namespace) setImporting(held bool) (was bool) {
@@ -64,7 +65,7 @@ func (n *Namespace) setImporting(held bool) (was bool) {
 	return n.importing.Swap(held)
 }
 
-// Importing returns the ids of the namespaces that an import holds, ascending.
+// Importing returns the ids of the namespaces that an import has locked, in ascending order.
 func (s *Store) Importing() []uint64 {
 	var ids []uint64
 	for id := range s.importing.Range {
@@ -74,11 +75,14 @@ func (s *Store) Importing() []uint64 {
 	return ids
 }
 
-// Imports makes the run, an exclusive one, a part of an import: it may change a namespace that is held. In such a namespace the source says which keys
-// have run out, and it may have given a key more time in a write that is still to come. So with still nothing has run out for the run.
+// Imports marks an exclusive transaction as part of an import, which allows it to write to a namespace that an import
+// has locked.
+//
+// If still is true, expiry is suspended: the transaction treats no key as expired. During an import only the source
+// server can decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
 func (tx *Tx) Imports(still bool) {
 	if !tx.opts.Exclusive {
-		panic("store: an import outside an exclusive run")
+		panic("store: an import outside an exclusive transaction")
 	}
 	tx.isImport, tx.now = true, tx.clock
 	if still {
@@ -86,26 +90,27 @@ func (tx *Tx) Imports(still bool) {
 	}
 }
 
-// Still reports whether nothing has run out for the run.
+// Still reports whether expiry is suspended for the transaction: see Imports.
 func (tx *Tx) Still() bool { return tx.now != tx.clock }
 
-// noExpiryMS is a time at which nothing has run out, in Unix milliseconds. 0 stands for no time.
+// noExpiryMS is a time, in Unix milliseconds, that is so early that nothing has expired. It isn't 0, because 0 means
+// that no time is set.
 const noExpiryMS = 1
 
-// PutImport notes how far an import is, and EndImport that it is over.
+// PutImport records an import's progress.
 func (tx *Tx) PutImport(i Import) { tx.write(importRow(tx.ns.id, i.Name), i.encode()) }
 
-// EndImport removes an import's row.
+// EndImport deletes an import's progress row, which also ends its lock on the namespace.
 func (tx *Tx) EndImport(name string) { tx.remove(importRow(tx.ns.id, name)) }
 
-// observeImport keeps in memory what a row says.
+// observeImport updates the in-memory list of imports after an import's row was set or deleted.
 func (n *Namespace) observeImport(name, value []byte, set bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.imports, string(name))
 	if set {
 		i, err := decodeImport(name, value)
-		if err != nil { // Verify says so. Whatever it was, it held the namespace
+		if err != nil { // Verify reports the corrupt row. To be safe, assume that the import had locked the namespace.
 			i = Import{Name: string(name), Held: true}
 		}
 		if n.imports == nil {
@@ -118,7 +123,7 @@ func (n *Namespace) observeImport(name, value []byte, set bool) {
 		held = held || i.Held
 	}
 	if n.setImporting(held) && !held {
-		for _, ks := range n.spaces { // has keys that have run out meanwhile
+		for _, ks := range n.spaces { // Keys may have expired while the import suspended expiry.
 			ks.scheduleSweep(0)
 		}
 		n.store.sweeper.trigger()

@@ -5,12 +5,14 @@ import (
 	"time"
 )
 
-// scriptLockTimeout is how long a run waits for a lock beside scripts, which may keep theirs for a minute. Then it gives up, since a worker that serves
-// many waits with it, and its commands are planned anew: whoever plans knows the long scripts.
+// scriptLockTimeout is how long a transaction waits for a lock while a script runs in the namespace. A script may hold
+// its locks for a minute, and the waiting goroutine may serve many connections. So the transaction gives up, and the
+// executor, which knows about long-running scripts, schedules its commands again.
 const scriptLockTimeout = 5 * time.Millisecond
 
-// lock takes the gate and the stripes of hashes, which it sorts. Stripes are taken in ascending order, so that two runs never wait for each other. It
-// reports false, and has taken nothing, where the run would have to wait for a script, and isn't patient.
+// lock takes the namespace's gate and the stripes for r.Hashes, and replaces r.Hashes with the sorted stripe numbers.
+// It takes the stripes in ascending order to avoid deadlocks. If r.Patient isn't set and a wait exceeds
+// scriptLockTimeout while a script is running, lock returns false and holds no locks.
 func (n *Namespace) lock(r *TxOptions) bool {
 	if r.Script {
 		n.scripts.Add(1)
@@ -50,7 +52,7 @@ func (n *Namespace) tryLock(r *TxOptions) bool {
 	return true
 }
 
-// stripesOf turns hashes into the numbers of their stripes, ascending and each once, in the same memory.
+// stripesOf converts hashes in place to stripe numbers, sorted and without duplicates.
 func stripesOf(hashes []uint64, stripes int) []uint64 {
 	var set [manyStripes / 64]uint64
 	for _, h := range hashes {
@@ -66,8 +68,9 @@ func stripesOf(hashes []uint64, stripes int) []uint64 {
 	return hashes
 }
 
-// wait takes a lock that is taken. Beside scripts, a goroutine of its own waits for it, and gives it back if that is too late: a mutex can't be given
-// up.
+// wait blocks on a contended lock, and reports whether it got the lock. While a script is running, it gives up after
+// scriptLockTimeout unless r.Patient is set. Waiting for a mutex can't be canceled, so a helper goroutine does the
+// waiting, and unlocks again if it gets the lock too late.
 func (n *Namespace) wait(r *TxOptions, lock, unlock func()) bool {
 	r.beforeWait()
 	if r.Patient || n.scripts.Load() == 0 {
@@ -107,7 +110,7 @@ func (n *Namespace) unlock(r *TxOptions) {
 	}
 }
 
-// release gives back the gate, and the stripes that a run has.
+// release unlocks the given stripes and the shared lock on the gate.
 func (n *Namespace) release(r *TxOptions, stripes []uint64) {
 	for _, h := range stripes {
 		if r.Write {
@@ -119,10 +122,12 @@ func (n *Namespace) release(r *TxOptions, stripes []uint64) {
 	n.gate.RUnlock()
 }
 
-// growStripes gives the namespace many stripes. While a run is in it a later one does that: nobody is to wait for a long one because of it.
+// growStripes gives the namespace manyStripes stripes. If another transaction is running, it leaves the work to a later
+// call, because waiting for the gate would block all new transactions behind a long one.
 func (n *Namespace) growStripes() {
 	if !n.gate.TryLock() {
-		n.txCount.Store(busyTxCount - 1) // also if others have counted beyond that meanwhile
+		// Make the next transaction try again, even if others have raised the count further in the meantime.
+		n.txCount.Store(busyTxCount - 1)
 		return
 	}
 	if len(n.stripes) < manyStripes {
@@ -133,7 +138,7 @@ func (n *Namespace) growStripes() {
 	n.gate.Unlock()
 }
 
-// gateFree says that no run has the namespace for itself, or waits for that.
+// gateFree reports whether no transaction holds or waits for the namespace's exclusive lock.
 func (n *Namespace) gateFree() bool {
 	if !n.gate.TryRLock() {
 		return false

@@ -6,9 +6,9 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// forgetNamespace drops what is kept in memory of a purged namespace. Its runtime stays, so that a run that
-// was let in by an older view finds it purged instead of making a new one; such a run reads past the
-// caches, whose rows of it just grow old.
+// forgetNamespace clears the in-memory state of a purged namespace. The Namespace itself stays registered, so that a
+// transaction admitted under outdated cluster metadata finds it marked as purged instead of creating a new one. Such a
+// transaction bypasses the caches, so the namespace's cached rows can be left to age out.
 func (s *Store) forgetNamespace(id uint64) {
 	n := s.Namespace(id)
 	n.mu.Lock()
@@ -29,16 +29,17 @@ func (s *Store) forgetNamespace(id uint64) {
 	n.derived.Store(nil)
 }
 
-// purgedNow says whether the applier has forgotten the namespace: its counters must not come back.
+// purgedNow reports whether forgetNamespace has cleared the namespace. Its counters must then not be written to Pebble
+// again.
 func (n *Namespace) purgedNow() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return len(n.spaces) == 0
 }
 
-// PurgeNamespace deletes every row of a namespace, by a log entry that needs revision. The caller
-// has made sure that no session of it is left, and has not entered the store; a run that comes late finds
-// nothing and writes nothing.
+// PurgeNamespace permanently deletes all rows of a namespace, in one log entry. revision is the revision of the cluster
+// metadata that a replica needs before it applies the entry. The caller must have closed the namespace's sessions, and
+// must not be between Enter and Leave. A transaction that still starts afterwards finds no data and can't write.
 func (s *Store) PurgeNamespace(id, revision uint64) error {
 	in := s.Enter()
 	if in == nil {
@@ -64,14 +65,15 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	return tx.Commit(Local)
 }
 
-// Purged returns the namespaces whose rows are gone for good, sorted.
+// Purged returns the sorted ids of the namespaces whose purge is complete, including the flush and the compaction that
+// free their disk space.
 func (s *Store) Purged() []uint64 {
 	s.removed.mu.Lock()
 	defer s.removed.mu.Unlock()
 	return slices.Clone(s.removed.purged)
 }
 
-// WasPurged says whether the log has a purge of the namespace, flushed or not.
+// WasPurged reports whether a purge of the namespace has been applied, even if it isn't flushed yet.
 func (s *Store) WasPurged(id uint64) bool {
 	n, ok := s.namespaces.Load(id)
 	return ok && n.(*Namespace).purged.Load()

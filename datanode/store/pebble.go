@@ -11,19 +11,20 @@ import (
 )
 
 const (
-	// memTableBytes is next to nothing: rows come as tables, and Pebble's memtable stays empty.
+	// memTableBytes is tiny because Pebble's memtable stays empty: all rows are ingested as sstables.
 	memTableBytes   = 64 << 10
-	sublevelsMax    = 22 // of level 0; then write buffers wait for compactions
-	errorLogSeconds = 10 // seconds between two words about an error that goes on
+	sublevelsMax    = 22 // At this many L0 sublevels, flushes wait for compactions.
+	errorLogSeconds = 10 // Minimum time between two log messages about background errors.
 )
 
-const blockBytes = 16 << 10 // of tables
+const blockBytes = 16 << 10 // Block size of sstables.
 
-// pebbleFormat is the format of Pebble's files, as the first release writes them. Pebble raises a store to this number when it opens the store, and a full
-// sync sends the files to nodes of earlier programs. So a higher number is a migration, and must never come with an update of the library.
+// pebbleFormat is the format version of Pebble's files, unchanged since the first release. Pebble upgrades a store to
+// this version when it opens the store, and a full sync may send the files to nodes that run an older release. Raising
+// the number is therefore a migration, and must never happen as a side effect of updating the library.
 const pebbleFormat pebble.FormatMajorVersion = 24
 
-// pebbleState is how Pebble is opened, and what flushes need to write its files.
+// pebbleState holds the settings with which Pebble is opened, and the state that flushes need to write sstables for it.
 type pebbleState struct {
 	create  bool // Pebble's files don't exist yet.
 	offline bool // The store is only inspected, so Pebble must not compact.
@@ -41,38 +42,40 @@ type pebbleState struct {
 func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) }, yield: s.opts.Yield,
-		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() }, // a compaction of what is damaged, or into no directory
+		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
+		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() },
 	}
 }
 
 func (s *Store) openPebble(fs *logFirstFS) error {
-	notes, err := pebblecheck.ReadManifestSyncs(s.opts.FS, s.opts.Dir)
+	syncs, err := pebblecheck.ReadManifestSyncs(s.opts.FS, s.opts.Dir)
 	if err != nil {
 		return err
 	}
-	if err := pebblecheck.CheckManifest(fs, fs.dir, notes); err != nil {
+	if err := pebblecheck.CheckManifest(fs, fs.dir, syncs); err != nil {
 		return err
 	}
-	s.lsm.manifest, fs.manifest = notes, notes
+	s.lsm.manifest, fs.manifest = syncs, syncs
 	o := &pebble.Options{
-		FS:                          fs,
-		Comparer:                    comparer(),
-		Cache:                       s.opts.BlockCache,
-		DisableWAL:                  true,
-		ErrorIfNotExists:            !s.lsm.create, // else a lost marker would make it remove all rows
+		FS:         fs,
+		Comparer:   comparer(),
+		Cache:      s.opts.BlockCache,
+		DisableWAL: true,
+		// Otherwise, if its marker file were lost, Pebble would start an empty database and delete all sstables.
+		ErrorIfNotExists:            !s.lsm.create,
 		DisableAutomaticCompactions: s.lsm.offline,
 		FormatMajorVersion:          pebbleFormat,
 		MemTableSize:                memTableBytes,
 		L0CompactionThreshold:       8,
-		L0StopWritesThreshold:       math.MaxInt, // see awaitL0Room
+		L0StopWritesThreshold:       math.MaxInt, // Disabled, because awaitL0Room provides the backpressure.
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,
 		CompactionConcurrencyRange:  s.lsm.compactionConcurrency,
 		Logger:                      pebbleLogger{s.opts.Logger, fs.fatal},
 		BlockPropertyCollectors:     []func() pebble.BlockPropertyCollector{func() pebble.BlockPropertyCollector { return &yielder{yield: fs.yield} }},
 	}
-	// Rows of one collection have a prefix in common. Pebble would take all but the first for old versions that nobody reads, and keep
-	// their values apart.
+	// The sub rows of a collection share one key prefix. By default Pebble would treat all but the first as old MVCC
+	// versions that are rarely read, and store their values in separate blocks.
 	o.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
@@ -91,24 +94,26 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	}
 	s.db, s.lsm.fs = db, fs
 	s.lsm.tableOptions = o.MakeWriterOptions(0, db.TableFormat())
-	s.lsm.tableOptions.DisableValueBlocks = true // as by the span policy
+	s.lsm.tableOptions.DisableValueBlocks = true // This matches the span policy above.
 	s.lsm.opened.Store(true)
 	return nil
 }
 
-// backgroundError is told why a hand-over or a compaction has failed that is tried again.
+// backgroundError reports the failure of a flush or compaction that will be retried. It logs at most one message every
+// errorLogSeconds.
 func (s *Store) backgroundError(err error) {
 	s.lsm.replay.noteError(err)
 	if now, last := s.opts.Now().Unix(), s.lsm.lastErrorLog.Load(); now-last >= errorLogSeconds && s.lsm.lastErrorLog.CompareAndSwap(last, now) {
-		s.opts.Logger.Error("write tables; trying again", "err", err.Error())
+		s.opts.Logger.Error("flush or compaction failed; retrying", "err", err.Error())
 	}
 }
 
-// compactionConcurrency bounds Pebble's concurrent compactions: none while it opens, since Open waits for those
-// that it has begun, and a full sync or a restart would wait for a rewrite of level 0.
+// compactionConcurrency returns the range for Pebble's number of concurrent compactions. It allows none while Pebble is
+// opening: pebble.Open waits for the compactions that it starts, so a restart or a full sync would have to wait for a
+// rewrite of L0.
 func (p *pebbleState) compactionConcurrency() (low, high int) {
 	if !p.opened.Load() {
-		return 0, 1 // an upper bound of 0 makes Pebble divide by it
+		return 0, 1 // The upper bound can't be 0, because Pebble divides by it.
 	}
 	return 1, 2
 }

@@ -20,24 +20,24 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// bloomPolicy has 10 bits a key: about one read in a hundred of an absent key touches a block.
+// bloomPolicy uses 10 bits per key, so about 1% of the lookups of missing keys read a data block.
 const bloomPolicy = bloom.FilterPolicy(10)
 
-// logFirstFS fsyncs the log before any of Pebble's files is fsynced: no effect becomes durable in
-// Pebble before its entry is in the log. Otherwise a power cut could leave the store ahead of the log,
-// and indexes would be used twice.
+// logFirstFS is the filesystem that Pebble uses. It fsyncs the log before every fsync of a Pebble file, so that no
+// write becomes durable in Pebble before its log entry does. Otherwise a power failure could leave Pebble ahead of the
+// log, and log indexes would be reused for different entries.
 type logFirstFS struct {
 	vfs.FS
-	log   atomic.Pointer[replog.Log] // nil while the log of a snapshot is not made yet
+	log   atomic.Pointer[replog.Log] // Nil while OpenSnapshot hasn't created the log yet.
 	fatal func(error)
 	yield func()
 
-	dir      string                     // Pebble's; a checkpoint's files are in others
-	manifest *pebblecheck.ManifestSyncs // set before Pebble opens
-	// pause makes the next file wait for a moment: after a failed compaction Pebble tries again at once, and
-	// would burn a core while the disk is full.
+	dir      string                     // Pebble's directory. Checkpoints are written to other directories.
+	manifest *pebblecheck.ManifestSyncs // Set before Pebble is opened.
+	// pause delays the next Create. Pebble retries a failed compaction immediately, and would otherwise spin on a CPU
+	// core while the disk is full.
 	pause atomic.Bool
-	// permanentFailure says that what failed will fail again: the pause is then a long one.
+	// permanentFailure reports whether a retry is sure to fail again, in which case wait pauses for up to longPause.
 	permanentFailure func() bool
 }
 
@@ -46,7 +46,7 @@ const (
 	longPause  = 10 * time.Second
 )
 
-// wait is the pause after a failure. Its error is the context's.
+// wait sleeps before a failed flush or compaction is retried. It returns an error only if ctx is done.
 func (f *logFirstFS) wait(ctx context.Context) error {
 	for began := time.Now(); ; {
 		if !retry.Sleep(ctx, retryPause) {
@@ -58,7 +58,7 @@ func (f *logFirstFS) wait(ctx context.Context) error {
 	}
 }
 
-// Create is vfs.FS.
+// Create implements vfs.FS.
 func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.pause.Swap(false) {
 		_ = f.wait(context.Background())
@@ -73,20 +73,21 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	return f.wrap(file, err)
 }
 
-// Remove is vfs.FS.
+// Remove implements vfs.FS.
 func (f *logFirstFS) Remove(name string) error {
 	if err := f.beforeMarker(name); err != nil {
 		return err
 	}
 	err := f.FS.Remove(name)
-	if isNewTable(name) && oserror.IsNotExist(err) { // Link has moved it
+	if isNewTable(name) && oserror.IsNotExist(err) { // Link has already renamed the file.
 		return nil
 	}
 	return err
 }
 
-// Link is vfs.FS. Pebble takes a table in by a link, and removes the old name then. A rename does both, also on a filesystem without hard links. (And the link of
-// Pebble's filesystem in memory deadlocks with a power cut of the tests.)
+// Link implements vfs.FS. Pebble ingests an sstable by linking it and then removing the old name. A rename does both,
+// and also works on filesystems without hard links. In addition, Link in Pebble's in-memory filesystem can deadlock
+// with the simulated power failures in the tests.
 func (f *logFirstFS) Link(oldname, newname string) error {
 	if isNewTable(oldname) {
 		return f.Rename(oldname, newname)
@@ -94,9 +95,9 @@ func (f *logFirstFS) Link(oldname, newname string) error {
 	return f.FS.Link(oldname, newname)
 }
 
-// beforeMarker fsyncs the directory before a marker file comes or goes. Pebble makes a MANIFEST and the
-// marker that names it, and removes the old marker, before one fsync of their directory: it trusts the
-// filesystem to keep that order over a power cut, which POSIX doesn't promise.
+// beforeMarker fsyncs the directory before one of Pebble's marker files is created or removed. Pebble creates a
+// MANIFEST, creates the marker that names it, and removes the old marker, all before a single fsync of the directory.
+// That relies on the filesystem preserving their order across a power failure, which POSIX doesn't guarantee.
 func (f *logFirstFS) beforeMarker(name string) error {
 	if !strings.HasPrefix(f.PathBase(name), "marker.") {
 		return nil
@@ -108,13 +109,14 @@ func (f *logFirstFS) beforeMarker(name string) error {
 	return errors.Join(dir.Sync(), dir.Close())
 }
 
-// OpenDir is vfs.FS. Pebble makes a file known by the fsync of its directory, and would try again when that
-// has failed.
+// OpenDir implements vfs.FS. Directories are wrapped too, because a directory's fsync is what makes a new file durable.
+// Its failure must be fatal, whereas Pebble would retry it.
 func (f *logFirstFS) OpenDir(name string) (vfs.File, error) {
 	return f.wrap(f.FS.OpenDir(name))
 }
 
-// Open is vfs.FS. Pebble opens a table anew to read on and on in it, as a compaction does, or a command's long walk.
+// Open implements vfs.FS. Pebble reopens an sstable with SequentialReadsOption for long sequential reads, such as a
+// compaction or a command's long scan. These reads yield the CPU regularly.
 func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name, opts...)
 	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
@@ -123,17 +125,17 @@ func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	return &yieldingReader{File: file, yield: f.yield}, nil
 }
 
-// OpenReadWrite is vfs.FS.
+// OpenReadWrite implements vfs.FS.
 func (f *logFirstFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return f.wrap(f.FS.OpenReadWrite(name, c, opts...))
 }
 
-// ReuseForWrite is vfs.FS.
+// ReuseForWrite implements vfs.FS.
 func (f *logFirstFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return f.wrap(f.FS.ReuseForWrite(oldname, newname, c))
 }
 
-// Unwrap is vfs.FS.
+// Unwrap implements vfs.FS.
 func (f *logFirstFS) Unwrap() vfs.FS { return f.FS }
 
 func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
@@ -143,7 +145,8 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &logFirstFile{File: file, fs: f}, nil
 }
 
-// newLogFirstFS ends the process when an fsync fails, since nobody can say then what the disk holds.
+// logFirst fsyncs the log and then calls sync. A failure of either is fatal, because the contents of the disk are
+// unknown after a failed fsync.
 func (f *logFirstFS) logFirst(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
 		if err = l.Sync(); err == nil {
@@ -159,40 +162,42 @@ func (f *logFirstFS) logFirst(sync func() error) (err error) {
 	return err
 }
 
-// logFirstFile leaves SyncTo alone: it only spreads the writing of an sstable, and rows of an sstable
-// are durable once it is named by a MANIFEST, whose fsync comes here.
+// logFirstFile is a file whose Sync and SyncData fsync the log first. SyncTo needs no such treatment, because it only
+// starts the write-back of an sstable. An sstable's rows count as durable only once the MANIFEST lists it, and the
+// MANIFEST's fsync does fsync the log first.
 type logFirstFile struct {
 	vfs.File
 	fs *logFirstFS
 }
 
-// Write is vfs.File. Hand-overs and compactions write block after block, and let go of the processor after each.
+// Write implements vfs.File. It yields the CPU after each write, so that flushes and compactions don't delay clients.
 func (f *logFirstFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.fs.yield()
 	return n, err
 }
 
-// Sync is vfs.File.
+// Sync implements vfs.File.
 func (f *logFirstFile) Sync() error { return f.fs.logFirst(f.File.Sync) }
 
-// SyncData is vfs.File.
+// SyncData implements vfs.File.
 func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) }
 
-// yieldBytes of a table are written between two calls of Options.Yield.
+// yieldBytes is the number of sstable bytes that are built between two calls of Options.Yield.
 const yieldBytes = 64 << 10
 
-// yieldReads blocks are read between two calls of Options.Yield.
+// yieldReads is the number of sequential block reads between two calls of Options.Yield.
 const yieldReads = 16
 
-// yieldingReader lets go of the processor after every few blocks. A compaction of removed rows writes nothing for many milliseconds.
+// yieldingReader yields the CPU after every yieldReads reads. Yielding on writes isn't enough, because a compaction of
+// deleted rows may write nothing for many milliseconds.
 type yieldingReader struct {
 	vfs.File
 	yield func()
 	reads atomic.Uint32
 }
 
-// ReadAt is vfs.File.
+// ReadAt implements vfs.File.
 func (f *yieldingReader) ReadAt(p []byte, offset int64) (int, error) {
 	if f.reads.Add(1)%yieldReads == 0 {
 		f.yield()
@@ -200,14 +205,15 @@ func (f *yieldingReader) ReadAt(p []byte, offset int64) (int, error) {
 	return f.File.ReadAt(p, offset)
 }
 
-// yielder has hand-overs and compactions let go of the processor after every few blocks that they have filled; another goroutine writes
-// them. They are many milliseconds of work between two waits. It collects nothing.
+// yielder is a block property collector that collects nothing. It is only a hook that makes flushes and compactions
+// yield the CPU after every few blocks that they fill. They would otherwise run for many milliseconds without a pause,
+// because another goroutine does their file writes.
 type yielder struct {
 	yield  func()
 	blocks int
 }
 
-// Name is pebble.BlockPropertyCollector, as are the others.
+// Name implements pebble.BlockPropertyCollector, as do the methods below.
 func (*yielder) Name() string { return "atoll.yielder" }
 
 // AddPointKey does nothing.
@@ -219,10 +225,10 @@ func (*yielder) AddRangeKeys(sstable.Span) error { return nil }
 // AddCollectedWithSuffixReplacement is never called: keys have no suffixes.
 func (*yielder) AddCollectedWithSuffixReplacement(_, _, _ []byte) error { return errors.ErrUnsupported }
 
-// SupportsSuffixReplacement says no.
+// SupportsSuffixReplacement returns false.
 func (*yielder) SupportsSuffixReplacement() bool { return false }
 
-// FinishDataBlock lets go of the processor.
+// FinishDataBlock yields the CPU once per yieldBytes of blocks.
 func (y *yielder) FinishDataBlock(buf []byte) ([]byte, error) {
 	if y.blocks++; y.blocks%(yieldBytes/blockBytes) == 0 {
 		y.yield()
@@ -239,13 +245,14 @@ func (*yielder) FinishIndexBlock(buf []byte) ([]byte, error) { return buf, nil }
 // FinishTable adds nothing.
 func (*yielder) FinishTable(buf []byte) ([]byte, error) { return buf, nil }
 
-// pebbleLogger hands Pebble's words to slog. Pebble says Fatalf where it can't go on.
+// pebbleLogger forwards Pebble's log messages to slog. Pebble calls Fatalf when it can't continue, so Fatalf ends the
+// process through fatal.
 type pebbleLogger struct {
 	log   *slog.Logger
 	fatal func(error)
 }
 
-// Infof is pebble.Logger.
+// Infof implements pebble.Logger.
 func (l pebbleLogger) Infof(format string, args ...any) {
 	if !l.log.Enabled(context.Background(), slog.LevelDebug) {
 		return
@@ -253,35 +260,36 @@ func (l pebbleLogger) Infof(format string, args ...any) {
 	l.log.Debug(fmt.Sprintf(format, args...), "from", "pebble")
 }
 
-// Errorf is pebble.Logger.
+// Errorf implements pebble.Logger.
 func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error(fmt.Sprintf(format, args...), "from", "pebble")
 }
 
-// Fatalf is pebble.Logger.
+// Fatalf implements pebble.Logger.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	l.fatal(fmt.Errorf("pebble: "+format, args...))
 }
 
 var _ pebble.Logger = pebbleLogger{}
 
-// manifestFile is the MANIFEST being written. Pebble holds a lock while it writes or fsyncs it.
+// manifestFile is the MANIFEST that Pebble is writing. It records the file's size after each fsync. It needs no lock,
+// because Pebble serializes the writes and fsyncs of the MANIFEST.
 type manifestFile struct {
 	logFirstFile
 	number, size uint64
 }
 
-// Write is vfs.File.
+// Write implements vfs.File.
 func (f *manifestFile) Write(b []byte) (int, error) {
 	n, err := f.File.Write(b)
 	f.size += uint64(n)
 	return n, err
 }
 
-// Sync is vfs.File.
+// Sync implements vfs.File.
 func (f *manifestFile) Sync() error { return f.syncAndRecord(f.File.Sync) }
 
-// SyncData is vfs.File.
+// SyncData implements vfs.File.
 func (f *manifestFile) SyncData() error { return f.syncAndRecord(f.File.SyncData) }
 
 func (f *manifestFile) syncAndRecord(sync func() error) error {

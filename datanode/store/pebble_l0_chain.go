@@ -9,29 +9,35 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Pebble compacts level 0 when one key lies in several of its tables, or when there are hundreds of tables. Where keys grow with the time, the table of each write
-// buffer overlaps only that of the buffer before. These stairs have a sublevel for each step, every read looks at all sublevels, and Pebble sees no reason to
-// compact them. So nobody may wait for Pebble because of the sublevels alone, and the store has stairs compacted itself.
+// Pebble compacts L0 when a single key lies in several L0 sstables, or when L0 has hundreds of sstables. If keys
+// increase over time, the sstable of each flush overlaps only that of the previous flush. Such a chain has one sublevel
+// per sstable, which slows every read, but it meets neither of Pebble's conditions. So flushes must not wait for Pebble
+// because of the number of sublevels alone, and the store requests the compaction of these chains itself.
 
 const (
-	// chainSublevelsMax sublevels that Pebble leaves alone are compacted.
+	// chainSublevelsMax is the number of L0 sublevels at which the store requests a compaction if Pebble doesn't start
+	// one.
 	chainSublevelsMax = sublevelsMax / 2
-	// From compactionCertainFill on Pebble compacts level 0, or first a level below. It holds each level's fill against that of the next, which may rest at up to 1.11.
+	// compactionCertainFill is the L0 fill factor at which Pebble is sure to compact L0, or first a lower level. Pebble
+	// compares each level's fill factor with that of the next level, which can stay as high as 1.11 without being
+	// compacted.
 	compactionCertainFill = 1.25
 )
 
-// willCompact reports whether Pebble compacts now, or is sure to begin.
+// willCompact reports whether Pebble is running a compaction or is sure to start one.
 func willCompact(m *pebble.Metrics) bool {
 	return m.Compact.NumInProgress > 0 || m.Levels[0].FillFactor >= compactionCertainFill
 }
 
-// l0Full reports whether level 0 has no room, and Pebble may yet make some.
+// l0Full reports whether flushes should wait, because L0 has too many sublevels and Pebble's compactions may reduce
+// them.
 func l0Full(m *pebble.Metrics) bool {
 	return m.Levels[0].Sublevels >= sublevelsMax && willCompact(m)
 }
 
-// compactL0Chain compacts the longest stairs of level 0, if there are many sublevels and Pebble rests. On a disk that may have no room for a copy of the level
-// they stay: they only slow reads, and a full disk ends writing.
+// compactL0Chain compacts the longest chain of overlapping L0 sstables if L0 has many sublevels and Pebble is idle. It
+// does nothing if the disk may lack room for a copy of L0, because a chain only slows reads, whereas a full disk stops
+// writes.
 func (s *Store) compactL0Chain(ctx context.Context) error {
 	m := s.db.Metrics()
 	if m.Levels[0].Sublevels < chainSublevelsMax || willCompact(m) || s.Damaged() != nil {
@@ -44,7 +50,8 @@ func (s *Store) compactL0Chain(ctx context.Context) error {
 	if err != nil || len(levels[0]) == 0 {
 		return err
 	}
-	// Pebble takes all tables of level 0 that overlap each other, and what lies under them in the next level. Further down it goes on only with the table that has
+	// Compacting a single key is enough: Pebble extends the compaction to all L0 sstables that overlap each other, and
+	// to the sstables under them in the next level. In lower levels it continues only with the sstable that contains
 	// the key.
 	key := longestL0Chain(levels[0])
 	if err := s.db.Compact(ctx, key, append(slices.Clip(key), 0), false); err != nil {
@@ -53,7 +60,8 @@ func (s *Store) compactL0Chain(ctx context.Context) error {
 	return nil
 }
 
-// longestL0Chain returns the first key of the largest group of tables in which each overlaps an earlier one. It sorts the tables.
+// longestL0Chain returns the first key of the largest group of sstables in which each overlaps an earlier one. It sorts
+// tables in place.
 func longestL0Chain(tables []pebble.SSTableInfo) (first []byte) {
 	slices.SortFunc(tables, func(a, b pebble.SSTableInfo) int { return bytes.Compare(a.Smallest.UserKey, b.Smallest.UserKey) })
 	var end []byte

@@ -9,26 +9,27 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// ChecksumSnapshot is every row as it was at one entry. Entries carry rows, and not commands: so at the same entry two nodes have the same rows, byte for
-// byte, expiry and versions among them. Only the node's own position and counters are stored at other moments; Look leaves them out.
+// ChecksumSnapshot is a snapshot of all rows at one log entry, used to compare the replicas of a group. Entries carry
+// rows rather than commands, so at the same entry all nodes have byte-identical rows, including expiry times and
+// versions. The position row and the counter rows are left out, because each node writes them at its own flushes.
 type ChecksumSnapshot struct {
 	Index    uint64
-	Counters Counters // of the namespace that was asked for
+	Counters Counters // Counters of the namespace that was passed to Look.
 
 	store    *Store
 	snapshot *snapshot
 }
 
-// Digest stands for the rows of a range.
+// Digest is the checksum of a range of rows.
 type Digest struct {
 	Sum   uint64
 	Rows  uint64
-	First []byte // row of the range
-	To    []byte // where what is behind it begins; empty: there is nothing
+	First []byte // Key of the first row in the range.
+	To    []byte // Key at which the next range begins, or empty if this is the last range.
 }
 
-// checksumKeyMax bounds what is said of a row's key. Where a range ends at a longer one, the next begins behind all that begin alike: these rows
-// are left out.
+// checksumKeyMax limits the length of the keys in a Digest. If the next range would begin at a longer key, it begins
+// after all keys that share that key's first checksumKeyMax bytes, and those rows aren't compared.
 const checksumKeyMax = 4096
 
 func nextRangeStart(key []byte) []byte {
@@ -38,15 +39,17 @@ func nextRangeStart(key []byte) []byte {
 	return bytes.Clone(key)
 }
 
-// checksumSpans are the keys that Look has: mappings, and what was dropped, purged and is imported; then all of the namespaces.
+// checksumSpans are the key ranges that digests cover: the system rows for database mappings, the system rows for
+// dropped keyspaces, purges and imports, and the rows of all namespaces.
 var checksumSpans = [...]span{
 	{[]byte{0, sysMapping}, []byte{0, sysMapping + 1}},
 	{[]byte{0, sysDropped}, []byte{0, sysImport + 1}},
 	{[]byte{1}, []byte{0xff}},
 }
 
-// Look returns the rows at the last entry that is shown, unless at refuses that one's index. No entry is applied meanwhile, so at must be short.
-// Close must follow soon: what a look holds can't be given back. It returns nil once the store is closed, and if at has refused.
+// Look takes a snapshot at the last applied entry, provided that at returns true for that entry's index. No entry can
+// be applied while at runs, so it must be quick. Look returns nil if at returns false or the store is closed. The
+// caller should close the snapshot soon, because it pins write buffers and sstables.
 func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
 	if !s.life.addUser() {
 		return nil, nil
@@ -61,7 +64,7 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSna
 	v, err := s.openSnapshot()
 	if err != nil {
 		s.life.users.Done()
-		return nil, fmt.Errorf("look at rows: %w", err)
+		return nil, fmt.Errorf("open a snapshot for checksums: %w", err)
 	}
 	l.snapshot = v
 	if namespace != 0 {
@@ -70,14 +73,16 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSna
 	return l, nil
 }
 
-// Close lets go of the rows.
+// Close releases the snapshot.
 func (l *ChecksumSnapshot) Close() {
 	l.snapshot.close()
 	l.store.life.users.Done()
 }
 
-// Digest reads the rows from a key on, which is empty at first: so many, or bytes of them, whichever ends sooner. Two nodes that have the same
-// rows stop at the same one. An error is damage, or the context's end.
+// Digest computes the checksum of the range that begins at the key from. Pass an empty key for the first range, and the
+// previous Digest's To after that. The range ends after the given number of rows or after size bytes, whichever comes
+// first, so two nodes with the same rows end it at the same key. An error is either a failed read or the context's
+// error.
 func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size uint64) (d Digest, err error) {
 	sum := xxhash.New()
 	var lengths [16]byte
@@ -116,7 +121,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 			}
 			binary.LittleEndian.PutUint64(lengths[:], uint64(len(r.Key)))
 			binary.LittleEndian.PutUint64(lengths[8:], uint64(len(r.Value)))
-			_, _ = sum.Write(lengths[:]) // which never fails
+			_, _ = sum.Write(lengths[:]) // Writing to a hash never fails.
 			_, _ = sum.Write(r.Key)
 			_, _ = sum.Write(r.Value)
 			d.Rows++
@@ -131,7 +136,8 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 	return d, nil
 }
 
-// DescribeRow says in words where a row is, for an operator: its namespace, and the start of its key.
+// DescribeRow returns the namespace of a row key, and a description for operators that includes the start of the Redis
+// key.
 func DescribeRow(row []byte) (namespace uint64, text string) {
 	k, ok := parseRowKey(row)
 	switch {

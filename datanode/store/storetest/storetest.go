@@ -1,4 +1,4 @@
-// Package storetest makes stores for tests: in memory, small, and primary from the start.
+// Package storetest creates small stores for tests. By default they are in memory, and they start as primaries.
 package storetest
 
 import (
@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Options are small limits on fs, with the real clock. The block cache ends with the test.
+// Options returns options for a store in dir on fs, with small limits and the real clock. The block cache is released
+// when the test ends.
 func Options(tb testing.TB, fs vfs.FS, dir string) store.Options {
 	cache := pebble.NewCache(8 << 20)
 	tb.Cleanup(cache.Unref)
@@ -25,13 +26,13 @@ func Options(tb testing.TB, fs vfs.FS, dir string) store.Options {
 	}
 }
 
-// Open returns an empty store in memory, in epoch 1, closed when the test ends.
+// Open returns an empty in-memory store that is the primary in epoch 1. The store is closed when the test ends.
 func Open(tb testing.TB) *store.Store {
 	tb.Helper()
 	return OpenWith(tb, Options(tb, vfs.NewMem(), "data"))
 }
 
-// OpenWith is Open with options of the caller's.
+// OpenWith is like Open, but uses the given options.
 func OpenWith(tb testing.TB, o store.Options) *store.Store {
 	tb.Helper()
 	s, err := store.Create(o, replog.Start{})
@@ -49,7 +50,7 @@ func OpenWith(tb testing.TB, o store.Options) *store.Store {
 	return s
 }
 
-// IsTable reports whether a path is that of a table: one of Pebble's, or one that a write buffer is written to.
+// IsTable reports whether path names an sstable, including the temporary sstables that a flush writes.
 func IsTable(path string) bool {
 	return strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".dbtmp")
 }
