@@ -16,9 +16,9 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// The bounds of what is kept of past changes.
+// The limits of the audit log.
 const (
-	// AuditMax bounds the records: the oldest goes out.
+	// AuditMax is the number of audit records that are retained. Beyond it, the oldest record is dropped.
 	AuditMax = 10_000
 	// AuditChangesMax bounds the changes that one record lists.
 	AuditChangesMax = 64
@@ -26,13 +26,13 @@ const (
 	auditTextMax = 1024
 )
 
-// touched is one record of the state that a command has changed, as it was before it, and is after it.
+// touched holds the old and the new version of a state record that a command has changed.
 type touched struct {
 	record, id    string
-	before, after protoreflect.Message // nil: not there
+	before, after protoreflect.Message // nil if the record doesn't exist
 }
 
-// note remembers what a command does to a record.
+// note records a command's change to a state record for the audit log. Repeated changes to one record are merged.
 func (t *txn) note(record, id string, before, after proto.Message) {
 	key := [2]string{record, id}
 	if at, ok := t.noted[key]; ok {
@@ -46,7 +46,7 @@ func (t *txn) note(record, id string, before, after proto.Message) {
 	t.touched = append(t.touched, touched{record, id, reflected(before), reflected(after)})
 }
 
-// reflected returns a message's fields; nil for a typed nil, too.
+// reflected returns the reflection view of m, or nil if m is nil or a typed nil pointer.
 func reflected(m proto.Message) protoreflect.Message {
 	if m == nil || !m.ProtoReflect().IsValid() {
 		return nil
@@ -54,8 +54,8 @@ func reflected(m proto.Message) protoreflect.Message {
 	return m.ProtoReflect()
 }
 
-// audit adds the record of the command that was applied, dropping the oldest of a full table, and returns the table's
-// size.
+// audit appends the audit record of the applied command, and drops the oldest record if the table is full. n is the
+// table's size before the call; the result is its new size.
 func (t *txn) audit(n int, p *Proposal) int {
 	r := &audit.Record{
 		Revision: t.index, At: time.UnixMilli(p.TimeMs).UTC(), Actor: p.Actor, Source: p.Source, Action: actionOf(p.Command),
@@ -76,7 +76,7 @@ func (t *txn) audit(n int, p *Proposal) int {
 		}
 	}
 	if last, err := t.txn.Last(tableAudit, indexID); err != nil {
-		panic(err) // a table that the schema lacks
+		panic(err) // only if the schema lacks the table
 	} else if last, ok := last.(*audit.Record); ok {
 		r.Previous = last.Hash
 	}
@@ -92,7 +92,8 @@ func (t *txn) audit(n int, p *Proposal) int {
 	return n
 }
 
-// actionOf returns what the audit calls a command: its name in lower-case words, as create-namespace for CreateNamespace, unless it has another one.
+// actionOf returns a command's name in the audit log. That is the result of its action method if it has one, and
+// otherwise its type name in lower case with hyphens, such as create-namespace.
 func actionOf(c Command) string {
 	if named, ok := c.(interface{ action() string }); ok {
 		return named.action()
@@ -107,9 +108,11 @@ func actionOf(c Command) string {
 	return b.String()
 }
 
-// compare calls changed for each field that differs between two messages of one type, either of which may be nil, in the
-// order of their numbers; those of a message inside have its name before theirs. Fields of bytes hold secrets
-// and their hashes, and are never shown. What follows from the change itself isn't either, and a redundant field only if all is asked for.
+// compare calls changed for each field that differs between two messages of the same type, in declaration order. Either
+// message may be nil. Fields of nested messages get dotted names.
+//
+// Bytes fields hold secrets and their hashes, so they are never reported. Neither are modified_revision and
+// modified_ms, which every change updates. Redundant fields (see isRedundantField) are reported only if all is set.
 func compare(prefix string, before, after protoreflect.Message, all bool, changed func(field, before, after string)) {
 	either := after
 	if either == nil {
@@ -136,8 +139,9 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 	}
 }
 
-// isRedundantField reports whether a field of a group's record repeats in other words what stands beside the record, or is a name that says nothing to people: of a disk,
-// or of a boot. One of these may be all that a change has changed.
+// isRedundantField reports whether a field of a GroupRecord adds nothing for a human reader, because it duplicates a
+// field of the enclosing Group or is an opaque incarnation or boot id. The audit log lists such fields only when no
+// other field has changed.
 func isRedundantField(f protoreflect.FieldDescriptor) bool {
 	switch f.Parent().Name() {
 	case "GroupRecord":
@@ -155,15 +159,16 @@ func inside(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect
 	return m.Get(f).Message()
 }
 
-// text writes a field's value, empty if it isn't there.
+// text formats a field's value for the audit log. It returns "" if the field is not set.
 func text(m protoreflect.Message, f protoreflect.FieldDescriptor, all bool) string {
-	if m == nil || !m.Has(f) && f.FullName() != "atoll.v1.GroupRecord.failover" { // whose first value means something
+	if m == nil || !m.Has(f) && f.FullName() != "atoll.v1.GroupRecord.failover" { // this enum's zero value is meaningful
 		return ""
 	}
 	if !f.IsList() {
 		return cut(scalar(f, m.Get(f)))
 	}
-	// The whole list counts, though cut may shorten it, and no two lists are the same text: else a change could go unseen.
+	// Format the whole list and escape the separators, so that different lists never give the same text. Otherwise
+	// compare could miss a change.
 	plain := strings.NewReplacer(`\`, `\\`, " ", `\ `, "=", `\=`)
 	var b strings.Builder
 	for i, list := 0, m.Get(f).List(); i < list.Len(); i++ {
@@ -183,7 +188,7 @@ func text(m protoreflect.Message, f protoreflect.FieldDescriptor, all bool) stri
 	return cut(b.String())
 }
 
-// cut shortens a long text, whose place the hash of the whole takes.
+// cut truncates a text longer than auditTextMax and appends the length and digest of the full text.
 func cut(s string) string {
 	if len(s) <= auditTextMax {
 		return s
@@ -193,7 +198,7 @@ func cut(s string) string {
 }
 
 func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
-	if f.Parent().Name() == "GroupNode" { // which is shown in a list, where true alone would say nothing
+	if f.Parent().Name() == "GroupNode" { // its flags appear in a list, so print the name instead of "true"
 		return string(f.Name())
 	}
 	if f.Kind() == protoreflect.EnumKind {
@@ -205,12 +210,12 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 	return v.String()
 }
 
-// Audit iterates over the records of changes above a revision, the oldest first. The last 10,000 are kept.
+// Audit iterates over the audit records with revisions above after, oldest first. The last AuditMax are retained.
 func (r reader) Audit(after uint64) iter.Seq[*audit.Record] {
 	return func(yield func(*audit.Record) bool) {
 		rows, err := r.txn.LowerBound(tableAudit, indexID, idKey(after+1))
 		if err != nil {
-			panic(err) // a table that the schema lacks
+			panic(err) // only if the schema lacks the table
 		}
 		for obj := rows.Next(); obj != nil; obj = rows.Next() {
 			if record, ok := obj.(*audit.Record); ok && !yield(record) {
@@ -220,7 +225,7 @@ func (r reader) Audit(after uint64) iter.Seq[*audit.Record] {
 	}
 }
 
-// auditRow is a record in a snapshot. Its hash is computed anew, and compared.
+// auditRow encodes an audit record in a snapshot. Decoding recomputes and verifies the record's hash.
 type auditRow struct{ *audit.Record }
 
 func (r auditRow) fields(f *fields) {

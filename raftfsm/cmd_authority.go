@@ -10,13 +10,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// BeginAuthority gives the cluster the authority that takes the present one's place: from here on it signs, and
-// both are trusted until FinishAuthority.
+// BeginAuthority starts the rotation of the cluster's certificate authority. From then on the new authority signs
+// certificates, and both authorities are trusted until FinishAuthority.
 type BeginAuthority struct {
 	Cert        []byte // DER
 	Key         []byte // PKCS #8
-	Endorsement []byte // of Cert, by the present authority
-	OfSHA256    []byte // of the present authority's certificate, which made the endorsement: compare and set
+	Endorsement []byte // the current authority's endorsement of Cert
+	OfSHA256    []byte // compare-and-set: SHA-256 of the certificate of the endorsing authority
 }
 
 func (c *BeginAuthority) fields(f *fields) {
@@ -53,7 +53,8 @@ func (c *BeginAuthority) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// ProveAuthority records that a node has shown a certificate of an authority, with the key that it is enrolled with.
+// ProveAuthority records that a node has presented a certificate for its enrolled key that the signing authority
+// issued.
 type ProveAuthority struct {
 	NodeID          string
 	KeySHA256       []byte
@@ -73,7 +74,7 @@ func (c *ProveAuthority) apply(t *txn) (Result, *Error) {
 		return Result{}, noAuthority()
 	case len(k.GetRoles()) == 0 || !bytes.Equal(k.KeySha256, c.KeySHA256):
 		return Result{}, refuse(CodePrecondition, "node_id", "node %q is not enrolled with this key", c.NodeID)
-	case !bytes.Equal(c.AuthoritySHA256, sumOf(Signer(a))): // an older one is nothing to wait for
+	case !bytes.Equal(c.AuthoritySHA256, sumOf(Signer(a))): // a rotation only waits for the newest authority
 		return Result{}, refuse(CodePrecondition, "authority_sha256", "the authority is not the one that signs")
 	case bytes.Equal(k.AuthoritySha256, c.AuthoritySHA256):
 		return t.done(), nil
@@ -85,10 +86,11 @@ func (c *ProveAuthority) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// FinishAuthority takes the trust from the authority that is being replaced, and from every certificate of it. It is
-// refused while nodes haven't shown a certificate of the next one, which it would lock out.
+// FinishAuthority ends a rotation: the old authority and the certificates that it issued are no longer trusted. The
+// command is refused while some node has not presented a certificate of the new authority, because that node would be
+// locked out.
 type FinishAuthority struct {
-	Force bool // lock them out
+	Force bool // finish even if nodes are locked out
 }
 
 func (c *FinishAuthority) fields(f *fields) { f.boolean(&c.Force) }
@@ -105,7 +107,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "", "no certificate of the next authority from %s: start what is down, remove what won't come back (atoll node remove, atoll meta remove), or lock it out by force, after which it has to be invited again", listed(late))
 	}
 	t.putAuthority(a.Next)
-	// Join tokens name the authority that a new node is to trust.
+	// Join tokens pin the authority that a new node trusts, so the existing invitations are no longer usable.
 	for _, i := range slices.Collect(t.Invites()) {
 		t.note("invite", i.Id, i, nil)
 		t.delete(tableInvites, i)
@@ -113,7 +115,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// listedMax bounds the nodes that a refusal names.
+// listedMax is the most node ids that an error message lists.
 const listedMax = 10
 
 func listed(ids []string) string {
@@ -123,7 +125,8 @@ func listed(ids []string) string {
 	return fmt.Sprintf("%s and %d more", strings.Join(ids[:listedMax], ", "), len(ids)-listedMax)
 }
 
-// putAuthority changes the authority, and tells data nodes which ones they may trust.
+// putAuthority stores the authority and updates the list of trusted certificates in the cluster record, which data
+// nodes receive.
 func (t *txn) putAuthority(a *atollpb.CertificateAuthority) {
 	cluster := clone(t.Cluster())
 	t.note("authority", cluster.ClusterId, t.Authority(), a)
@@ -135,7 +138,7 @@ func (t *txn) putAuthority(a *atollpb.CertificateAuthority) {
 	t.putCluster(cluster)
 }
 
-// Signer returns the authority that signs: the next one, while there is one.
+// Signer returns the authority that signs new certificates: a.Next during a rotation, and otherwise a.
 func Signer(a *atollpb.CertificateAuthority) *atollpb.CertificateAuthority {
 	if a.GetNext() != nil {
 		return a.Next
@@ -149,12 +152,12 @@ func sumOf(a *atollpb.CertificateAuthority) []byte {
 	return sum[:]
 }
 
-// Unrenewed returns the ids, in order, of the nodes of the cluster that have shown no certificate of the authority
-// that signs: its voters, and all data nodes that are registered or enrolled.
+// Unrenewed returns the sorted ids of the nodes that have not presented a certificate of the signing authority. It
+// considers the metadata nodes and all registered or enrolled data nodes.
 func (r reader) Unrenewed() []string {
 	a := r.Authority()
 	if a == nil || a.Next == nil && len(a.Endorsement) == 0 {
-		return nil // there has been one authority
+		return nil // the authority has never been rotated
 	}
 	ids := map[string]bool{}
 	for _, m := range r.Cluster().GetMetadataNodes() {
@@ -178,7 +181,7 @@ func (r reader) Unrenewed() []string {
 	return late
 }
 
-// namedBytes is a field of a certificate or a key.
+// namedBytes is a certificate, key or endorsement with its field name, for validation.
 type namedBytes struct {
 	name string
 	b    []byte

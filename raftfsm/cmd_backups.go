@@ -16,7 +16,8 @@ const (
 	BackupsKeptMax      = 10_000
 )
 
-// ScheduleBackups says where backups go, how often, and how many stay. An empty place ends them; what is stored stays.
+// ScheduleBackups sets the destination, interval and retention of scheduled backups. An empty Place turns them off, and
+// leaves existing backups alone.
 type ScheduleBackups struct {
 	Place      string
 	EveryMs    int64

@@ -12,15 +12,15 @@ import (
 // firstGroup is the id of the group that a cluster begins with. In this version it stays the only one.
 const firstGroup = 1
 
-// InitCluster makes the cluster's record, the default namespace with the admin's token, and the group.
-// It is refused once that is done.
+// InitCluster creates the cluster record, the default namespace with an admin token, and the first replication group.
+// It is refused if the cluster is already initialised.
 type InitCluster struct {
 	ClusterID         string
 	MetadataHistoryID string
 	TokenKey          []byte // 32 bytes
 	AdminToken        NewToken
 	MetadataNode      MetadataNode // the proposer
-	FormatVersion     uint64       // since version 2; of the cluster; 0 is 1
+	FormatVersion     uint64       // since version 2; the cluster's format version; 0 means 1
 }
 
 func (*InitCluster) begins() {}
@@ -28,7 +28,7 @@ func (*InitCluster) begins() {}
 // MetadataNode is a metadata node as commands carry it.
 type MetadataNode struct {
 	ID          string
-	Incarnation string // of its directory
+	Incarnation string // identity of the node's data directory
 	ClusterAddr string
 	HTTPAddr    string
 }
@@ -105,12 +105,14 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
-// SetMetadataNodes replaces the list of metadata nodes that data nodes may dial. A known id keeps its
-// incarnation: a voter with an emptied disk has forgotten what it voted for and acknowledged, so in the old
-// one's place it could bring two leaders about, and lose what a majority had. So an address has one id too.
+// SetMetadataNodes replaces the list of metadata nodes that data nodes may dial.
+//
+// A known node id must keep its incarnation (the identity of its data directory). A voter whose disk was wiped has
+// forgotten its votes and acknowledged entries, so under its old identity it could cause two leaders or the loss of
+// committed entries. For the same reason, a known address must keep its node id.
 type SetMetadataNodes struct {
 	Nodes            []MetadataNode
-	ExpectedRevision uint64 // of the cluster's record: compare and set
+	ExpectedRevision uint64 // compare-and-set on the cluster record's revision
 }
 
 func (c *SetMetadataNodes) fields(f *fields) {
@@ -153,8 +155,8 @@ func (c *SetMetadataNodes) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// CheckMetadataNode refuses a metadata node whose id is another one's, of another directory, or whose cluster
-// address is: the votes that the cluster asks for there are those of the id that it knows.
+// CheckMetadataNode refuses a metadata node whose id is already in the cluster with another data directory, or whose
+// cluster address belongs to another id. Raft would count votes from that address as those of the known node.
 func CheckMetadataNode(cluster *atollpb.ClusterInfo, n *MetadataNode) *Error {
 	for _, m := range cluster.GetMetadataNodes() {
 		switch {
@@ -168,7 +170,7 @@ func CheckMetadataNode(cluster *atollpb.ClusterInfo, n *MetadataNode) *Error {
 	return nil
 }
 
-// AddressTaken is the refusal of a cluster address that is another metadata node's.
+// AddressTaken returns the error for a cluster address that already belongs to metadata node id.
 func AddressTaken(addr, id string) *Error {
 	return refuse(CodePrecondition, "cluster_addr",
 		"cluster_addr %s is that of metadata node %q: start that one with its data directory, or choose another address", addr, id)
@@ -180,8 +182,8 @@ func notInitialised() *Error {
 
 // UpdateCluster changes the cluster's settings.
 type UpdateCluster struct {
-	RequireToken      Switch             // nobody gets into the default namespace without a token
-	DefaultDurability atollpb.Durability // of new namespaces that are made without one; unspecified: unchanged
+	RequireToken      Switch             // whether clients need a token for the default namespace too
+	DefaultDurability atollpb.Durability // for new namespaces; unspecified leaves it unchanged
 }
 
 func (c *UpdateCluster) fields(f *fields) {

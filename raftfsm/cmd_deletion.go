@@ -6,13 +6,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// DeleteNamespace ends a namespace's use at once: its tokens are revoked and its name is free. With a time to
-// purge it, it stays in grace until then, and can be undeleted; without one it becomes a tombstone, whose id
-// stays until every registered node has purged its rows.
+// DeleteNamespace takes a namespace out of use at once: its tokens are revoked and its name becomes free. If PurgeAtMs
+// is in the future, the namespace enters a grace period, in which it can be undeleted. Otherwise it becomes a
+// tombstone, which remains until every registered node has purged the namespace's rows.
 type DeleteNamespace struct {
 	ID               uint64
-	ExpectedRevision uint64 // of the namespace's record; 0 compares nothing
-	PurgeAtMs        int64  // since version 2; Unix milliseconds; 0, or not after the proposer's time: no grace
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+	PurgeAtMs        int64  // since version 2; end of the grace period in Unix milliseconds; 0 for none
 }
 
 func (c *DeleteNamespace) fields(f *fields) {
@@ -39,11 +39,13 @@ func (c *DeleteNamespace) apply(t *txn) (Result, *Error) {
 		namespace.PurgeAtMs = c.PurgeAtMs
 		t.putNamespace(namespace)
 	}
-	t.removeTokens(namespace.Id) // last: the audit omits changes beyond a bound, and the namespace's own mustn't be those
+	// Remove the tokens last. An audit record lists only the first AuditChangesMax changes, and the change to the
+	// namespace itself must be among them.
+	t.removeTokens(namespace.Id)
 	return Result{Revision: t.index, NamespaceID: c.ID}, nil
 }
 
-// bury makes a tombstone of a namespace, which keeps no tokens.
+// bury turns a namespace into a tombstone. Removing its tokens is the caller's job.
 func (t *txn) bury(namespace *atollpb.Namespace) {
 	namespace = clone(namespace)
 	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED
@@ -52,10 +54,11 @@ func (t *txn) bury(namespace *atollpb.Namespace) {
 	t.putNamespace(namespace)
 }
 
-// extendGraces gives the namespaces in grace time until then. In a state from a backup theirs may be over, though they have been
-// undeleted since, or are what the operator restores it for.
+// extendGraces extends the grace period of every deleted namespace to at least untilMs. In a state restored from a
+// backup the period may have expired, although the namespace was undeleted after the backup or is the reason for the
+// restore.
 func (t *txn) extendGraces(untilMs int64) {
-	for _, namespace := range slices.Collect(t.Due()) { // first, since the changes move them
+	for _, namespace := range slices.Collect(t.Due()) { // collect first, because the updates reorder the index
 		if namespace.PurgeAtMs >= untilMs {
 			return
 		}
@@ -65,7 +68,7 @@ func (t *txn) extendGraces(untilMs int64) {
 	}
 }
 
-// graceNamespace returns the namespace in grace of an id, whose record is at the expected revision.
+// graceNamespace returns a deleted namespace that is in its grace period, after checking its revision.
 func (t *txn) graceNamespace(id, expectedRevision uint64) (*atollpb.Namespace, *Error) {
 	namespace := t.Namespace(id)
 	switch {
@@ -77,12 +80,12 @@ func (t *txn) graceNamespace(id, expectedRevision uint64) (*atollpb.Namespace, *
 	return namespace, sameRevision(namespace, expectedRevision)
 }
 
-// UndeleteNamespace makes a namespace in grace active again, with its settings and without the tokens that it
-// had.
+// UndeleteNamespace reactivates a deleted namespace during its grace period. The namespace keeps its settings, but its
+// former tokens stay revoked.
 type UndeleteNamespace struct {
 	ID               uint64
-	ExpectedRevision uint64 // of the namespace's record; 0 compares nothing
-	Name             string // empty: the one that it had
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+	Name             string // empty keeps the former name
 	Tokens           []NewToken
 }
 
@@ -114,10 +117,10 @@ func (c *UndeleteNamespace) apply(t *txn) (Result, *Error) {
 	return t.firstTokens(namespace, c.Tokens)
 }
 
-// PurgeNamespace makes a tombstone of a namespace in grace, whether its time has come or not.
+// PurgeNamespace ends a deleted namespace's grace period at once and turns the namespace into a tombstone.
 type PurgeNamespace struct {
 	ID               uint64
-	ExpectedRevision uint64 // of the namespace's record; 0 compares nothing
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
 }
 
 func (c *PurgeNamespace) fields(f *fields) {
@@ -134,8 +137,8 @@ func (c *PurgeNamespace) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: c.ID}, nil
 }
 
-// EndGrace makes tombstones of namespaces whose time in grace is over by the proposer's clock. Others are passed
-// over: they have been undeleted since.
+// EndGrace turns the listed namespaces into tombstones if their grace period has expired by the proposer's clock. It
+// skips the others, which may have been undeleted in the meantime.
 type EndGrace struct {
 	IDs []uint64
 }

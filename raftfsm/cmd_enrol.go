@@ -12,13 +12,13 @@ import (
 
 // The bounds of invitations.
 const (
-	InvitesMax      = 1000 // at once
+	InvitesMax      = 1000 // unexpired invitations at one time
 	InviteUsesMax   = 100
-	inviteLifeMsMax = 365 * 24 * 3600 * 1000 // how long one may be good
+	inviteLifeMsMax = 365 * 24 * 3600 * 1000 // longest validity of an invitation
 
-	authorityBytesMax = 16 << 10 // of the certificate, and of the key
+	authorityBytesMax = 16 << 10 // size limit of an authority's certificate, key or endorsement
 
-	// removedMs is how long the key of a removed node is remembered: longer than a certificate is good.
+	// removedMs is how long the key of a removed node is remembered. It exceeds the lifetime of a certificate.
 	removedMs = 92 * 24 * 3600 * 1000
 )
 
@@ -52,14 +52,16 @@ func (c *SetAuthority) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// CreateInvite makes an invitation; those that have expired make room for it.
+// CreateInvite creates an invitation for nodes to join the cluster, and deletes the expired invitations.
 type CreateInvite struct {
 	ID        string
 	Hash      []byte // SHA-256 of its secret
 	Roles     []atollpb.NodeRole
 	ExpiresMs int64
 	UsesMax   uint64
-	NodeID    string // of the one node that may use it, perhaps in the place of one of that id; empty: any new one
+	// If set, only the node with this id may use the invitation, and it may replace an enrolled node of that id. If
+	// empty, any new node may use it.
+	NodeID string
 }
 
 func (c *CreateInvite) fields(f *fields) {
@@ -129,7 +131,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
-// DeleteInvite takes an invitation back. Nodes that have used it stay.
+// DeleteInvite revokes an invitation. Nodes that have already used it stay enrolled.
 type DeleteInvite struct {
 	ID string
 }
@@ -146,14 +148,14 @@ func (c *DeleteInvite) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// UseInvite enrols a node by an invitation. The same key may use it again for the same node, as long as that is
-// enrolled: its answer may have been lost.
+// UseInvite enrols a node with an invitation. The response may get lost, so the node may repeat the command with the
+// same key for as long as it is enrolled.
 type UseInvite struct {
 	ID        string
 	Hash      []byte // SHA-256 of the secret that the node knows
 	NodeID    string
 	KeySHA256 []byte
-	Roles     []atollpb.NodeRole // that the node wants
+	Roles     []atollpb.NodeRole // the roles that the node requests
 }
 
 func (c *UseInvite) fields(f *fields) {
@@ -164,8 +166,8 @@ func (c *UseInvite) fields(f *fields) {
 	list(f, &c.Roles, func(r *atollpb.NodeRole) { enum(f, r) })
 }
 
-// Check returns the refusal that the command would get in a state, or nil: what strangers send needn't come into
-// the log.
+// Check returns the error with which the command would be refused in state s, or nil. It lets the proposer keep invalid
+// requests from unauthenticated callers out of the Raft log.
 func (c *UseInvite) Check(s *State, timeMs int64) *Error {
 	_, _, err := c.check(s.reader, timeMs)
 	return err
@@ -178,7 +180,7 @@ func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool,
 	}
 	i = r.Invite(c.ID)
 	switch {
-	case i == nil || subtle.ConstantTimeCompare(i.Hash, c.Hash) != 1: // one answer, so that ids can't be guessed
+	case i == nil || subtle.ConstantTimeCompare(i.Hash, c.Hash) != 1: // the same error for both, so that ids can't be probed
 		return nil, false, refuse(CodeForbidden, "join_token", "the join token is unknown: it was deleted, or has expired, or is wrong").because(RefusedUnknown)
 	case i.ExpiresMs <= timeMs:
 		return nil, false, refuse(CodeForbidden, "join_token", "the join token has expired: make another (atoll node invite)").because(RefusedExpired)
@@ -192,8 +194,8 @@ func (c *UseInvite) check(r reader, timeMs int64) (i *atollpb.Invite, used bool,
 	}
 	old := r.NodeKey(c.NodeID)
 	used = slices.ContainsFunc(i.UsedBy, func(k []byte) bool { return bytes.Equal(k, c.KeySHA256) })
-	// A key's second use is a retry of its first: it makes no second node, gets no further role, and brings no node back
-	// that was removed since.
+	// A second use by the same key is accepted only as a retry of the first. It must not enrol a second node, add a
+	// role, or bring back a node that has been removed since.
 	again := used && len(old.GetRoles()) > 0 && bytes.Equal(old.KeySha256, c.KeySHA256) && enrolledFor(old, c.Roles)
 	if used && !again || !used && i.Uses >= i.UsesMax {
 		return nil, false, refuse(CodeForbidden, "join_token", "the join token has been used: make another (atoll node invite)").because(RefusedUsed)
@@ -225,8 +227,8 @@ func (c *UseInvite) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// EnrollNode enrols a node by the word of a metadata node, which has the authority's key: itself, or one that came with
-// a certificate of the cluster.
+// EnrollNode enrols a node without an invitation. A metadata node, which holds the authority's key, proposes it for
+// itself or for a node that presented one of the cluster's certificates.
 type EnrollNode struct {
 	NodeID    string
 	KeySHA256 []byte
@@ -250,7 +252,7 @@ func (c *EnrollNode) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// enrol makes a key a node's. The roles of a key that is the node's already stay.
+// enrol binds a key to a node id. If the node already has this key, the roles are added to its existing roles.
 func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite string) {
 	old := t.NodeKey(nodeID)
 	if old != nil && bytes.Equal(old.KeySha256, key) {
@@ -274,8 +276,9 @@ func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite 
 	}
 }
 
-// expel takes the role of a data node from a key; false when it hasn't got it. A key without any role is remembered
-// for as long as there may be certificates for it, and those that are older go.
+// expel removes the data role from a node's key, and reports whether the key had that role. A key without roles is
+// remembered for as long as a certificate for it may be valid (removedMs). expel also deletes such keys once they are
+// older.
 func (t *txn) expel(nodeID string) bool {
 	old := t.NodeKey(nodeID)
 	if old == nil || !slices.Contains(old.Roles, atollpb.NodeRole_NODE_ROLE_DATA) {

@@ -7,15 +7,16 @@ import (
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
-// BeginEpoch gives a restarted primary a new epoch that starts after its log's end, which a power cut
-// may have moved back. It ends a promotion under way: the primary that had stopped for it is gone.
+// BeginEpoch starts a new epoch for a restarted primary. The epoch begins after the primary's last log entry, because a
+// power cut may have lost the tail of its log. The command also cancels a promotion in progress, since the process that
+// had paused writes for the promotion is gone.
 type BeginEpoch struct {
 	NodeID      string
 	Incarnation string
 	HistoryID   string
-	Epoch       uint64 // that the caller's view shows: compare and set
-	LastIndex   uint64 // of its log
-	DataEpoch   uint64 // of its log's last entry
+	Epoch       uint64 // compare-and-set: the group's epoch as the caller knows it
+	LastIndex   uint64 // index of the last entry in the caller's log
+	DataEpoch   uint64 // epoch of that entry
 }
 
 func (c *BeginEpoch) fields(f *fields) {
@@ -53,7 +54,9 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	}
 	group = clone(group)
 	group.Promotion = nil
-	if c.DataEpoch > group.Epoch { // the state was restored from a backup of before it, and doesn't know where the epochs since have begun
+	// The metadata was restored from a backup that is older than the data, so the start indexes of the epochs in
+	// between are unknown.
+	if c.DataEpoch > group.Epoch {
 		group.Epochs = []*atollpb.EpochStart{{Epoch: c.DataEpoch, StartIndex: 1}}
 	}
 	startEpoch(group, t.index, c.LastIndex+1)
@@ -61,16 +64,16 @@ func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// startEpoch makes an epoch begin at a log index. Epochs that began at or after it wrote nothing that
-// stays, so the table holds ascending epochs with ascending starts.
+// startEpoch records that an epoch begins at log index start. It drops the epochs that began at or after start, because
+// none of their entries survive. The table therefore ascends in both epoch and start index.
 func startEpoch(group *atollpb.Group, epoch, start uint64) {
 	group.Epoch = epoch
 	kept := slices.DeleteFunc(group.Epochs, func(e *atollpb.EpochStart) bool { return e.StartIndex >= start })
 	group.Epochs = newest(append(kept, &atollpb.EpochStart{Epoch: epoch, StartIndex: start}), epochsMax)
 }
 
-// BeginPromotion starts a planned promotion: the primary stops acknowledging writes once its view shows
-// it, and CompletePromotion follows when the target has applied everything.
+// BeginPromotion starts a planned change of primary. The primary stops acknowledging writes when it sees the promotion
+// in its view of the metadata. CompletePromotion follows once the target has applied the primary's whole log.
 type BeginPromotion struct {
 	Target string // node id of a replica
 }
@@ -94,7 +97,7 @@ func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// promotable returns the group of a node that may become its primary.
+// promotable returns target's group if target is a replica that may be promoted, and an error otherwise.
 func (t *txn) promotable(target string) (*atollpb.Group, *Error) {
 	group := t.GroupOf(target)
 	if group == nil {
@@ -114,8 +117,8 @@ func (t *txn) promotable(target string) (*atollpb.Group, *Error) {
 
 // CompletePromotion makes the target of the promotion under way the primary.
 type CompletePromotion struct {
-	PromotionRevision uint64 // compare and set
-	TargetIncarnation string // that reported to have applied FinalIndex
+	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
+	TargetIncarnation string // the incarnation that reported having applied FinalIndex
 	FinalIndex        uint64 // the last index of the old primary's log
 }
 
@@ -169,7 +172,7 @@ func setPrimary(group *atollpb.Group, target *atollpb.Node) {
 
 // AbortPromotion ends the promotion under way without effect.
 type AbortPromotion struct {
-	PromotionRevision uint64 // compare and set
+	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
 }
 
 func (c *AbortPromotion) fields(f *fields) { f.u64(&c.PromotionRevision) }
@@ -185,13 +188,14 @@ func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// ForcePromotion makes a replica the primary although the old primary can't say what it wrote: what the
-// target has not applied is lost. A new history begins, so that no node takes its entries for the old
-// one's; every index of it belongs to the new epoch.
+// ForcePromotion makes a replica the primary without the old primary's cooperation. Writes that the target has not
+// applied are lost. The group gets a new history id, so that no node confuses new log entries with old ones at the same
+// index. Every index of the new history belongs to the new epoch.
 type ForcePromotion struct {
 	Target       string
 	NewHistoryID string // made by the proposer
-	// DataHistoryID is that of the target's rows, since version 2: a restored state may not know it.
+	// DataHistoryID, since version 2, is the history id of the target's data. Metadata that was restored from a backup
+	// may not know that history.
 	DataHistoryID string
 }
 

@@ -6,12 +6,13 @@ import (
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
-// ConfigureMember changes what a group does with one of its nodes.
+// ConfigureMember changes the settings of one node in its replication group.
 type ConfigureMember struct {
 	NodeID string
-	Leads  Switch // off: it is never made the primary, unless an operator names it
-	// Draining says that the node is about to be stopped. A primary is to hand over. Another member leaves the in-sync set, if enough others stay, and doesn't
-	// come in again before it has registered anew, or this is off.
+	Leads  Switch // if off, the node becomes primary only when an operator names it
+	// Draining marks a node that is about to be stopped. A draining primary should switch over to a replica. A draining
+	// replica leaves the in-sync set if enough members remain, and doesn't rejoin until it registers again or Draining
+	// is turned off.
 	Draining Switch
 }
 
@@ -65,7 +66,7 @@ func (c *ConfigureMember) configure(r grouprules.Record, revision uint64) (group
 	if !node.Draining {
 		return r, nil
 	}
-	for _, m := range r.InSync { // with whatever boot
+	for _, m := range r.InSync { // match by node id alone, whatever the boot id
 		if m.Node != c.NodeID {
 			continue
 		}

@@ -9,14 +9,15 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// CreateNamespace makes a namespace, with first tokens if any are given. Its id is the revision.
+// CreateNamespace creates a namespace and, optionally, its first tokens. The command's revision becomes the namespace's
+// id.
 type CreateNamespace struct {
 	Name       string
-	Durability atollpb.Durability // unspecified: the cluster's default for new ones
+	Durability atollpb.Durability // unspecified means the cluster's default
 	Tokens     []NewToken
 	Labels     []SetLabel // since version 2
 	Limits     []SetLimit
-	// IgnoreSelect, since version 3, is the namespace's setting of that name.
+	// IgnoreSelect, since version 3, keeps clients in database 0 whichever database they SELECT.
 	IgnoreSelect bool
 }
 
@@ -87,7 +88,7 @@ func (t *txn) firstTokens(namespace *atollpb.Namespace, tokens []NewToken) (Resu
 type UpdateNamespace struct {
 	ID               uint64
 	Durability       atollpb.Durability // unspecified: unchanged
-	ExpectedRevision uint64             // of the namespace's record; 0 compares nothing
+	ExpectedRevision uint64             // compare-and-set on the namespace's revision; 0 skips the check
 	Name             string             // since version 2; empty: unchanged
 	Labels           []SetLabel
 	Limits           []SetLimit
@@ -95,15 +96,17 @@ type UpdateNamespace struct {
 	ReadOnly         Switch
 	SetNotify        bool // since version 3; false: NotifyEvents is unchanged
 	NotifyEvents     string
-	// Own says that the tenant changes it, and not an operator: the audit, which has room for so many records, has none of it.
+	// Own marks a change by the tenant rather than by an operator. Such changes are not audited, because the audit log
+	// holds a limited number of records.
 	Own bool
-	// IgnoreSelect, since version 4, has clients stay in database 0.
+	// IgnoreSelect, since version 4, keeps clients in database 0 whichever database they SELECT.
 	IgnoreSelect Switch
 }
 
 func (c *UpdateNamespace) unaudited() bool { return c.Own }
 
-// demands is 2 for the suspension of the default namespace too, from which a data node of format version 1 would keep admins as well.
+// demands returns the cluster format version that the update requires. Suspending the default namespace requires
+// version 2, because a data node of format version 1 would lock out admins as well.
 func (c *UpdateNamespace) demands(r reader) uint64 {
 	if c.Suspended == On && c.ID == r.Cluster().GetDefaultNamespaceId() {
 		return 2
@@ -167,7 +170,8 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
-// setNotify keeps the classes in their one spelling, so that the same ones are no change.
+// setNotify stores the keyspace event classes in canonical form, so that another spelling of the same classes is not a
+// change.
 func (c *UpdateNamespace) setNotify(namespace *atollpb.Namespace) *Error {
 	if !c.SetNotify {
 		return nil
@@ -211,7 +215,7 @@ func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	return t.nameFree(c.Name)
 }
 
-// activeNamespace returns the active namespace of an id, whose record is at the expected revision.
+// activeNamespace returns the active namespace with this id, after checking its revision.
 func (t *txn) activeNamespace(id, expectedRevision uint64) (*atollpb.Namespace, *Error) {
 	namespace := t.Namespace(id)
 	if namespace == nil || !isActive(namespace) {
@@ -220,7 +224,8 @@ func (t *txn) activeNamespace(id, expectedRevision uint64) (*atollpb.Namespace, 
 	return namespace, sameRevision(namespace, expectedRevision)
 }
 
-// sameRevision refuses a namespace whose record is not at the revision that the caller saw, if it names one.
+// sameRevision returns a conflict if the namespace is not at the expected revision. An expected revision of 0 skips the
+// check.
 func sameRevision(namespace *atollpb.Namespace, expected uint64) *Error {
 	if expected != 0 && namespace.ModifiedRevision != expected {
 		return refuse(CodeConflict, fieldRevision, "namespace %q changed at revision %d: read it again", namespace.Name, namespace.ModifiedRevision)
@@ -228,8 +233,8 @@ func sameRevision(namespace *atollpb.Namespace, expected uint64) *Error {
 	return nil
 }
 
-// ReportPurged notes that a node has deleted the rows of namespaces and flushed. Ids that have no
-// tombstone any more are passed over.
+// ReportPurged records that a node has deleted the rows of these namespaces and flushed the deletion to disk. Ids whose
+// tombstone is already gone are skipped.
 type ReportPurged struct {
 	NodeID      string
 	Incarnation string
@@ -266,11 +271,12 @@ func (c *ReportPurged) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// purgedBy returns how a tombstone names a node: a wiped disk has to purge again.
+// purgedBy returns a node's entry in a tombstone's PurgedBy list. The entry includes the incarnation, so that a node
+// with a new data directory has to report the purge again.
 func purgedBy(n *atollpb.Node) string { return n.Id + "/" + n.Incarnation }
 
-// DropTombstones forgets deleted namespaces. Every registered node must have reported its purge of each.
-// Ids that have no tombstone any more are passed over.
+// DropTombstones removes the tombstones of deleted namespaces. Every registered node must have reported its purge of
+// each namespace. Ids whose tombstone is already gone are skipped.
 type DropTombstones struct {
 	IDs []uint64
 }

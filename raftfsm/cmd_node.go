@@ -7,29 +7,32 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// pastHistoriesMax and epochsMax bound what a group remembers; the newest stay.
+// pastHistoriesMax and epochsMax limit the past history ids and the epochs that a group remembers. The oldest are
+// dropped.
 const (
 	pastHistoriesMax = 64
 	epochsMax        = 128
 )
 
-// RegisterNode admits a data node, or refreshes its addresses. The first node becomes the group's
-// primary, later ones become replicas. Rows that the group's histories don't know are refused, unless
-// they are newer than a state that was restored from a backup, and so is an emptied disk in the primary's
-// name: what it has lost may be on a replica, or on a disk that is only not mounted.
+// RegisterNode admits a data node or updates its addresses. The first node becomes the group's primary, and later nodes
+// become replicas.
+//
+// A node whose data belongs to no known history of the group is refused, unless the metadata was restored from a backup
+// that is older than the data. A primary that returns with an empty disk is refused too, because its data may still be
+// on a replica or on a disk that is merely not mounted.
 type RegisterNode struct {
 	NodeID        string
 	Incarnation   string
 	RESPAddr      string
 	ClusterAddr   string
 	Version       string
-	DataHistoryID string // of the rows that the node holds
+	DataHistoryID string // history id of the data that the node holds
 	HasData       bool
 	NewHistoryID  string // made by the proposer, used if the node becomes the primary of a new history
-	BeginEmpty    bool   // a primary whose disk is empty begins a new history, if no replica has the old one
-	DataEpoch     uint64 // since version 2; of the last entry that the node holds
-	FormatVersion uint64 // since version 3; as State.Readable gives it
-	Boot          string // since version 3; as State.Boot gives it
+	BeginEmpty    bool   // lets a primary with an empty disk begin a new history if it has no replicas
+	DataEpoch     uint64 // since version 2; epoch of the node's last log entry
+	FormatVersion uint64 // since version 3; the result of State.Readable
+	Boot          string // since version 3; the result of State.Boot
 }
 
 func (c *RegisterNode) fields(f *fields) {
@@ -90,7 +93,8 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := c.validatePrimary(group, node); err != nil {
 		return Result{}, err
 	}
-	// BeginFromSave names the primary before it has registered. An empty disk in its place would serve every namespace as empty.
+	// BeginFromSave names the primary before that node has registered. If the node came with an empty disk instead of
+	// the restored one, it would serve every namespace as empty.
 	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
 		return Result{}, refuse(CodePrecondition, "incarnation",
 			"node %q is to bring the restored data, and this is another disk: start it on the data directory that the restore has written", c.NodeID)
@@ -117,9 +121,10 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// validateData refuses rows that are not the group's. Of the time since its present history began there are no others, unless the state
-// was restored from an older backup: such rows may be the newest that there are, so no refusal of them names --discard-data, which
-// would act on it.
+// validateData refuses a node whose data doesn't belong to the group. Data of an unknown history can be newer than the
+// start of the group's current history only if the metadata was restored from an older backup. Such data may be the
+// newest copy, so the errors for it must not mention --discard-data: a node started with that flag deletes its data
+// when it sees such an error.
 func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	began := uint64(0)
 	if len(group.Epochs) > 0 {
@@ -134,18 +139,18 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	case c.DataEpoch >= t.index:
 		return refuse(CodePrecondition, "data_epoch",
 			"node %q holds data of epoch %d, above every revision: the floor of the restore was too low", c.NodeID, c.DataEpoch)
-	case c.DataEpoch <= group.Epoch: // as a replica it would lose them
+	case c.DataEpoch <= group.Epoch: // joining as a replica would overwrite the data
 		return refuse(CodePrecondition, "data_epoch",
 			"node %q holds data from after the backup that the metadata was restored from, and the group has gone on without it: keep its data directory, and start it on an empty one", c.NodeID)
-	case group.Primary == "": // the next empty node would become it, and this one its replica
+	case group.Primary == "": // the next empty node would become primary and overwrite the data
 		return refuse(CodePrecondition, "data_epoch",
 			"node %q holds data, and the metadata was restored from a backup of before there was any: restore a newer one", c.NodeID)
 	}
 	return validateID("data_history_id", c.DataHistoryID)
 }
 
-// goesWithout refuses a new epoch that node id is to begin after data of an epoch, while another node has joined with later data than that and
-// the group's: it would take a full sync, and lose them.
+// goesWithout refuses to let node id begin a new epoch while another registered node holds data that is newer than both
+// the given epoch and the group's. That other node would take a full sync and lose its newer data.
 func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error {
 	for node := range t.Nodes() {
 		if node.Id != id && node.DataEpoch > max(group.Epoch, epoch) {
@@ -156,7 +161,8 @@ func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error 
 	return nil
 }
 
-// learnHistory returns the group with a history among the past ones that a restored state doesn't know.
+// learnHistory adds an unknown history id to the group's past histories, and returns the updated group. The id can be
+// unknown after the metadata was restored from a backup.
 func (t *txn) learnHistory(group *atollpb.Group, history string) *atollpb.Group {
 	if history == "" || knowsHistory(group, history) {
 		return group
@@ -167,7 +173,8 @@ func (t *txn) learnHistory(group *atollpb.Group, history string) *atollpb.Group 
 	return group
 }
 
-// validatePrimary refuses another disk in the primary's name.
+// validatePrimary refuses a node that has the primary's id but another data directory, unless an in-sync replica can
+// take over or BeginEmpty applies.
 func (c *RegisterNode) validatePrimary(group *atollpb.Group, node *atollpb.Node) *Error {
 	switch {
 	case node == nil || node.Incarnation == c.Incarnation || group.Primary != c.NodeID || othersLead(group):
@@ -182,17 +189,18 @@ func (c *RegisterNode) validatePrimary(group *atollpb.Group, node *atollpb.Node)
 	return nil
 }
 
-// knowsHistory reports whether rows of a history may follow the group: those of its present history
-// from the log or a snapshot, those of an ended one from a snapshot.
+// knowsHistory reports whether a node with data of this history may join the group. With the current history it catches
+// up from the log or a snapshot; with a past history it needs a snapshot.
 func knowsHistory(group *atollpb.Group, history string) bool {
 	return history != "" && (history == group.HistoryId || slices.Contains(group.PastHistories, history))
 }
 
-// putMembership gives the registering node its place in the group. node is its record before, or nil.
+// putMembership makes the registering node the group's primary or one of its replicas. node is its previous record, or
+// nil.
 func (t *txn) putMembership(group *atollpb.Group, node *atollpb.Node, c *RegisterNode) {
 	wiped := node != nil && node.Incarnation != c.Incarnation
 	switch {
-	case group.Primary == c.NodeID && wiped && othersLead(group): // one of them is about to
+	case group.Primary == c.NodeID && wiped && othersLead(group): // an in-sync replica is about to take over
 	case group.Primary == "", group.Primary == c.NodeID && wiped:
 		group = clone(group)
 		group.Record = nil
@@ -227,7 +235,8 @@ func newest[T any](list []T, n int) []T {
 	return slices.Delete(list, 0, max(0, len(list)-n))
 }
 
-// RemoveNode forgets a data node and its key, also of one that has only enrolled. The primary and the target of a promotion can't be removed.
+// RemoveNode removes a data node and the data role of its key. It also works for a node that has enrolled but never
+// registered. The primary and the target of a promotion can't be removed.
 type RemoveNode struct {
 	ID string
 }

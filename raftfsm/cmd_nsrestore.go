@@ -6,12 +6,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// RestoreNamespace puts into the audit that a namespace gets the data of an earlier moment, and makes the namespace if it is to be a new one: with the
-// settings of the one that the data is from, as far as that is there, and without a token, so that nobody gets in before the data is there.
+// RestoreNamespace records a point-in-time restore in the audit log and, if ID is 0, creates the target namespace. A
+// new namespace copies the settings of the source if that still exists. It has no tokens, so that no client can connect
+// before the data is restored.
 type RestoreNamespace struct {
-	Source string // name of the namespace whose data it is, as it was then
-	ID     uint64 // of the one that gets it; 0: a new one
-	Name   string // of the new one
+	Source string // name that the source namespace had at the target time
+	ID     uint64 // id of the target namespace; 0 creates a new one
+	Name   string // name of the new namespace
 	AtMs   int64  // Unix milliseconds; 0: now
 	Only   string // pattern of keys; empty: all
 }
@@ -54,7 +55,8 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: id}, nil
 }
 
-// copyOf returns a new namespace with the settings of another, which may be nil. Labels aren't copied: they say what the other one is for.
+// copyOf returns a new namespace with the settings of n, which may be nil. Labels are not copied, because they describe
+// the purpose of the original.
 func (t *txn) copyOf(n *atollpb.Namespace, name string) *atollpb.Namespace {
 	made := &atollpb.Namespace{
 		Id: t.index, Name: name, CreatedMs: t.timeMs, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,

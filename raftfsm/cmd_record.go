@@ -10,16 +10,18 @@ import (
 )
 
 const (
-	// recordFormat is the format version since which groups have records, and nodes tell their boots.
+	// recordFormat is the first cluster format version in which groups have a GroupRecord (the state for automatic
+	// failover) and nodes register with a boot id.
 	recordFormat = 2
 	// FailoverAfter is how long a new group's primary may be silent before another node replaces it.
 	FailoverAfter = 3 * time.Second
-	// FailoverAfterMax bounds that, and MinInSyncMax how many members may have to have a guaranteed entry.
+	// FailoverAfterMax and MinInSyncMax are the upper limits of a group's failover_after and min_insync settings.
+	// min_insync is the number of members that must have a replicated write before it is acknowledged.
 	FailoverAfterMax = time.Hour
 	MinInSyncMax     = 9
 )
 
-// ChangeGroup changes the record of a group by the rules of rpc/group: who is in its in-sync set, and who leads.
+// ChangeGroup changes a group's in-sync set or its primary, by the rules of package rpc/group.
 type ChangeGroup struct {
 	GroupID uint32
 	Change  grouprules.Change
@@ -31,7 +33,7 @@ func (c *ChangeGroup) fields(f *fields) {
 	if enum(f, &kind); kind > uint32(grouprules.Arm) {
 		f.fail()
 	}
-	if f.reading { // else others may be reading it, too
+	if f.reading { // encoding must not write to c, which other goroutines may be reading
 		c.Change.Kind = grouprules.Kind(kind)
 	}
 	f.u64(&c.Change.Revision)
@@ -49,7 +51,7 @@ func (c *ChangeGroup) fields(f *fields) {
 	})
 }
 
-// action says in the audit what became of the group.
+// action returns the name of the change in the audit log.
 func (c *ChangeGroup) action() string {
 	switch c.Change.Kind {
 	case grouprules.Add:
@@ -87,7 +89,7 @@ func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// refuseChange says why a group's record stays as it is, with what it has.
+// refuseChange converts an error of package rpc/group to a refusal that includes the record's current revision.
 func refuseChange(group *atollpb.Group, node string, why error) *Error {
 	code := CodePrecondition
 	if errors.Is(why, grouprules.ErrRevision) {
@@ -96,7 +98,7 @@ func refuseChange(group *atollpb.Group, node string, why error) *Error {
 	return refuse(code, "group", "group %d at revision %d, node %q: %s", group.Id, group.Record.Revision, node, why.Error())
 }
 
-// recordOf returns a group that has a record.
+// recordOf returns a group and its GroupRecord, or an error if the group has no record yet.
 func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	if t.Cluster() == nil {
 		return nil, grouprules.Record{}, notInitialised()
@@ -112,13 +114,13 @@ func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	return group, r, nil
 }
 
-// ConfigureGroup changes the settings of a group. What is 0 stays.
+// ConfigureGroup changes the settings of a group. Zero fields leave their setting unchanged.
 type ConfigureGroup struct {
 	GroupID          uint32
 	MinInSync        uint64
 	FailoverAfterMs  int64
 	Failover         Switch
-	ExpectedRevision uint64 // of the group's record (Group.ModifiedRevision): compare and set; 0: whatever it is
+	ExpectedRevision uint64 // compare-and-set on Group.ModifiedRevision; 0 skips the check
 }
 
 func (c *ConfigureGroup) fields(f *fields) {
@@ -181,17 +183,18 @@ func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (groupr
 	return next, nil
 }
 
-// elects refuses what is the way of groups without a record.
+// elects returns the error for a command that is valid only for groups without a GroupRecord. A group with a record
+// elects its own primary.
 func elects(group *atollpb.Group) *Error {
 	return refuse(CodePrecondition, "group", "the members of group %d elect its primary", group.Id)
 }
 
-// othersLead reports whether somebody else of the in-sync set can lead in the primary's place.
+// othersLead reports whether the in-sync set has a member other than the primary, which could take over.
 func othersLead(group *atollpb.Group) bool {
 	return slices.ContainsFunc(group.Record.GetInSync(), func(m *atollpb.Member) bool { return m.Node != group.Primary })
 }
 
-// memberIn returns a node of a record with the disk and the boot that it has now.
+// memberIn returns the node's current identity in the record: its id, incarnation and boot id.
 func memberIn(r grouprules.Record, node string) grouprules.Member {
 	for _, n := range r.Nodes {
 		if n.Node == node {
@@ -201,8 +204,8 @@ func memberIn(r grouprules.Record, node string) grouprules.Member {
 	return grouprules.Member{Node: node}
 }
 
-// enlist notes the disk and the boot of a node that registers in its group's record. The record begins when the primary tells its boot for the first time:
-// from then on nobody runs a program that doesn't know records.
+// enlist stores the incarnation and boot id of a registering node in its group's record. The record is created when the
+// primary first registers with a boot id, because by then every node runs a release that supports records.
 func (t *txn) enlist(c *RegisterNode) {
 	group := t.GroupOf(c.NodeID)
 	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
@@ -210,7 +213,7 @@ func (t *txn) enlist(c *RegisterNode) {
 	switch {
 	case ok:
 		if i := slices.IndexFunc(r.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID }); i >= 0 {
-			node.Follows = r.Nodes[i].Follows // and a drained node that was started again is to be in sync again
+			node.Follows = r.Nodes[i].Follows // Draining is reset, so that a restarted node rejoins the in-sync set
 		}
 		next := r.Register(node, t.index)
 		if next.Revision == r.Revision {
@@ -227,8 +230,8 @@ func (t *txn) enlist(c *RegisterNode) {
 	t.putGroup(group)
 }
 
-// beginRecord returns the first record of a group. The primary is alone in the in-sync set, as it was without one, and adds the others. These count once
-// they have told their boots.
+// beginRecord returns a group's first record. The primary starts as the only member of the in-sync set, as it was
+// before the group had a record. It can add the replicas once they have registered with a boot id.
 func (t *txn) beginRecord(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
 	r := grouprules.Record{
 		Revision: t.index, History: group.HistoryId, Epoch: group.Epoch, Epochs: grouprules.StartsOf(group.Epochs),
@@ -241,7 +244,7 @@ func (t *txn) beginRecord(group *atollpb.Group, primary grouprules.Node) groupru
 	return r
 }
 
-// delist removes a node, which isn't the primary, from a group's record. The caller puts the group.
+// delist removes a replica from a group's record. The caller must store the group with putGroup.
 func (t *txn) delist(group *atollpb.Group, node string) {
 	if r, ok := grouprules.RecordOf(group); ok {
 		if next, err := r.Forget(node, t.index); err == nil {
@@ -250,8 +253,8 @@ func (t *txn) delist(group *atollpb.Group, node string) {
 	}
 }
 
-// forgetRecords goes back to groups without records, after a restore: what has happened since the backup was made is not in them. They begin anew when the
-// primaries register.
+// forgetRecords deletes the record of every group after a restore, because the records lack all changes since the
+// backup. A group gets a new record when its primary registers.
 func (t *txn) forgetRecords() {
 	for _, group := range slices.Collect(t.Groups()) {
 		if group.Record != nil {

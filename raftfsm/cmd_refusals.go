@@ -6,45 +6,46 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Why a process was turned away, as the audit says it.
+// The reasons for rejecting a process, as they appear in the audit log.
 const (
-	RefusedUnknown     = "join-token-unknown" // wrong, taken back, or expired long ago
-	RefusedExpired     = "join-token-expired"
-	RefusedUsed        = "join-token-used"
-	RefusedOtherNode   = "join-token-of-another-node"
-	RefusedOtherRole   = "join-token-of-another-role"
-	RefusedIDTaken     = "node-id-taken"
-	RefusedMalformed   = "malformed-request"
-	RefusedClock       = "clock-differs"
-	RefusedForeign     = "certificate-foreign"   // of another cluster, or of none
-	RefusedData        = "data-foreign"          // its data directory is another cluster's
-	RefusedEnded       = "certificate-ended"     // or not good yet
-	RefusedByPeer      = "certificate-not-taken" // the process turned this cluster down: its join token is another's, or a clock is wrong
-	RefusedNode        = "node-removed"          // or replaced by another with its id
-	RefusedCall        = "call-not-allowed"      // of that role, or in another's name
+	RefusedUnknown   = "join-token-unknown" // wrong, revoked, or expired long ago
+	RefusedExpired   = "join-token-expired"
+	RefusedUsed      = "join-token-used"
+	RefusedOtherNode = "join-token-of-another-node"
+	RefusedOtherRole = "join-token-of-another-role"
+	RefusedIDTaken   = "node-id-taken"
+	RefusedMalformed = "malformed-request"
+	RefusedClock     = "clock-differs"
+	RefusedForeign   = "certificate-foreign" // not issued by this cluster
+	RefusedData      = "data-foreign"        // its data directory is another cluster's
+	RefusedEnded     = "certificate-ended"   // expired or not yet valid
+	// The peer rejected this cluster's certificate: its join token is for another cluster, or a clock is wrong.
+	RefusedByPeer      = "certificate-not-taken"
+	RefusedNode        = "node-removed"     // the node was removed, or replaced by another with its id
+	RefusedCall        = "call-not-allowed" // not allowed for the role, or made in another node's name
 	refusalReasonsMax  = 16
 	refusalTextMax     = 64 // bytes
 	refusalRoleTextMax = 16 // bytes
 )
 
-// because names the reason, for the audit.
+// because sets the reason that the audit log records for the error.
 func (e *Error) because(reason string) *Error {
 	e.Reason = reason
 	return e
 }
 
-// Refusal is how often something was turned away for one reason, and the last that was.
+// Refusal counts the rejections for one reason, and describes the most recent one.
 type Refusal struct {
 	Reason  string
 	Count   uint64
-	NodeID  string // as it called itself; empty: it didn't
+	NodeID  string // the id that the peer claimed, if any
 	Role    string
 	Source  string // network address
-	SinceMs int64  // when the first one was
+	SinceMs int64  // time of the first rejection, in Unix milliseconds
 }
 
-// RecordRefusals puts into the audit what a metadata node has turned away. It changes nothing else. Strangers cause it,
-// so whoever proposes it has to see to it that it is rare.
+// RecordRefusals writes the connections and calls that a metadata node has rejected to the audit log, and changes
+// nothing else. Unauthenticated peers can trigger it, so the proposer must rate-limit it.
 type RecordRefusals struct {
 	Refusals []Refusal
 }
@@ -84,20 +85,20 @@ func (c *RecordRefusals) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// flushesMax bounds the namespaces of one RecordFlushes: the audit has room for their fields.
+// flushesMax limits the namespaces in one RecordFlushes, so that all their fields fit in one audit record.
 const flushesMax = 12
 
-// Flushes is how often a namespace was emptied by clients of a data node, and the last one that did.
+// Flushes counts how often clients of a data node have emptied a namespace, and identifies the last such client.
 type Flushes struct {
 	NamespaceID uint64
 	Count       uint64
-	TokenID     string // empty: a session of the open default namespace
+	TokenID     string // empty for a client that used the default namespace without a token
 	Source      string // network address
-	SinceMs     int64  // when the first one was
+	SinceMs     int64  // time of the first flush, in Unix milliseconds
 }
 
-// RecordFlushes puts into the audit who has emptied namespaces. It changes nothing else. Tenants cause it, so whoever proposes it has to see to
-// it that it is rare.
+// RecordFlushes writes to the audit log which clients have emptied namespaces, and changes nothing else. Tenants can
+// trigger it, so the proposer must rate-limit it.
 type RecordFlushes struct {
 	Flushes []Flushes
 }

@@ -8,13 +8,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// RestoreCluster begins a new metadata history after a disaster: the state is that of a backup, and one metadata node,
-// which was rebuilt from it, is all there is. It is applied at an index above every revision that was handed out before.
+// RestoreCluster begins a new metadata history on a state that was loaded from a backup after a disaster. The node that
+// was rebuilt from the backup becomes the only metadata node. The command is applied at an index above every revision
+// that the cluster issued before.
 type RestoreCluster struct {
 	MetadataHistoryID string
-	MetadataNode      MetadataNode // the rebuilt one
+	MetadataNode      MetadataNode // the rebuilt node
 	AdminToken        NewToken     // made by the restore
-	GraceUntilMs      int64        // since version 2; Unix milliseconds; no namespace in grace is purged before
+	GraceUntilMs      int64        // since version 2; Unix milliseconds; grace periods last at least until then
 }
 
 func (c *RestoreCluster) fields(f *fields) {
@@ -46,7 +47,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
 		return Result{}, err
 	}
-	// Since the backup was made, invitations may have been used, or taken back.
+	// Delete all invitations, because they may have been used or revoked since the backup was made.
 	for _, i := range slices.Collect(t.Invites()) {
 		t.note("invite", i.Id, i, nil)
 		t.delete(tableInvites, i)
@@ -60,7 +61,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// Backup reads a snapshot that was taken of a state, such as the admin API hands out.
+// Backup loads a metadata backup, which is a snapshot such as the admin API serves, into a new FSM.
 func Backup(r io.Reader) (*FSM, error) {
 	f, err := New()
 	if err != nil {

@@ -9,12 +9,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// ErrView means that frames don't make a whole view.
+// ErrView means that the frames don't form a complete view of the metadata.
 var ErrView = errors.New("not a whole view of the metadata")
 
-// FromView returns a state of what data nodes are shown, and can hand on: the namespaces, their tokens and the
-// cluster's record, at the view's revision. Nodes and groups are left out, since they are those of the cluster that the
-// view was of: BeginFromSave, which has to follow, makes the group of another one.
+// FromView builds a state from a view, which is the part of the metadata that data nodes receive and include in their
+// saves. The state has the namespaces, the tokens and the cluster record at the view's revision. Nodes and groups
+// belong to the original cluster and are left out. The caller must apply BeginFromSave next, which creates the new
+// cluster's group.
 func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	f, err := New()
 	if err != nil {
@@ -52,20 +53,20 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	return f, nil
 }
 
-// BeginFromSave makes a cluster of its own out of FromView's state: with another id, a metadata history and a history of
-// the group that begin here, and one node. Namespaces and tokens stay what they were, and so does the key of the tokens'
-// hashes. It is applied at an index above every revision in the save.
+// BeginFromSave turns the state from FromView into a new cluster of one node, with a new cluster id, metadata history
+// and group history. Namespaces, tokens and the key for token hashes are unchanged. The command is applied at an index
+// above every revision in the save.
 type BeginFromSave struct {
 	ClusterID         string
 	MetadataHistoryID string
 	MetadataNode      MetadataNode
 	AdminToken        NewToken
-	NodeID            string // of the data node that holds the save's rows: the primary
+	NodeID            string // the data node that holds the saved data; it becomes the primary
 	Incarnation       string
-	DataHistoryID     string // of those rows
-	NewHistoryID      string // that goes on from them
-	GraceUntilMs      int64  // since version 2; as RestoreCluster's
-	FormatVersion     uint64 // since version 3; of the new cluster, if the save's isn't later
+	DataHistoryID     string // history id of the saved data
+	NewHistoryID      string // id of the history that continues from the saved data
+	GraceUntilMs      int64  // since version 2; see RestoreCluster.GraceUntilMs
+	FormatVersion     uint64 // since version 3; the new cluster gets this or the save's version, if higher
 }
 
 func (*BeginFromSave) begins() {}
@@ -110,7 +111,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	switch {
 	case cluster == nil:
 		return Result{}, notInitialised()
-	case t.Group(firstGroup) != nil: // every cluster has it
+	case t.Group(firstGroup) != nil: // only a state from FromView lacks the first group
 		return Result{}, refuse(CodePrecondition, "", "the state is a cluster's, not that of a save")
 	}
 	if err := c.validate(); err != nil {
@@ -119,7 +120,8 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	if c.ClusterID == cluster.ClusterId || c.MetadataHistoryID == cluster.MetadataHistoryId {
 		return Result{}, refuse(CodeInvalid, "cluster_id", "cluster_id or metadata_history_id is that of the cluster that was saved")
 	}
-	if old := t.TokenByHash(c.AdminToken.Hash); old.GetRole() != atollpb.Role_ROLE_ADMIN || old.GetExpiresMs() != 0 { // else it was brought along
+	// Create the admin token, unless the save already contains it as an admin token without expiry.
+	if old := t.TokenByHash(c.AdminToken.Hash); old.GetRole() != atollpb.Role_ROLE_ADMIN || old.GetExpiresMs() != 0 {
 		if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
 			return Result{}, err
 		}
@@ -128,11 +130,12 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	cluster.ClusterId, cluster.MetadataHistoryId, cluster.CreatedMs = c.ClusterID, c.MetadataHistoryID, t.timeMs
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
 	cluster.FormatVersion = formatField(max(c.FormatVersion, t.Format()))
-	cluster.Backups = nil     // the saved cluster may go on with them, and two logs in one place would be taken for one
-	cluster.Authorities = nil // they are the saved cluster's: this one makes its own
+	// The original cluster may still write backups there, and the logs of two clusters must not be mixed.
+	cluster.Backups = nil
+	cluster.Authorities = nil // the new cluster creates its own authority
 	t.putCluster(cluster)
-	// As after a forced promotion: the primary goes on from its rows in a history of its own. It is named here, so
-	// that no other node can become one first.
+	// As after a forced promotion, the primary continues from its data in a new history. It is named here so that no
+	// other node can become primary by registering first.
 	t.putGroup(&atollpb.Group{
 		Id: firstGroup, Primary: c.NodeID, PrimaryIncarnation: c.Incarnation, InSync: []string{c.NodeID},
 		HistoryId: c.NewHistoryID, Epoch: t.index, Epochs: []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}},

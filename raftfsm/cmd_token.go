@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// NewToken is a token as its proposer made it: the secret stays with the proposer.
+// NewToken describes a token to create. It carries only the hash: the secret never leaves the proposer.
 type NewToken struct {
 	ID        string
 	Hash      []byte // HMAC-SHA-256 of the secret under the cluster's token key
@@ -23,8 +23,9 @@ func (n *NewToken) fields(f *fields) {
 	f.i64(&n.ExpiresMs)
 }
 
-// createToken adds a token to an active namespace. A secret that was another namespace's is refused as one that is: who still has it would get
-// in. An expired token of the same secret and namespace gives way.
+// createToken adds a token to an active namespace. It refuses a secret that is in use or that another namespace used
+// before, because former holders of the secret would gain access. An expired token with the same secret in the same
+// namespace is replaced.
 func (t *txn) createToken(namespace *atollpb.Namespace, n NewToken) *Error {
 	if err := validateID("token_id", n.ID); err != nil {
 		return err
@@ -77,9 +78,10 @@ func (t *txn) removeTokens(namespaceID uint64) {
 type CreateToken struct {
 	NamespaceID uint64
 	Token       NewToken
-	// Restore, since version 3, says that the proposer goes by a list of tokens that there were: one whose secret was revoked stays revoked.
+	// Restore, since version 3, is set when the proposer recreates tokens from a saved list. A token whose secret was
+	// revoked is then refused.
 	Restore bool
-	first   bool // version 1, which knew no role above admin
+	first   bool // decoded from version 1, in which admin was the highest role number
 }
 
 func (c *CreateToken) fields(f *fields) {
@@ -88,7 +90,7 @@ func (c *CreateToken) fields(f *fields) {
 	if f.version >= 3 {
 		f.boolean(&c.Restore)
 	}
-	if f.reading { // else others may be reading the command, too
+	if f.reading { // encoding must not write to c, which other goroutines may be reading
 		c.first = f.version < 2
 	}
 }
@@ -112,11 +114,11 @@ func (c *CreateToken) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: c.NamespaceID, TokenIDs: []string{c.Token.ID}}, nil
 }
 
-// TokenRef names a token, of a namespace and at a revision of its record if they are given.
+// TokenRef identifies a token, and optionally requires it to be in a given namespace and at a given revision.
 type TokenRef struct {
 	ID               string
 	NamespaceID      uint64 // 0: any
-	ExpectedRevision uint64 // 0 compares nothing
+	ExpectedRevision uint64 // 0 skips the check
 }
 
 func (r *TokenRef) fields(f *fields) {
@@ -136,9 +138,9 @@ func (r *TokenRef) find(t *txn) (*atollpb.Token, *Error) {
 	return token, nil
 }
 
-// RevokeToken removes a token. The last admin token stays: without one nobody could make another.
+// RevokeToken removes a token. The last admin token can't be revoked, because it is needed to create another.
 type RevokeToken struct {
-	TokenRef // only the id before version 2
+	TokenRef // version 1 encodes only the id
 }
 
 func (c *RevokeToken) fields(f *fields) {
@@ -161,7 +163,7 @@ func (c *RevokeToken) apply(t *txn) (Result, *Error) {
 	return Result{Revision: t.index, NamespaceID: token.NamespaceId}, nil
 }
 
-// notLastAdmin refuses to end the last admin token that lasts.
+// notLastAdmin returns an error if token is an admin token and no other admin token without expiry exists.
 func (t *txn) notLastAdmin(token *atollpb.Token) *Error {
 	if token.Role == atollpb.Role_ROLE_ADMIN && !t.otherAdmin(token) {
 		return refuse(CodePrecondition, "token", "token %q is the last admin token that doesn't expire: create another first", token.Id)
@@ -169,7 +171,7 @@ func (t *txn) notLastAdmin(token *atollpb.Token) *Error {
 	return nil
 }
 
-// otherAdmin reports whether an admin token beside the given one lasts.
+// otherAdmin reports whether there is another admin token that never expires.
 func (t *txn) otherAdmin(token *atollpb.Token) bool {
 	for other := range t.Tokens(token.NamespaceId) {
 		if other.Id != token.Id && other.Role == atollpb.Role_ROLE_ADMIN && other.ExpiresMs == 0 {
@@ -179,9 +181,9 @@ func (t *txn) otherAdmin(token *atollpb.Token) bool {
 	return false
 }
 
-// ReplaceTokens makes one token the only one of a namespace, as NAMESPACE SET does. A secret that is a
-// token of this namespace already, and the same in all else, keeps that token and its sessions; one of another
-// namespace is refused.
+// ReplaceTokens replaces all tokens of a namespace with one token, as NAMESPACE SET does. If the namespace already has
+// a token with the same secret and attributes, that token and its sessions are preserved. A secret that belongs to
+// another namespace is refused.
 type ReplaceTokens struct {
 	NamespaceID uint64
 	Token       NewToken
@@ -222,7 +224,8 @@ func (c *ReplaceTokens) apply(t *txn) (Result, *Error) {
 	return result, nil
 }
 
-// isToken reports whether a token is what the new one would be. One that has expired is not: it would be refused.
+// isToken reports whether an existing token has the role, label and expiry of n. An expired token never matches,
+// because creating it would be refused.
 func (t *txn) isToken(token *atollpb.Token, n NewToken) bool {
 	expired := token.ExpiresMs != 0 && token.ExpiresMs <= t.timeMs
 	return !expired && token.ExpiresMs == n.ExpiresMs && token.Role == n.Role && token.Label == n.Label

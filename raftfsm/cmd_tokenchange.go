@@ -7,8 +7,9 @@ import (
 // OverlapMsMax bounds how long a rotated token works beside the new one: 90 days.
 const OverlapMsMax = 90 * 24 * 60 * 60 * 1000
 
-// RotateToken puts a new token in an old one's place, with its role and expiry, and its label if the new one has
-// none. The old one ends after the overlap, and not later than it would have: at once where that is 0.
+// RotateToken replaces a token with a new one, which inherits the role, the expiry and, unless it has its own, the
+// label. The old token expires after OverlapMs, or at its own expiry if that is earlier. An overlap of 0 revokes it at
+// once.
 type RotateToken struct {
 	TokenRef
 	Token     NewToken // its role and expiry are not used

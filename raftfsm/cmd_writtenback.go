@@ -2,7 +2,7 @@ package raftfsm
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// WrittenBackMax bounds the namespaces of one RecordWrittenBack: the audit has room for their fields.
+// WrittenBackMax limits the namespaces in one RecordWrittenBack, so that all their fields fit in one audit record.
 const WrittenBackMax = 12
 
 // WrittenBack is how many keys of a namespace were written back.
@@ -11,9 +11,10 @@ type WrittenBack struct {
 	Keys        uint64
 }
 
-// RecordWrittenBack puts into the audit that an operator has written back what a data node alone had after a failover. It changes nothing else.
+// RecordWrittenBack records in the audit log that an operator has written lost writes back to the primary. Lost writes
+// are data that only one data node had after a failover. The command changes nothing else.
 type RecordWrittenBack struct {
-	NodeID     string // that had it
+	NodeID     string // the node that held the lost writes
 	Namespaces []WrittenBack
 }
 

@@ -17,37 +17,37 @@ const CommandBytesMax = 512 << 10
 // The bounds of an envelope's strings, in bytes.
 const (
 	RequestIDBytesMax = 128
-	ActorBytesMax     = 128 // of Actor and Source together
+	ActorBytesMax     = 128 // for Actor and Source together
 )
 
 // Command is one metadata change. The commands of this package are its only implementations.
 type Command interface {
-	// fields walks the payload in both directions.
+	// fields encodes or decodes the command's payload.
 	fields(*fields)
-	// apply changes the state, or refuses; after a refusal nothing of what it changed remains.
+	// apply changes the state or returns a refusal. After a refusal, all of its changes are rolled back.
 	apply(*txn) (Result, *Error)
 }
 
-// Proposal is a command with what its proposer knows beside it.
+// Proposal is a command together with the details of the request that caused it.
 type Proposal struct {
 	Command Command
-	// RequestID makes a retry of the same proposal have one effect, as long as the state remembers it
-	// (the last RequestsMax changes). Empty: never remembered.
+	// RequestID makes retries idempotent for as long as the state remembers the id (the last RequestsMax changes). An
+	// empty id is never remembered.
 	RequestID string
-	Digest    Digest // of what the caller asked for under that id
+	Digest    Digest // digest of the caller's request
 	TimeMs    int64  // Unix milliseconds of the proposer's clock
 	Actor     string // who asked: a token id, a node id or "control"; without spaces
 	Source    string // network address that the request came from, or empty
 }
 
-// Digest tells one caller's request from another's under the same id. It is of the request, not of the
-// command, into which the proposer puts random ids and secrets. The zero Digest is that of no request.
+// Digest distinguishes different requests that use the same request id. It covers the caller's request rather than the
+// command, because the proposer adds random ids and secrets to the command. The zero value means no request.
 type Digest [sha256.Size]byte
 
 // DigestOf returns the digest of a request's parts.
 func DigestOf(parts ...string) Digest {
 	h := sha256.New()
-	for _, part := range parts { // with its length, so that no two lists of parts run together
+	for _, part := range parts { // the length prefix makes the encoding unambiguous
 		h.Write(binary.AppendUvarint(nil, uint64(len(part))))
 		h.Write([]byte(part))
 	}
@@ -56,13 +56,13 @@ func DigestOf(parts ...string) Digest {
 
 // Result is what an applied command did.
 type Result struct {
-	// Revision of the state that contains the effect: that of the change, or of the state that already
-	// was as asked.
+	// Revision is that of a state that contains the command's effect: the command's own log index, or the previous
+	// revision if nothing had to change.
 	Revision    uint64
-	NamespaceID uint64   // of the namespace that the command made or changed
-	TokenIDs    []string // of the tokens that it made
-	// Repeated is set when an earlier proposal with the same request id had the effect. Its time and
-	// random ids count, not the repeated one's.
+	NamespaceID uint64   // the namespace that the command created or changed
+	TokenIDs    []string // the tokens that the command created
+	// Repeated is set if an earlier proposal with the same request id was applied. The time and random ids of that
+	// earlier proposal are in effect, not those of the retry.
 	Repeated bool
 }
 
@@ -76,13 +76,14 @@ func (r *Result) fields(f *fields) {
 // entry is one row of the command table.
 type entry struct {
 	id uint64
-	// needs has, for each version of the command from 1 on, the format version that the cluster must have before that version of
-	// the command is written. All of them are read.
+	// needs[v-1] is the format version that the cluster must have before version v of the command may be written. Every
+	// version can always be read.
 	needs []uint64
 	make  func() Command
 }
 
-// newest returns the newest version of the command that a cluster of a format version reads; 0 if it doesn't know the command.
+// newest returns the newest version of the command that a cluster with this format version can read, or 0 if there is
+// none.
 func (e entry) newest(format uint64) uint64 {
 	for version := len(e.needs); version > 0; version-- {
 		if e.needs[version-1] <= format {
@@ -92,8 +93,8 @@ func (e entry) newest(format uint64) uint64 {
 	return 0
 }
 
-// commandTable lists every command. Ids are append-only, and so is what each version of a command needs: they are in the logs of
-// running clusters, whose nodes end at a command that they don't know.
+// commandTable lists every command. The ids and the lists of required format versions are append-only, because running
+// clusters have them in their logs, and a node stops when it meets a command that it doesn't know.
 func commandTable() []entry {
 	return []entry{
 		{1, []uint64{1, 2}, func() Command { return new(InitCluster) }},
@@ -129,7 +130,7 @@ func commandTable() []entry {
 		{31, []uint64{1}, func() Command { return new(BeginAuthority) }},
 		{32, []uint64{1}, func() Command { return new(ProveAuthority) }},
 		{33, []uint64{1}, func() Command { return new(FinishAuthority) }},
-		{34, []uint64{1}, func() Command { return new(RaiseFormat) }}, // whose proposer has asked every node
+		{34, []uint64{1}, func() Command { return new(RaiseFormat) }}, // the proposer first checks that every node supports it
 		{35, []uint64{2}, func() Command { return new(UpdateCluster) }},
 		{36, []uint64{2}, func() Command { return new(RecordFlushes) }},
 		{37, []uint64{2}, func() Command { return new(ChangeGroup) }},
@@ -156,12 +157,12 @@ func newCodec() *codec {
 	return c
 }
 
-// Encode returns the proposal's bytes for the log, which every program of the state's format version reads. It fails on a foreign
-// command type, on an envelope field beyond its bound, with CodeUpgradePending on what needs a later format version, and with
-// ErrCommandTooLarge.
+// Encode encodes a proposal for the Raft log, in a form that every release supporting the cluster's format version can
+// read. It fails for an unknown command type or an oversized envelope field, with CodeUpgradePending if the command
+// needs a later format version, and with ErrCommandTooLarge.
 func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	state := f.State()
-	if _, ok := p.Command.(beginning); ok { // the cluster has no other program yet
+	if _, ok := p.Command.(beginning); ok { // a new cluster has no other nodes to stay compatible with
 		return f.codec.encode(p, rpc.FormatNewest)
 	}
 	if refusal := state.pending(p.Command); refusal != nil {
@@ -183,7 +184,7 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	if len(p.RequestID) > RequestIDBytesMax {
 		return nil, refuse(CodeInvalid, "request_id", "request_id is longer than %d bytes", RequestIDBytesMax)
 	}
-	if strings.Contains(p.Actor, " ") { // which is written between the two: no node could read it back
+	if strings.Contains(p.Actor, " ") { // the encoding separates Actor from Source with a space
 		return nil, refuse(CodeInvalid, "actor", "actor contains a space")
 	}
 	if len(p.Actor)+1+len(p.Source) > ActorBytesMax {
@@ -206,8 +207,9 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	return f.buf, nil
 }
 
-// needed returns the format version that a command needs with what it holds, if the cluster reads it up to a version: an earlier version
-// may say the same. That is so if its payload, read back, is the newest version's again.
+// needed returns the cluster format version that c requires with its actual field values. version is the newest version
+// of the command that the cluster can read. An older version of the command is sufficient if c survives a round trip
+// through that version's encoding unchanged.
 func (e entry) needed(c Command, version uint64) uint64 {
 	newest := uint64(len(e.needs))
 	if version == newest {
@@ -224,7 +226,7 @@ func (e entry) needed(c Command, version uint64) uint64 {
 	return e.needs[newest-1]
 }
 
-// payload returns a command's fields as a version of it has them.
+// payload encodes a command's fields in the given version of the command.
 func payload(c Command, version uint64) []byte {
 	f := &fields{version: version}
 	c.fields(f)
@@ -275,7 +277,7 @@ func (e *envelope) fields(f *fields) {
 	if f.reading {
 		var from bool
 		if e.proposal.Actor, e.proposal.Source, from = strings.Cut(who, " "); from && e.proposal.Source == "" {
-			f.fail() // two encodings of one value
+			f.fail() // a trailing space would be a second encoding of the same value
 		}
 	}
 }

@@ -2,10 +2,10 @@ package raftfsm
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// guaranteed reports whether a durability promises that a write is on other nodes too.
+// guaranteed reports whether a durability level requires a write to be replicated before it is acknowledged.
 func guaranteed(d atollpb.Durability) bool { return d >= atollpb.Durability_DURABILITY_REPLICATED }
 
-// durabilityDemands returns the format version of the cluster that a durability needs.
+// durabilityDemands returns the cluster format version that a durability level requires.
 func durabilityDemands(d atollpb.Durability) uint64 {
 	if guaranteed(d) {
 		return recordFormat
@@ -13,15 +13,15 @@ func durabilityDemands(d atollpb.Durability) uint64 {
 	return 1
 }
 
-// offers refuses a durability that no namespace can have, or not yet: what is guaranteed needs the group's record, by which its nodes know for whom a write waits.
-// Unspecified is always taken.
+// offers refuses a durability level that is unknown or not available yet. The replicated levels need a GroupRecord,
+// whose in-sync set tells the primary which nodes a write must wait for. Unspecified is always accepted.
 func (t *txn) offers(field string, d atollpb.Durability) *Error {
 	switch {
 	case d < 0 || d > atollpb.Durability_DURABILITY_DURABLE:
 		return refuse(CodeInvalid, field, "%s %d is unknown: use async, local, replicated or durable", field, d)
 	case !guaranteed(d):
 		return nil
-	case t.Format() < recordFormat: // the programs of that version said so
+	case t.Format() < recordFormat: // must match the refusal of the releases with that format version
 		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
 	}
 	if _, _, err := t.recordOf(firstGroup); err != nil {
@@ -31,7 +31,7 @@ func (t *txn) offers(field string, d atollpb.Durability) *Error {
 	return nil
 }
 
-// durabilityOfNew returns the durability of a namespace that is made with d, or without one.
+// durabilityOfNew returns the durability of a new namespace: d if specified, else the cluster's default, else async.
 func (r reader) durabilityOfNew(d atollpb.Durability) atollpb.Durability {
 	if d == atollpb.Durability_DURABILITY_UNSPECIFIED {
 		d = r.Cluster().GetDefaultDurability()

@@ -15,7 +15,7 @@ var ErrCorruptCommand = errors.New("corrupt command")
 // ErrCommandTooLarge means that an encoded command exceeds CommandBytesMax.
 var ErrCommandTooLarge = errors.New("command too large")
 
-// fieldRevision is the field of a refusal because a record is not as its caller saw it.
+// fieldRevision is the Error.Field of a failed compare-and-set on a record's revision.
 const fieldRevision = "expected_revision"
 
 // Changed reports whether the refusal says that a record is not at the revision that the caller expects.
@@ -32,10 +32,10 @@ const (
 	CodeForbidden    Code = 4 // never allowed, such as deleting the default namespace
 	CodeInvalid      Code = 5 // a field breaks its bound
 	CodeConflict     Code = 6 // a compare-and-set failed: read again
-	CodePrecondition Code = 7 // not in the present state; the message says what to do first
-	// CodeRequestReused: the request id has had its effect for another request.
+	CodePrecondition Code = 7 // not allowed in the current state; the message says what to do first
+	// CodeRequestReused means that the request id was already used for a different request.
 	CodeRequestReused Code = 8
-	// CodeUpgradePending: nodes of the cluster run a program that doesn't know what was asked for.
+	// CodeUpgradePending means that some nodes run an older release that doesn't support the request.
 	CodeUpgradePending Code = 9
 )
 
@@ -69,7 +69,7 @@ type Error struct {
 	Code    Code
 	Field   string // the field that is wrong, or empty
 	Message string // one lower-case line
-	Reason  string // of a refused join token, by Check alone: one of the words that the audit has for it
+	Reason  string // for a refused join token, one of the Refused constants; not encoded, so read it from UseInvite.Check
 }
 
 // Error returns the message.

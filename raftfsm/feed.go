@@ -9,14 +9,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The bounds of the feed: a reader that falls further behind takes a full view.
+// The limits of the feed. A reader that falls further behind must fetch the full metadata instead of deltas.
 const (
 	FeedDeltasMax = 16_384
 	FeedBytesMax  = 8 << 20 // encoded
 )
 
-// Feed holds the newest changes of the state, oldest first. A delta is a ViewFrame, complete and not yet
-// cut to the size of a message; it is immutable.
+// Feed holds the most recent changes to the state, oldest first. Each change is a delta: an immutable ViewFrame that
+// holds the whole change and has not yet been split to fit the message size limit.
 type Feed struct {
 	mu      sync.Mutex
 	base    uint64 // revision that the first delta applies to
@@ -28,8 +28,8 @@ type Feed struct {
 
 func newFeed() *Feed { return &Feed{changed: make(chan struct{})} }
 
-// Since returns the deltas after a revision, oldest first. It reports false when some of them are gone,
-// so that only a full view helps. A revision at or above the newest gives none.
+// Since returns the deltas after a revision, oldest first. It reports false if some of them have been dropped; the
+// caller then needs the full metadata. A revision at or above the newest returns no deltas.
 func (f *Feed) Since(revision uint64) ([]*atollpb.ViewFrame, bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -40,7 +40,8 @@ func (f *Feed) Since(revision uint64) ([]*atollpb.ViewFrame, bool) {
 	return append([]*atollpb.ViewFrame(nil), f.deltas[i:]...), true
 }
 
-// Changed returns a channel that closes at the next change or restore. Take it before Since.
+// Changed returns a channel that is closed at the next change or restore. Call it before Since, so as not to miss a
+// change.
 func (f *Feed) Changed() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()

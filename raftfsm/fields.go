@@ -14,13 +14,13 @@ const (
 
 var errFields = errors.New("malformed fields")
 
-// fields walks a record's fields in their order, either appending them to buf or taking them from it, so
-// that one method per record describes both directions. Integers are varints; strings and byte slices
-// carry their length before them. The first error sticks.
+// fields encodes a record's fields to buf or, if reading is set, decodes them from buf. This lets a single method per
+// record type describe both directions. Integers are varints, and strings and byte slices have a length prefix. The
+// first error is sticky.
 type fields struct {
 	buf     []byte
 	reading bool
-	version uint64 // of the command whose payload is walked
+	version uint64 // version of the command that is being encoded or decoded
 	err     error
 }
 
@@ -31,7 +31,7 @@ func (f *fields) fail() {
 	f.buf = nil
 }
 
-// bound fails a record that could be written but not be read.
+// bound fails the encoding if n exceeds nMax, because the decoder would reject the record.
 func (f *fields) bound(n, nMax int) {
 	if n > nMax {
 		f.fail()
@@ -44,7 +44,7 @@ func (f *fields) u64(v *uint64) {
 		return
 	}
 	x, n := binary.Uvarint(f.buf)
-	if n <= 0 || n > 1 && f.buf[n-1] == 0 { // not shortest: two encodings of one value
+	if n <= 0 || n > 1 && f.buf[n-1] == 0 { // reject padded varints, so that each value has one encoding
 		f.fail()
 		*v = 0
 		return
@@ -55,7 +55,7 @@ func (f *fields) u64(v *uint64) {
 func (f *fields) i64(v *int64) {
 	u := uint64(*v)<<1 ^ uint64(*v>>63)
 	f.u64(&u)
-	if f.reading { // else others may be reading *v, too
+	if f.reading { // encoding must not write to *v, which other goroutines may be reading
 		*v = int64(u>>1) ^ -int64(u&1)
 	}
 }
@@ -104,7 +104,7 @@ func (f *fields) str(v *string) {
 	*v = string(b)
 }
 
-// digest walks a digest; the zero one takes a byte.
+// digest encodes or decodes a digest. The zero digest is encoded as an empty byte string.
 func (f *fields) digest(v *Digest) {
 	var b []byte
 	if *v != (Digest{}) {
@@ -120,7 +120,7 @@ func (f *fields) digest(v *Digest) {
 	}
 }
 
-// enum walks a protobuf enum or any other small number.
+// enum encodes or decodes a protobuf enum or another small number.
 func enum[E ~int32 | ~uint32](f *fields, v *E) {
 	u := uint64(*v)
 	f.u64(&u)
@@ -133,7 +133,7 @@ func enum[E ~int32 | ~uint32](f *fields, v *E) {
 	}
 }
 
-// list walks a slice by its elements' walker.
+// list encodes or decodes a slice, calling element for each item.
 func list[T any](f *fields, v *[]T, element func(*T)) {
 	n := uint64(len(*v))
 	f.u64(&n)

@@ -7,10 +7,11 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// beginning marks the commands that begin a cluster, of which the proposer is the only node.
+// beginning marks the commands that create a cluster. At that point the proposer is the only node.
 type beginning interface{ begins() }
 
-// demanding marks the commands that say something new in an old form: what they ask for needs a format version of the cluster.
+// demanding marks the commands that can carry new values in an old encoding. demands returns the cluster format version
+// that the command's values require.
 type demanding interface{ demands(reader) uint64 }
 
 // pending refuses a command that demands a later format version than the cluster has.
@@ -25,10 +26,11 @@ func upgradePending(needed, format uint64) *Error {
 	return refuse(CodeUpgradePending, "", "this needs format version %d of the cluster, which has %d until all of its nodes run a program that reads it", needed, format)
 }
 
-// Format returns the format version of the cluster: 1 also where there is none.
+// Format returns the cluster's format version, which is 1 if none is recorded.
 func (r reader) Format() uint64 { return max(r.Cluster().GetFormatVersion(), 1) }
 
-// formatField returns how a cluster's record has a format version: 1 is left out, as the programs that know no other one have it.
+// formatField returns the stored form of a format version. Version 1 is stored as 0 (unset), as the releases that know
+// only version 1 store it.
 func formatField(version uint64) uint64 {
 	if version == 1 {
 		return 0
@@ -36,11 +38,13 @@ func formatField(version uint64) uint64 {
 	return version
 }
 
-// Readable returns what RegisterNode says of a node whose program reads format versions up to newest: a cluster of format version 1 has no
-// room for it, and a later one need not know more than that the node reads its own.
+// Readable returns the value of RegisterNode.FormatVersion for a node that reads format versions up to newest. The
+// value is capped at the cluster's version, because the command only has to show that the node can read that version.
+// It is 0 for version 1, whose encoding lacks the field.
 func (r reader) Readable(newest uint64) uint64 { return formatField(min(max(newest, 1), r.Format())) }
 
-// Boot returns what RegisterNode says of a node's boot: a cluster of format version 1 has no room for it.
+// Boot returns the value of RegisterNode.Boot for a node's boot id. It is empty in a cluster of format version 1, whose
+// encoding lacks the field.
 func (r reader) Boot(boot string) string {
 	if r.Format() < recordFormat {
 		return ""
@@ -48,12 +52,13 @@ func (r reader) Boot(boot string) string {
 	return boot
 }
 
-// beyond says that a later program has written what is read.
+// beyond returns the error for data that a newer release has written in a format that this release can't read.
 func beyond(format uint64) error {
 	return fmt.Errorf("the cluster has format version %d, and this program reads versions up to %d", format, rpc.FormatNewest)
 }
 
-// Reads refuses a node whose program reads format versions up to newest, if the cluster has a later one. 0 is 1.
+// Reads returns an error if the cluster's format version is above newest, the highest version that the node can read. A
+// newest of 0 means 1.
 func (r reader) Reads(nodeID string, newest uint64) *Error {
 	if newest = max(newest, 1); newest >= r.Format() {
 		return nil
@@ -63,22 +68,22 @@ func (r reader) Reads(nodeID string, newest uint64) *Error {
 		nodeID, newest, r.Format())
 }
 
-// RaiseFormat gives the cluster a later format version. Its proposer has asked the metadata nodes of the record and the data nodes that
-// are registered: it is refused if others are there by now.
+// RaiseFormat raises the cluster's format version. The proposer must first confirm with every metadata node and every
+// registered data node that it can read the new version. The command is refused if those nodes have changed since.
 type RaiseFormat struct {
 	Version         uint64
-	ClusterRevision uint64 // of the cluster's record, which has the metadata nodes
+	ClusterRevision uint64 // revision of the cluster record, which lists the metadata nodes
 	Nodes           []AskedNode
 }
 
-// AskedNode is a data node that has told which format version its program reads.
+// AskedNode identifies a data node that has reported which format versions it can read.
 type AskedNode struct {
 	ID          string
 	Incarnation string
-	Revision    uint64 // of its record
+	Revision    uint64 // revision of the node's record
 }
 
-// AskedOf returns how RaiseFormat names a data node.
+// AskedOf returns a data node's entry for RaiseFormat.Nodes.
 func AskedOf(n *atollpb.Node) AskedNode {
 	return AskedNode{ID: n.Id, Incarnation: n.Incarnation, Revision: n.ModifiedRevision}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// FSM applies committed commands, one at a time and in log order. Its readers (State, Feed) may be
-// called from any goroutine and never hold Apply up.
+// FSM applies committed commands, one at a time and in log order. State and Feed may be called from any goroutine and
+// never block Apply.
 type FSM struct {
 	codec *codec
 	db    *memdb.MemDB
@@ -73,7 +73,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		f.state.Store(next)
 		return Outcome{Result: result}, nil
 	}
-	if format := t.Format(); format > rpc.FormatNewest { // a later program has written this log
+	if format := t.Format(); format > rpc.FormatNewest { // a newer release wrote this log
 		t.txn.Abort()
 		return Outcome{}, fmt.Errorf("apply index %d: %w: %w", index, beyond(format), ErrUnknownCommand)
 	}

@@ -2,16 +2,17 @@ package raftfsm
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// RevokedMax bounds the remembered secrets: the oldest goes out.
+// RevokedMax is the number of revoked token hashes that are remembered. Beyond it, the oldest is dropped.
 const RevokedMax = 30_000
 
-// revoked is what stays of a token: who still has its secret must not get into another namespace that somebody gives the same one.
+// revoked remembers the hash of a removed token. It prevents another namespace from reusing the secret, which would
+// give the secret's former holders access to that namespace.
 type revoked struct {
 	hash      []byte
-	revision  uint64 // of its revocation
+	revision  uint64 // when the token was removed
 	namespace uint64
-	name      string // of the namespace
-	deleted   bool   // it went with its namespace: nobody revoked it by itself
+	name      string // the namespace's name
+	deleted   bool   // removed by the deletion of its namespace, not revoked individually
 }
 
 func (r *revoked) fields(f *fields) {
@@ -19,12 +20,13 @@ func (r *revoked) fields(f *fields) {
 	f.u64(&r.revision)
 	f.u64(&r.namespace)
 	f.str(&r.name)
-	if r.deleted || f.reading && len(f.buf) > 0 { // only what is true is written
+	if r.deleted || f.reading && len(f.buf) > 0 { // optional last field, written only when true
 		f.boolean(&r.deleted)
 	}
 }
 
-// rememberRevoked keeps the hash of a token that was removed, dropping the oldest of a full table. Programs of format version 1 have none.
+// rememberRevoked stores the hash of a removed token, and drops the oldest hash if the table is full. Clusters of
+// format version 1 don't have this table.
 func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
 	if t.Format() < 2 {
 		return
@@ -40,19 +42,21 @@ func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
 	}
 }
 
-// mayReturn refuses a token that would come back by its hash if somebody has revoked it by itself, as far as that is remembered, or if it has expired.
+// mayReturn checks that a token may be restored from its hash. It refuses a token that is remembered as individually
+// revoked, and a token that still exists, even if it has expired.
 func (t *txn) mayReturn(n NewToken) *Error {
 	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil && !r.deleted {
 		return refuse(CodePrecondition, "hash", "token %q was revoked, and doesn't come back by its hash", n.ID)
 	}
-	if old := t.TokenByHash(n.Hash); old != nil { // where that has expired, createToken would have it give way
+	if old := t.TokenByHash(n.Hash); old != nil { // createToken would replace an expired token
 		return refuse(CodeTokenExists, "hash", "the token already exists as %q", old.Id)
 	}
 	return nil
 }
 
-// takeBack reports whether a namespace may have a token of this hash, which is then no longer remembered: the secret was nobody's, its own, or that
-// of a deleted namespace of its name, which whoever makes both means to go on with.
+// takeBack reports whether the namespace may use a secret with this hash, and if so removes the hash from the revoked
+// table. The secret must be unknown, or have belonged to this namespace or to a deleted namespace of the same name.
+// Reusing both the name and the secret is taken as deliberately recreating that namespace.
 func (t *txn) takeBack(hash []byte, namespace *atollpb.Namespace) bool {
 	r := first[*revoked](t.reader, tableRevoked, indexID, hash)
 	if r == nil {

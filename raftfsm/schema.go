@@ -21,20 +21,20 @@ const (
 	tableAudit      = "audit"
 	tableAuthority  = "authority"
 	tableInvites    = "invites"
-	tableKeys       = "keys" // of nodes
+	tableKeys       = "keys" // node keys
 	tableRevoked    = "revoked"
 
 	indexID        = "id"
 	indexName      = "name"      // of active namespaces
 	indexDeleted   = "deleted"   // tombstones
-	indexGrace     = "grace"     // of namespaces in grace, by id
-	indexDue       = "due"       // of namespaces in grace, by the time to purge them
+	indexGrace     = "grace"     // deleted namespaces in their grace period, by id
+	indexDue       = "due"       // the same namespaces, by purge time
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
 )
 
-// RequestsMax bounds the table of remembered request ids: the oldest goes out.
+// RequestsMax is the number of request ids that are remembered. Beyond it, the oldest is dropped.
 const RequestsMax = 30_000
 
 // request is what the state remembers of an applied command, for its retries.
@@ -50,7 +50,7 @@ func (r *request) fields(f *fields) {
 	r.result.fields(f)
 }
 
-// keyIndex is an index over a key that a function takes from the record; ok false leaves it out.
+// keyIndex is a memdb index whose key a function derives from the record. If ok is false, the record is not indexed.
 type keyIndex[T any] struct {
 	key func(T) (key []byte, ok bool)
 }
@@ -63,7 +63,7 @@ func (x keyIndex[T]) FromObject(obj any) (bool, []byte, error) {
 	}
 	key, ok := x.key(record)
 	if !ok {
-		return false, nil, nil // not the key: memdb would take it for unchanged and keep the old row
+		return false, nil, nil // if the key were returned, memdb would see it as unchanged and keep the old entry
 	}
 	return true, key, nil
 }

@@ -15,7 +15,7 @@ const (
 	LabelValueBytesMax = 255
 )
 
-// LimitMax is the largest bound that a limit takes.
+// LimitMax is the largest allowed value of a limit.
 const LimitMax = math.MaxInt64
 
 // LimitKind says what a limit bounds. Its numbers are on the wire and append-only.
@@ -61,7 +61,7 @@ func (k LimitKind) String() string {
 	return "unknown"
 }
 
-// LimitOf returns the place of a kind's limit in the record, or nil for an unknown kind.
+// LimitOf returns a pointer to the field of l that holds the limit of kind k, or nil for an unknown kind.
 func LimitOf(l *atollpb.Limits, k LimitKind) **atollpb.Limit {
 	switch k {
 	case LimitKeys:
@@ -82,7 +82,7 @@ func LimitOf(l *atollpb.Limits, k LimitKind) **atollpb.Limit {
 	return nil
 }
 
-// SetLimit sets one limit of a namespace; both bounds 0 remove it.
+// SetLimit sets one limit of a namespace. It removes the limit if Soft and Hard are both 0.
 type SetLimit struct {
 	Kind       LimitKind
 	Soft, Hard uint64 // 0 is none
@@ -106,10 +106,10 @@ func (l *SetLabel) fields(f *fields) {
 	f.boolean(&l.Remove)
 }
 
-// Switch is what a command says about a setting that is on or off.
+// Switch is an optional update to a boolean setting.
 type Switch uint32
 
-// The positions of a Switch.
+// The values of a Switch.
 const (
 	Unchanged Switch = 0
 	On        Switch = 1

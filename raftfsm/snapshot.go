@@ -19,10 +19,10 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// A snapshot is a header (magic, format), records (type byte, varint length, payload) in the order of
-// their types and then of their ids, and a trailer: the type byte recordEnd, the number of records (8
-// bytes) and the CRC-32C of everything before it (4 bytes). Fixed-size numbers are little endian. Its format is
-// one above the cluster's format version; 1 has no audit.
+// A snapshot consists of a header (magic, format), records (type byte, varint length, payload) ordered by type and then
+// by id, and a trailer. The trailer is the type byte recordEnd, the number of records (8 bytes) and the CRC-32C of
+// everything before it (4 bytes). Fixed-size numbers are little endian. The snapshot format is the cluster's format
+// version plus 1. Snapshot format 1 has no audit records.
 const (
 	snapshotMagic = "ATOLMETA"
 
@@ -36,7 +36,7 @@ const (
 	recordAuthority = 8
 	recordAudit     = 9
 	recordInvite    = 10
-	recordKey       = 11 // of a node
+	recordKey       = 11 // a node's key
 	recordRevoked   = 12 // since format 3
 	recordEnd       = 0xff
 
@@ -143,7 +143,7 @@ func (w *snapshotWriter) end() {
 	w.write(binary.LittleEndian.AppendUint32(nil, w.sum.Sum32()))
 }
 
-// snapshotReader reads records and sums what it reads.
+// snapshotReader reads records and computes the checksum of the bytes read.
 type snapshotReader struct {
 	r     *bufio.Reader
 	sum   hash.Hash32
@@ -290,7 +290,7 @@ func (r *snapshotReader) record() (byte, []byte, error) {
 	}
 	r.count++
 	var payload []byte
-	for uint64(len(payload)) < n { // by steps: a damaged length allocates no more than there is
+	for uint64(len(payload)) < n { // grow in steps, so that a corrupt length can't cause a huge allocation
 		step := int(min(n-uint64(len(payload)), 1<<20))
 		at := len(payload)
 		payload = slices.Grow(payload, step)[:at+step]

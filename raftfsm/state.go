@@ -16,9 +16,9 @@ type State struct {
 	reader
 	revision uint64
 	applied  uint64
-	requests int // remembered
-	audits   int // kept
-	revoked  int // hashes remembered
+	requests int // rows in the table of request ids
+	audits   int // rows in the audit table
+	revoked  int // rows in the table of revoked token hashes
 }
 
 // Revision returns the log index of the last change that the state contains; 0 for an empty one.
@@ -31,14 +31,14 @@ func (s *State) Applied() uint64 { return s.applied }
 // reader holds the queries that a state and a command's transaction share.
 type reader struct {
 	txn  *memdb.Txn
-	base *memdb.MemDB // of a state: where Try begins
+	base *memdb.MemDB // set only in a State: the snapshot that Try copies
 }
 
-// newReader reads what a database has now.
+// newReader returns a reader of a snapshot of db.
 func newReader(db *memdb.MemDB) reader { return reader{db.Txn(false), db.Snapshot()} }
 
-// Try returns what a command would do if it came next, at that time in Unix milliseconds, and the state that would come of it: the
-// state itself stays as it is. With a refusal there is no other.
+// Try is a dry run. It returns the result and the new state that c would produce if it were applied next, at timeMs
+// (Unix milliseconds). s is not changed. If the command is refused, the returned state is nil.
 func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) {
 	if refusal := s.pending(c); refusal != nil {
 		return Result{}, nil, refusal
@@ -71,13 +71,13 @@ func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) {
 func first[T any](r reader, table, index string, key any) T {
 	obj, err := r.txn.First(table, index, key)
 	if err != nil {
-		panic(err) // a table or index that the schema lacks
+		panic(err) // only if the schema lacks the table or index
 	}
 	record, _ := obj.(T)
 	return record
 }
 
-// all iterates over the records of an index in its order; without a key over all of them.
+// all iterates in index order over the records that match key, or over all records if no key is given.
 func all[T any](r reader, table, index string, key ...any) iter.Seq[T] {
 	return func(yield func(T) bool) {
 		rows, err := r.txn.Get(table, index, key...)
@@ -129,17 +129,18 @@ func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexID)
 }
 
-// InGrace iterates over the namespaces in grace with ids above after, by id.
+// InGrace iterates, by id, over the deleted namespaces that are in their grace period and have ids above after.
 func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] {
 	return above(r, indexGrace, after)
 }
 
-// Due iterates over the namespaces in grace, the one to purge first before the others.
+// Due iterates over the deleted namespaces that are in their grace period, earliest purge time first.
 func (r reader) Due() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexDue)
 }
 
-// Deleted iterates over the namespaces in grace and the tombstones with ids above after, by id.
+// Deleted iterates, by id, over the deleted namespaces with ids above after: both those in their grace period and the
+// tombstones.
 func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		grace, stopGrace := iter.Pull(above(r, indexGrace, after))
@@ -164,7 +165,7 @@ func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 	}
 }
 
-// above iterates over the namespaces of an index by id that have one above after.
+// above iterates over the namespaces with ids above after, in an index that is keyed by id.
 func above(r reader, index string, after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		rows, err := r.txn.LowerBound(tableNamespaces, index, after)
@@ -204,7 +205,7 @@ func (r reader) AllTokens() iter.Seq[*atollpb.Token] {
 	return all[*atollpb.Token](r, tableTokens, indexID)
 }
 
-// TokensAfter iterates over the tokens of all namespaces whose ids come after one, by id.
+// TokensAfter iterates, by id, over all tokens whose id is greater than after.
 func (r reader) TokensAfter(after string) iter.Seq[*atollpb.Token] {
 	return func(yield func(*atollpb.Token) bool) {
 		rows, err := r.txn.LowerBound(tableTokens, indexID, after)
@@ -234,8 +235,8 @@ func (r reader) Group(id uint32) *atollpb.Group {
 	return first[*atollpb.Group](r, tableGroups, indexID, uint64(id))
 }
 
-// GroupOf returns the group that a data node is in. For a node that is in none that is the group that it will be in, and nil before there
-// is a cluster.
+// GroupOf returns the group of a data node. For a node that is in no group yet, it returns the group that the node will
+// join. It returns nil before the cluster is initialised.
 func (r reader) GroupOf(nodeID string) *atollpb.Group {
 	for g := range r.Groups() {
 		if _, follows := slices.BinarySearch(g.Replicas, nodeID); follows || g.Primary == nodeID {
@@ -245,7 +246,8 @@ func (r reader) GroupOf(nodeID string) *atollpb.Group {
 	return r.Group(firstGroup)
 }
 
-// GroupWith returns the group that has a namespace's rows. A namespace's record names none, since there is only one.
+// GroupWith returns the group that stores a namespace's data. That is always the first group, since a cluster has only
+// one.
 func (r reader) GroupWith(*atollpb.Namespace) *atollpb.Group { return r.Group(firstGroup) }
 
 // Groups iterates over the groups by id.
@@ -253,8 +255,8 @@ func (r reader) Groups() iter.Seq[*atollpb.Group] {
 	return all[*atollpb.Group](r, tableGroups, indexID)
 }
 
-// Recall answers a request whose id had its effect already, if the state still remembers it: with that
-// effect's result, or with a refusal where the id was another request's.
+// Recall looks up a request id that was already applied, and reports whether the state remembers it. The outcome is the
+// original result, or a refusal if the id was used for a different request.
 func (s *State) Recall(requestID string, digest Digest) (Outcome, bool) {
 	if requestID == "" {
 		return Outcome{}, false

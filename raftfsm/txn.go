@@ -13,17 +13,18 @@ import (
 // A refused command's txn is aborted, so a command may refuse after it has written.
 type txn struct {
 	reader
-	index   uint64 // of the command in the log: the revision of its effects
+	index   uint64 // the command's log index, which is the revision of its changes
 	timeMs  int64
-	before  uint64 // the revision before
-	revoked int    // hashes that are remembered
+	before  uint64 // the state's revision before the command
+	revoked int    // rows in the table of revoked token hashes
 	delta   *atollpb.ViewFrame
 	// touched are the records that were changed, for the audit, in the order of their first change.
 	touched []touched
-	noted   map[[2]string]int // where in touched a record is, by its kind and id: a deletion changes every token
+	noted   map[[2]string]int // index into touched by record kind and id; one command can change many tokens
 }
 
-// changed reports whether the command has written anything. Some records are noted alone: data nodes don't see them.
+// changed reports whether the command has written anything. Records that data nodes don't receive appear only in
+// touched, not in the delta.
 func (t *txn) changed() bool {
 	d := t.delta
 	return len(t.touched) > 0 || d.Cluster != nil || len(d.Namespaces)+len(d.RemovedNamespaces)+len(d.Tokens)+
@@ -46,7 +47,7 @@ func (t *txn) insert(table string, record any) {
 
 func (t *txn) delete(table string, record any) {
 	if err := t.txn.Delete(table, record); err != nil {
-		panic(err) // the record was read in this very transaction
+		panic(err) // can't happen: this transaction has just read the record
 	}
 }
 
@@ -88,7 +89,7 @@ func (t *txn) putToken(token *atollpb.Token) {
 
 func (t *txn) removeToken(token *atollpb.Token) { t.dropToken(token, false) }
 
-// dropToken removes a token, with its namespace if that is deleted.
+// dropToken removes a token. deleted is true if the token is removed because its namespace is being deleted.
 func (t *txn) dropToken(token *atollpb.Token, deleted bool) {
 	t.note("token", token.Id, token, nil)
 	t.delete(tableTokens, token)

@@ -3,9 +3,8 @@ package raftfsm
 // runes is a range of code points, both ends included.
 type runes struct{ first, last rune }
 
-// The tables are frozen, those of Unicode 15: every node has to decide alike, also when a newer Go, with newer
-// tables in its unicode package, has built some of them. A change of a table is a new version of the commands
-// that use it.
+// These tables are frozen at Unicode 15, because all nodes must validate names identically, even if some were built
+// with a Go release that has newer Unicode tables. Changing a table requires a new version of the commands that use it.
 
 // spaceRunes are the code points with the property White_Space.
 var spaceRunes = [...]runes{
@@ -13,7 +12,7 @@ var spaceRunes = [...]runes{
 	{0x2028, 0x2029}, {0x202f, 0x202f}, {0x205f, 0x205f}, {0x3000, 0x3000},
 }
 
-// formatRunes are those of the category Cf.
+// formatRunes are the code points of the Unicode category Cf.
 var formatRunes = [...]runes{
 	{0x00ad, 0x00ad}, {0x0600, 0x0605}, {0x061c, 0x061c}, {0x06dd, 0x06dd}, {0x070f, 0x070f}, {0x0890, 0x0891},
 	{0x08e2, 0x08e2}, {0x180e, 0x180e}, {0x200b, 0x200f}, {0x202a, 0x202e}, {0x2060, 0x2064}, {0x2066, 0x206f},

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 )
 
-// The bounds of what callers name, in bytes.
+// The size limits of values that callers supply, in bytes.
 const (
 	NameBytesMax  = 255
 	LabelBytesMax = 128
@@ -44,7 +44,7 @@ func ValidateName(name string) *Error {
 	}
 	for _, r := range name {
 		switch {
-		case unicode.IsControl(r) || isSpace(r): // the control characters never change
+		case unicode.IsControl(r) || isSpace(r): // the set of control characters is the same in every Unicode version
 			return refuse(CodeInvalid, "name", "name contains a space or a control character")
 		case isFormat(r):
 			return refuse(CodeInvalid, "name", "name contains the format character %U, which can't be seen", r)
@@ -55,7 +55,8 @@ func ValidateName(name string) *Error {
 	return nil
 }
 
-// replaced refuses a text that a decoder has mended: it is not what the caller meant.
+// replaced returns the error for a text that contains U+FFFD. A decoder has substituted that character for invalid
+// UTF-8, so the text is not what the caller meant.
 func replaced(field string) *Error {
 	return refuse(CodeInvalid, field, "%s contains U+FFFD, which stands for bytes that were not UTF-8", field)
 }
