@@ -14,7 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// signer returns the authority that signs, with what came before it.
+// signer returns the certificate authority that signs new certificates, together with its endorsement by the previous
+// authority.
 func signer(record *atollpb.CertificateAuthority) (*mtls.Authority, error) {
 	signs := raftfsm.Signer(record)
 	a, err := mtls.ReadAuthority(signs.Cert, signs.Key)
@@ -27,8 +28,9 @@ func signer(record *atollpb.CertificateAuthority) (*mtls.Authority, error) {
 	return a, a.Follow(signs.Endorsement, record.Cert)
 }
 
-// currentAuthority returns the authority that signs, and the state that says so. This node's own state may be behind, and
-// would take it back to an authority that was replaced: one that isn't its certificate's is looked up at the leader.
+// currentAuthority returns the signing authority and the state that it was read from. The local state may be stale and
+// name an authority that has been replaced. So if the state's authority is not the issuer of this node's certificate, a
+// linearizable read decides.
 func (n *Node) currentAuthority(ctx context.Context, state *raftfsm.State) (*raftfsm.State, *mtls.Authority, error) {
 	had := n.config.Identity.Authority()
 	if had != nil && !bytes.Equal(had, raftfsm.Signer(state.Authority()).Cert) {
@@ -41,14 +43,14 @@ func (n *Node) currentAuthority(ctx context.Context, state *raftfsm.State) (*raf
 	return state, a, err
 }
 
-// awaitAuthority waits until the state's authority is another record, or the time is over; false says that the context
-// has ended.
+// awaitAuthority waits until the state's authority record differs from seen, or for at most d. It returns false if the
+// context has ended.
 func (n *Node) awaitAuthority(ctx context.Context, seen *atollpb.CertificateAuthority, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	for {
 		changed := n.consensus.Feed().Changed()
-		if n.consensus.State().Authority() != seen { // records are immutable: another one is another pointer
+		if n.consensus.State().Authority() != seen { // records are immutable, so any change gives a new pointer
 			return true
 		}
 		select {
@@ -61,8 +63,8 @@ func (n *Node) awaitAuthority(ctx context.Context, seen *atollpb.CertificateAuth
 	}
 }
 
-// unproven reports whether a peer has shown a certificate of the authority that signs, and the state doesn't say so. A
-// cluster that has had one authority alone needs no proof.
+// unproven reports whether a peer has presented a certificate of the signing authority and the state has not recorded
+// that yet. The record is needed only to finish a rotation, so the result is false if the authority was never rotated.
 func unproven(state *raftfsm.State, p mtls.Peer) bool {
 	a := state.Authority()
 	if a == nil || a.Next == nil && len(a.Endorsement) == 0 || p.Authority != sha256.Sum256(raftfsm.Signer(a).Cert) {
@@ -72,7 +74,8 @@ func unproven(state *raftfsm.State, p mtls.Peer) bool {
 	return k != nil && bytes.Equal(k.KeySha256, p.KeySHA256[:]) && !bytes.Equal(k.AuthoritySha256, p.Authority[:])
 }
 
-// prove records that a node has shown a certificate of the authority that signs, if that isn't known.
+// prove records in the state that a node has presented a certificate of the signing authority, unless that is already
+// recorded.
 func (n *Node) prove(ctx context.Context, p mtls.Peer) error {
 	if !unproven(n.consensus.State(), p) {
 		return nil
@@ -85,17 +88,19 @@ func (n *Node) prove(ctx context.Context, p mtls.Peer) error {
 	return nil
 }
 
-// Shown is mtls.Access's: it hears of the nodes that call, whose proof the state may lack.
+// Shown is the callback of mtls.Access for every calling node. It queues the peer for recordProofs if the state has not
+// yet recorded that the peer uses a certificate of the signing authority.
 func (n *Node) Shown(p mtls.Peer) {
 	if unproven(n.consensus.State(), p) {
 		n.proofs.add(p)
 	}
 }
 
-// proofs are nodes that have shown a certificate of the authority that signs, which the state doesn't know yet.
+// proofs queues the nodes that have presented a certificate of the signing authority, until that is recorded in the
+// state.
 type proofs struct {
 	mu   sync.Mutex
-	open map[string]mtls.Peer // by node id: who is here is enrolled, so they are few
+	open map[string]mtls.Peer // by node id; only enrolled nodes get here, which bounds the map
 	wake chan struct{}
 }
 
@@ -124,8 +129,8 @@ func (p *proofs) take() []mtls.Peer {
 	return all
 }
 
-// recordProofs proposes what Shown has heard, until the context ends. One that fails comes again with the node's next
-// report.
+// recordProofs proposes a ProveAuthority for each queued peer, until the context ends. A failed proposal is not
+// retried, because the node's next report queues it again.
 func (n *Node) recordProofs(ctx context.Context) {
 	for {
 		select {

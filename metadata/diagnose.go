@@ -28,7 +28,7 @@ const (
 	usesPerRequest  = 1000        // namespaces; bounds the size of the leader's answer
 )
 
-// diagnose is admin.Config.Diagnose.
+// diagnose implements admin.Config.Diagnose.
 func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Diagnosis, error) {
 	problems, err := n.problems(ctx, state)
 	if err != nil {
@@ -37,7 +37,8 @@ func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Dia
 	return diagnosis.Summarize(problems), nil
 }
 
-// problems gathers the input of the diagnosis. It uses only calls that earlier releases answer too, so it works whichever release leads.
+// problems gathers the input of the diagnosis and runs it. It uses only RPCs that earlier releases answer too, so it
+// works whichever release the leader runs.
 func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
 	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}}
 	if in.Behind, err = n.control.Behind(ctx); err != nil {
@@ -47,7 +48,7 @@ func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi
 		return nil, err
 	}
 	for g := range state.Groups() {
-		if known, err := n.control.Group(ctx, g.Id); err == nil { // the diagnosis reports a missing one
+		if known, err := n.control.Group(ctx, g.Id); err == nil { // the diagnosis reports a missing group state itself
 			in.Groups[g.Id] = known
 		}
 	}
@@ -55,7 +56,7 @@ func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi
 	return diagnosis.Find(in), nil
 }
 
-// reportsWithUses returns the nodes' reports with their uses of the namespaces that the diagnosis looks at.
+// reportsWithUses returns the data nodes' reports, with usage figures for the namespaces that the diagnosis checks.
 func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]control.Report, error) {
 	reports, err := n.control.Reports(ctx)
 	if err != nil {
@@ -71,7 +72,7 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 		}
 	}
 	for i, r := range reports {
-		reports[i].NodeReport = proto.CloneOf(r.NodeReport) // the leader shares its own
+		reports[i].NodeReport = proto.CloneOf(r.NodeReport) // on the leader, the original is shared with the controller
 		reports[i].NamespaceUses = uses[r.NodeId]
 	}
 	return reports, nil
@@ -79,7 +80,7 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 
 // voters asks every metadata node for its health.
 func (n *Node) voters(ctx context.Context) []diagnosis.Voter {
-	silent, _ := n.consensus.Silent(ctx) // if the leader doesn't say, each node's own answer decides
+	silent, _ := n.consensus.Silent(ctx) // on an error, every node is asked directly
 	ctx, cancel := context.WithTimeout(ctx, voterHealthWait)
 	defer cancel()
 	members := n.consensus.Status().Voters
@@ -107,7 +108,7 @@ func (n *Node) askHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.Met
 		return nil, false
 	}
 	answer, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.consensus.ClusterID(), Health: true}, grpc.WaitForReady(false))
-	return answer.GetHealth(), err == nil || status.Code(err) == codes.Unimplemented // by the first release
+	return answer.GetHealth(), err == nil || status.Code(err) == codes.Unimplemented // the first release answers Unimplemented
 }
 
 // health returns the facts from which the diagnosis derives this node's problems.
@@ -127,7 +128,8 @@ func (n *Node) health() *atollpb.MetadataHealth {
 	return h
 }
 
-// problemMetrics counts the problems by code. Only the leader reports them, and nothing if it can't gather them: zeros would claim health.
+// problemMetrics returns a collector that counts the cluster's problems by code. Only the leader exports the counts. If
+// it can't run the diagnosis it exports nothing, because zeros would suggest a healthy cluster.
 func (n *Node) problemMetrics() prometheus.Collector {
 	return metric.New([]string{"code", "severity"}, func(emit func(float64, ...string)) {
 		if _, ok := n.consensus.Leading(); !ok {

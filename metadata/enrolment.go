@@ -21,15 +21,15 @@ import (
 )
 
 const (
-	// enrolPause is between two attempts at what a metadata node needs to be enrolled.
+	// enrolPause is the delay before a metadata node retries its own enrolment.
 	enrolPause = 50 * time.Millisecond
-	// renewEvery is how often a certificate is looked at.
+	// renewEvery is how often the node checks whether its certificate needs renewal.
 	renewEvery = time.Hour
 )
 
-// renewOwnCertificate renews the certificate of a metadata node by the authority that it has kept, if it is due, or of one that this has
-// replaced: a cluster that was down until all certificates had ended has no other way to itself. An authority that was
-// replaced signs nothing.
+// renewOwnCertificate renews a metadata node's certificate with its local copy of the authority, if the certificate is
+// due for renewal or was issued by that authority's predecessor. Without this, a cluster that was down until all its
+// certificates expired could never reconnect. An authority that has been replaced is not used.
 func renewOwnCertificate(id *mtls.Identity, now time.Time) error {
 	own, ok := id.Own()
 	if !ok {
@@ -51,8 +51,8 @@ func sign(id *mtls.Identity, a *mtls.Authority, name mtls.Name, now time.Time) e
 	return id.Install(c)
 }
 
-// runEnrolment sees to it that the cluster has an authority, and this process a certificate of it, until the context
-// ends.
+// runEnrolment ensures that the cluster has a certificate authority and that this process has a valid certificate from
+// it. It runs until the context ends.
 func (n *Node) runEnrolment(ctx context.Context) {
 	for reason := ""; ; {
 		seen := n.consensus.State().Authority()
@@ -73,10 +73,11 @@ func (n *Node) runEnrolment(ctx context.Context) {
 	}
 }
 
-// errNotYet says that another node, or this one later, has to do something first.
+// errNotYet means that enrolment has to wait for the cluster to be initialised and to get its authority.
 var errNotYet = errors.New("the cluster has no certificate authority yet")
 
-// enrolSelf goes as far as it can.
+// enrolSelf performs the outstanding steps of this node's enrolment: it creates the authority, registers the node's
+// key, and signs the node's certificate. After an error it can be called again.
 func (n *Node) enrolSelf(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
@@ -127,13 +128,13 @@ func sameRoles(a, b []mtls.Role) bool {
 	return len(a) == len(b) && !slices.ContainsFunc(a, func(r mtls.Role) bool { return !slices.Contains(b, r) })
 }
 
-// enrolled reports whether a record is of a key, with all of the roles.
+// enrolled reports whether k is the record of the key with this SHA-256 and has all of the roles.
 func enrolled(k *atollpb.NodeKey, sum [sha256.Size]byte, roles []mtls.Role) bool {
 	return bytes.Equal(k.GetKeySha256(), sum[:]) &&
 		!slices.ContainsFunc(roles, func(r mtls.Role) bool { return !slices.Contains(k.GetRoles(), r) })
 }
 
-// makeAuthority gives the cluster its authority, on the leader.
+// makeAuthority creates the cluster's certificate authority if this node is the leader.
 func (n *Node) makeAuthority(ctx context.Context) error {
 	term, leads := n.consensus.Leading()
 	if !leads {
@@ -147,18 +148,19 @@ func (n *Node) makeAuthority(ctx context.Context) error {
 	if err != nil && !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodePrecondition}) {
 		return fmt.Errorf("give the cluster a certificate authority: %w", err)
 	}
-	return errNotYet // it is in the state as soon as it is applied
+	return errNotYet // the caller retries once the authority is in the state
 }
 
-// enrolmentService is what processes call for their certificates.
+// enrolmentService is the gRPC service that issues and renews node certificates.
 type enrolmentService struct {
 	atollpb.UnimplementedEnrolmentServer
 	node     *Node
-	lookups  chan struct{} // held while an unknown token is looked up beyond this node
+	lookups  chan struct{} // semaphore for checking locally rejected join tokens with the leader
 	loggedAt atomic.Int64  // when a refusal was last logged, in Unix milliseconds
 }
 
-// recordRefusal counts a refusal for the audit, and logs it, one a second at most: strangers must not fill the log.
+// recordRefusal counts a refusal for the audit log. It also logs at most one refusal per second, so that
+// unauthenticated callers can't flood the log.
 func (s *enrolmentService) recordRefusal(ctx context.Context, r *atollpb.EnrollRequest, reason string, refusal error) {
 	from := addrOf(ctx)
 	s.node.refusals.add(reason, r.GetNodeId(), r.GetRoles(), from)
@@ -187,7 +189,8 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 	if err := s.checkInvite(ctx, r, use); err != nil {
 		return nil, err
 	}
-	if err := mtls.CheckClock(r.GetTimeMs(), time.Now()); err != nil { // its certificate would be refused, sooner or later
+	// with such a clock, its certificate would be rejected later
+	if err := mtls.CheckClock(r.GetTimeMs(), time.Now()); err != nil {
 		s.recordRefusal(ctx, r, raftfsm.RefusedClock, err)
 		return nil, status.Error(codes.OutOfRange, err.Error())
 	}
@@ -209,8 +212,9 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 	return &atollpb.EnrollResponse{Cert: c.Cert, Ca: c.CA, Endorsement: c.Endorsement, Trusted: c.Trusted}, nil
 }
 
-// checkInvite refuses what the state machine would refuse, so that strangers don't fill the log. A node that is
-// behind asks the leader, for a few at once.
+// checkInvite rejects a request that the state machine would refuse, so that unauthenticated callers can't fill the
+// Raft log. The local state may be stale, so a rejection is confirmed with a linearizable read. At most lookupsMax such
+// reads run at once.
 func (s *enrolmentService) checkInvite(ctx context.Context, r *atollpb.EnrollRequest, c *raftfsm.UseInvite) error {
 	if c.Check(s.node.consensus.State(), time.Now().UnixMilli()) == nil {
 		return nil
@@ -232,11 +236,11 @@ func (s *enrolmentService) checkInvite(ctx context.Context, r *atollpb.EnrollReq
 	return nil
 }
 
-// truncateForLog cuts what a stranger has sent for the log.
+// truncateForLog shortens untrusted input for a log line.
 func truncateForLog(s string) string { return s[:min(len(s), 64)] }
 
-// keyFree answers Unavailable while a data node lives that has the id with another key. What the state says besides is
-// left to the state machine.
+// keyFree returns Unavailable while a live data node uses this id with another key. The state machine makes all other
+// checks.
 func (s *enrolmentService) keyFree(ctx context.Context, nodeID string, sum [sha256.Size]byte) error {
 	k := s.node.consensus.State().NodeKey(nodeID)
 	if k == nil || bytes.Equal(k.KeySha256, sum[:]) {
@@ -254,8 +258,8 @@ func (s *enrolmentService) keyFree(ctx context.Context, nodeID string, sum [sha2
 	return nil
 }
 
-// Renew implements atollpb.EnrolmentServer: a certificate for the key of the caller's, with the roles that it is
-// enrolled for.
+// Renew implements atollpb.EnrolmentServer. It issues a new certificate for the caller's key, with the roles that the
+// key is enrolled for.
 func (s *enrolmentService) Renew(ctx context.Context, r *atollpb.RenewRequest) (*atollpb.RenewResponse, error) {
 	p := mtls.PeerOf(ctx)
 	raft := s.node.consensus
@@ -273,7 +277,7 @@ func (s *enrolmentService) Renew(ctx context.Context, r *atollpb.RenewRequest) (
 	return &atollpb.RenewResponse{Cert: c.Cert, Ca: c.CA, Endorsement: c.Endorsement, Trusted: c.Trusted}, nil
 }
 
-// certify signs a certificate by the authority of this node's state.
+// certify issues a certificate with the signing authority in this node's state.
 func (n *Node) certify(public any, name mtls.Name) (c mtls.Credential, err error) {
 	record := n.consensus.State().Authority()
 	if record == nil {
@@ -289,17 +293,19 @@ func (n *Node) certify(public any, name mtls.Name) (c mtls.Credential, err error
 	return c, nil
 }
 
-// Enrolled is mtls.Access's: it returns nil for a data node whose id has no other key, and wasn't removed. PermissionDenied is the
-// cluster's word, Unavailable that this node can't tell.
+// Enrolled is the callback of mtls.Access that authorises a data node. It returns nil unless the node was removed or
+// its id is bound to another key. PermissionDenied is a definite rejection; Unavailable means that this node can't
+// reach the leader to decide.
 func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
 	if enrolled(n.consensus.State().NodeKey(p.NodeID), p.KeySHA256, []mtls.Role{mtls.Data}) {
 		return nil
 	}
-	return n.enrolledNow(ctx, p) // this node may be behind
+	return n.enrolledNow(ctx, p) // the local state may be stale
 }
 
-// admit is for a node that registers: it refuses one that has just been removed, which a node that is behind doesn't
-// know yet, and enrols one that has come with a certificate and no invitation.
+// admit checks a data node that registers. It uses a linearizable read, so that a node that has just been removed is
+// refused even if the local state is stale. It also enrols a node that has a valid certificate but never used an
+// invitation.
 func (n *Node) admit(ctx context.Context) error {
 	p := mtls.PeerOf(ctx)
 	if !p.Known() || p.Has(mtls.Meta) {
@@ -320,7 +326,8 @@ func (n *Node) enrolledNow(ctx context.Context, p mtls.Peer) error {
 	switch {
 	case err != nil:
 		return status.Error(codes.Unavailable, err.Error())
-	case state.NodeKey(p.NodeID) == nil: // never invited, never removed: somebody with the authority's key has signed it
+	// The node was neither invited nor removed, so its certificate was signed directly with the authority's key.
+	case state.NodeKey(p.NodeID) == nil:
 		return nil
 	case !enrolled(state.NodeKey(p.NodeID), p.KeySHA256, []mtls.Role{mtls.Data}):
 		return status.Errorf(codes.PermissionDenied, "node %q was removed, or another has its place: it has to be invited again (atoll node invite)", p.NodeID)

@@ -12,7 +12,7 @@ import (
 // Metrics returns the node's collectors. A scrape may come at any time from Open to Close.
 func (n *Node) Metrics() []prometheus.Collector {
 	requests := n.metrics
-	if requests == nil { // of a node that was never opened, to describe what there is
+	if requests == nil { // an unopened Node is used only to list the metrics
 		requests = admin.NewMetrics()
 	}
 	return slices.Concat(

@@ -25,9 +25,9 @@ import (
 // drainWait bounds how long Run waits for HTTP requests after its context has ended.
 const drainWait = 5 * time.Second
 
-// Config is what a metadata node needs. The listeners become the node's.
+// Config configures a metadata node. The node takes ownership of the listeners.
 type Config struct {
-	Dir            string // <data-dir>/meta, exists
+	Dir            string // <data-dir>/meta, which must exist
 	NodeID         string
 	ClusterAddr    string       // advertised host:port of the cluster listener
 	HTTPAddr       string       // advertised host:port of the admin HTTP listener
@@ -35,15 +35,15 @@ type Config struct {
 	HTTPListener   net.Listener
 	Join           []string      // cluster addresses of metadata nodes to join; empty: bootstrap a new cluster when Dir is new
 	AdminTokenFile string        // written 0600 at bootstrap, before the cluster is initialised
-	Version        string        // of the program, for the API's description
-	DeleteGrace    time.Duration // for which a deleted namespace can be undeleted; 0: not at all
-	SecretBytesMin int           // of a secret that a caller of the API chooses; 0: adminapi.SecretBytesMin
+	Version        string        // the program's version, shown in the OpenAPI document
+	DeleteGrace    time.Duration // how long a deleted namespace can be undeleted; 0 disables that
+	SecretBytesMin int           // minimum length of a caller-chosen secret; 0: adminapi.SecretBytesMin
 	Log            *slog.Logger
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
 
-	// Identity is that of the process, whose roles are Roles; nil: the cluster port is plain text, and nobody
-	// can be invited.
+	// Identity is the process's TLS identity, and Roles are its roles. If Identity is nil, the cluster port uses plain
+	// text and invitations are unavailable.
 	Identity *mtls.Identity
 	Roles    []mtls.Role
 	// HTTPCertificate returns the certificate that the admin API presents, nil if there is none. It may itself be nil.
@@ -51,7 +51,7 @@ type Config struct {
 
 	tune          func(*consensus.Config) // for tests
 	promotion     time.Duration           // control.Config's PromotionMax
-	refusalWindow time.Duration           // 0: refusalWindow
+	refusalWindow time.Duration           // 0 means the constant refusalWindow
 }
 
 // Node is a metadata node.
@@ -114,8 +114,8 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	}
 }
 
-// Run serves until the context ends, then ends the watch streams and drains HTTP. It returns nil after a
-// clean end, and why the node has stopped otherwise.
+// Run serves until the context ends, then ends the watch streams and drains HTTP requests. It returns nil after a clean
+// shutdown, and otherwise the error that stopped the node.
 func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -157,5 +157,5 @@ func (n *Node) Close() error {
 	return errors.Join(n.http.Close(), n.consensus.Close())
 }
 
-// Status tells this node's account of itself, for the process that embeds it.
+// Status returns this node's Raft status, for the process that embeds it.
 func (n *Node) Status() consensus.Status { return n.consensus.Status() }

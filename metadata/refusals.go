@@ -22,29 +22,31 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// Who is turned away comes into the audit, and anybody who reaches the port can be. So a metadata node counts them by
-// reason, and proposes one record for all of them when a window is over: a minute at first, and twice as long each time
-// while they go on. Some thirty records a day are all that a flood makes of one node, so it doesn't push what else the
-// audit holds out of it. In memory are at most one count of each reason and one record on its way: 28 times 400 bytes.
-// What a node has counted since its last record is lost with it; its log has it.
+// Rejected connections and calls go into the audit log, and anybody who can reach the port can cause them. To keep a
+// flood from evicting other audit records, a metadata node counts rejections by reason and proposes one record per
+// window. The window starts at a minute and doubles, up to an hour, while rejections continue. A flood therefore adds
+// about thirty records per node and day.
+//
+// Memory is bounded by one counter per reason and one record in flight, about 28 times 400 bytes. If the node stops,
+// the counts since its last record are lost, and only its log shows those rejections.
 const (
 	refusalWindow    = time.Minute
 	refusalWindowMax = time.Hour
 	sourceBytesMax   = 64
 )
 
-// refusals counts those that were turned away since the last record.
+// refusals counts the rejected connections and calls since the last audit record.
 type refusals struct {
 	mu     sync.Mutex
-	counts map[string]*raftfsm.Refusal // by reason, which are the constants of raftfsm
-	some   chan struct{}               // holds one once there are some
+	counts map[string]*raftfsm.Refusal // by reason, one of raftfsm's Refused constants
+	some   chan struct{}               // signalled when counts is not empty
 }
 
 func newRefusals() *refusals {
 	return &refusals{counts: map[string]*raftfsm.Refusal{}, some: make(chan struct{}, 1)}
 }
 
-// add counts one, who calls itself node and wants the roles.
+// add counts one rejection of a peer that claimed the given node id and roles.
 func (r *refusals) add(reason, node string, roles []mtls.Role, source net.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -65,8 +67,8 @@ func (r *refusals) add(reason, node string, roles []mtls.Role, source net.Addr) 
 	}
 }
 
-// claimed returns what somebody calls itself, if that may be a node's id: what else it has sent may be a secret that
-// has come into the wrong place.
+// claimed returns the node id that a peer claims, or a placeholder if it doesn't look like a node id. Such a value may
+// be a secret that was pasted into the wrong field, and must not be logged.
 func claimed(node string) string {
 	if node != "" && (ident.Check(node) != nil || strings.HasPrefix(node, "atoll")) {
 		return "(no id)"
@@ -90,7 +92,7 @@ func rolesText(roles []mtls.Role) string {
 	return ""
 }
 
-// take returns what was counted, in the order of the reasons.
+// take returns the counts as a command, sorted by reason, and resets them.
 func (r *refusals) take() *raftfsm.RecordRefusals {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -107,7 +109,7 @@ func (r *refusals) take() *raftfsm.RecordRefusals {
 	return c
 }
 
-// auditRefusals brings what is counted into the audit, until the context ends.
+// auditRefusals periodically writes the counted rejections to the audit log, until the context ends.
 func (n *Node) auditRefusals(ctx context.Context) {
 	first := n.config.refusalWindow
 	if first == 0 {
@@ -131,7 +133,7 @@ func (n *Node) auditRefusals(ctx context.Context) {
 			return
 		}
 		c, o := n.refusals.take(), consensus.ProposeOptions{RequestID: "refusals:" + newID(), Actor: n.config.NodeID}
-		for { // under one id, so that each is counted once
+		for { // retries use the same request id, so nothing is counted twice
 			_, err := n.consensus.Propose(ctx, c, o)
 			if _, refused := errors.AsType[*raftfsm.Error](err); err == nil || refused {
 				break
@@ -143,8 +145,8 @@ func (n *Node) auditRefusals(ctx context.Context) {
 	}
 }
 
-// RefusedConnection counts a connection to the cluster port that was turned away. What isn't TLS, or breaks, is
-// nobody.
+// RefusedConnection counts a connection to the cluster port that was rejected because of a certificate. Connections
+// that don't speak TLS or simply break are ignored.
 func (n *Node) RefusedConnection(remote net.Addr, err error) {
 	invalid, ok := errors.AsType[x509.CertificateInvalidError](err)
 	switch {
@@ -157,10 +159,10 @@ func (n *Node) RefusedConnection(remote net.Addr, err error) {
 	}
 }
 
-// RefusedCall counts a call that mtls.Access has turned away.
+// RefusedCall counts a call that mtls.Access has rejected.
 func (n *Node) RefusedCall(ctx context.Context, p mtls.Peer, err error) {
 	if code := status.Code(err); code != codes.PermissionDenied && code != codes.Unauthenticated {
-		return // it can't tell, or doesn't know the call
+		return // not a rejection: the check was inconclusive, or the method is unknown
 	}
 	reason := raftfsm.RefusedCall
 	if k := n.consensus.State().NodeKey(p.NodeID); p.Known() && !p.Has(mtls.Meta) && k != nil &&

@@ -13,19 +13,19 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// RestoreConfig says what a new metadata directory is rebuilt from. Every field is required.
+// RestoreConfig configures Restore. Every field is required.
 type RestoreConfig struct {
-	Dir            string // exists, and is empty
+	Dir            string // must exist and be empty
 	NodeID         string
-	ClusterAddr    string // advertised host:port; a start with another one corrects it
+	ClusterAddr    string // advertised host:port; a later start may change it
 	HTTPAddr       string
-	AdminTokenFile string // gets a new admin token
+	AdminTokenFile string // file to which a new admin token is written
 	Backup         io.Reader
-	Floor          uint64 // at or above every revision that was ever handed out
+	Floor          uint64 // at or above every revision that the cluster ever issued
 	Log            *slog.Logger
 }
 
-// Restored says what was rebuilt.
+// Restored summarises a restore.
 type Restored = consensus.Restored
 
 // Restore builds the directory of a metadata node from a backup, for a cluster whose metadata service was lost.
@@ -38,18 +38,18 @@ func Restore(c RestoreConfig) (Restored, error) {
 	})
 }
 
-// SaveConfig says what the metadata of a new cluster is made of. Every field but DataNodeID is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID is required.
 type SaveConfig struct {
-	Dir            string // exists, and is empty
+	Dir            string // must exist and be empty
 	NodeID         string
-	DataNodeID     string // of the data node that has the save's rows; empty: NodeID
+	DataNodeID     string // the data node that holds the saved data; empty means NodeID
 	ClusterAddr    string // advertised host:port
 	HTTPAddr       string
-	AdminTokenFile string                       // gets a new admin token
-	View           iter.Seq[*atollpb.ViewFrame] // in the save
+	AdminTokenFile string                       // file to which a new admin token is written
+	View           iter.Seq[*atollpb.ViewFrame] // the metadata in the save
 	Floor          uint64                       // at or above every revision in the save
 	Incarnation    string                       // of the data node
-	DataHistoryID  string                       // of the save's rows
+	DataHistoryID  string                       // history id of the saved data
 	Log            *slog.Logger
 }
 
@@ -75,11 +75,11 @@ func (n *Node) LacksBackupSchedule(ctx context.Context) bool {
 	}
 }
 
-// AskedSuffix ends the name of the file by which an admin token is asked for.
+// AskedSuffix is appended to the admin token file's name to form the name of the file that requests a new token.
 const AskedSuffix = consensus.AskedSuffix
 
-// AskAdminToken asks the metadata node that has its admin token in a file for a new one, which it writes there. The file of that name with
-// AskedSuffix is gone then.
+// AskAdminToken requests a new admin token from the metadata node that uses the given token file. The node writes the
+// token to that file. The request file (file + AskedSuffix) disappears when the node has finished.
 func AskAdminToken(file string) error { return consensus.AskAdminToken(file) }
 
 // Salvage reads the newest state out of the directory of a stopped metadata node, and writes it to w as a backup.
@@ -91,7 +91,7 @@ func Salvage(dir string, w io.Writer) error {
 	return state.WriteSnapshot(w)
 }
 
-// CheckBackup reads a backup, and returns the revision that it holds, and why it is worth nothing.
+// CheckBackup reads a backup and returns its revision, or an error if the backup is unusable.
 func CheckBackup(r io.Reader) (revision uint64, err error) {
 	fsm, err := raftfsm.Backup(r)
 	if err != nil {

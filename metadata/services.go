@@ -22,10 +22,10 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// waitAppliedMax bounds what a NAMESPACE command may wait for.
+// waitAppliedMax limits how long a NAMESPACE command waits for the data nodes to apply its change.
 const waitAppliedMax = 10 * time.Second
 
-// errRevoked refuses a session whose token is gone, has expired, or never was enough.
+// errRevoked rejects a client whose token is revoked, has expired, or lacks the required role.
 var errRevoked = errors.New("the session's token is revoked or has expired, or may not do this")
 
 // consensusService is what metadata nodes call on each other.
@@ -123,7 +123,7 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 		s.node.refusals.add(raftfsm.RefusedData, r.NodeId, mtls.PeerOf(ctx).Roles, addrOf(ctx))
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v (%s), not to this one (%s)", r.NodeId, consensus.ErrForeign, r.ClusterId, own)
 	}
-	if raft.State().Cluster() == nil { // this node may be the one that is behind
+	if raft.State().Cluster() == nil { // the local state may be stale
 		state, err := raft.Read(ctx)
 		if err != nil || state.Cluster() == nil {
 			return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
@@ -137,7 +137,8 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 		return nil, err
 	}
 	result, err := s.registerNode(ctx, r)
-	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeUpgradePending}) { // perhaps by a format version that this node hadn't seen raised
+	// The cluster's format version may have been raised without this node knowing. Catch up and retry once.
+	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeUpgradePending}) {
 		if _, e := raft.Read(ctx); e == nil {
 			result, err = s.registerNode(ctx, r)
 		}
@@ -168,9 +169,9 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
-// idFree answers AlreadyExists while another process lives under the id of the one that asks: it may have ended just now, when
-// its last report has to grow old first, or somebody has given a second node the same id or a copy of the data directory. A
-// process that has the other's address has come after it.
+// idFree returns AlreadyExists while another live process uses the caller's node id. Either that process has just
+// exited and its last report has not expired yet, or a second node was started with the same id or a copy of the data
+// directory. A caller with the same incarnation and address is the restarted process, and is accepted.
 func (s *metadataService) idFree(ctx context.Context, nodeID, incarnation, clusterAddr string) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
@@ -184,7 +185,7 @@ func (s *metadataService) idFree(ctx context.Context, nodeID, incarnation, clust
 		return status.Errorf(codes.AlreadyExists, "node id %q is in use by a live node with another disk: stop that one, or take another --node-id", nodeID)
 	}
 	at := reports[i].ClusterAddr
-	if at == "" { // it has yet to report to this leader
+	if at == "" { // the node has not reported to this leader yet
 		at = s.node.consensus.State().Node(nodeID).GetClusterAddr()
 	}
 	if at != clusterAddr {
@@ -193,8 +194,9 @@ func (s *metadataService) idFree(ctx context.Context, nodeID, incarnation, clust
 	return nil
 }
 
-// hasMost refuses an epoch to a primary if another node was the primary after it, which the state may not know: it was restored from an
-// older backup. Where the asking node's own data shows that, a node that hasn't reported may have been.
+// hasMost refuses a new epoch to a primary if another node has been the primary since. The metadata may not know of
+// that if it was restored from an older backup. If the caller's own data is newer than the metadata, every other node
+// must report first, because any of them may have been a later primary.
 func (s *metadataService) hasMost(ctx context.Context, r *atollpb.BeginEpochRequest) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
@@ -218,7 +220,7 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 	if r.ClusterId != raft.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
-	if r.ClusterAddr != "" { // a node of an earlier version doesn't tell
+	if r.ClusterAddr != "" { // earlier releases don't send the address
 		if err := s.idFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
 			return nil, err
 		}
@@ -235,8 +237,8 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 	return &atollpb.BeginEpochResponse{Revision: result.Revision}, nil
 }
 
-// Namespaces implements atollpb.MetadataServer. Unavailable says that nothing has happened, and
-// DeadlineExceeded that something may have. Unauthenticated is about the session, and not the node.
+// Namespaces implements atollpb.MetadataServer. Unavailable means that nothing was changed, and DeadlineExceeded that
+// the outcome is unknown. Unauthenticated refers to the client's token, not to the calling node.
 func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesRequest) (*atollpb.NamespacesResponse, error) {
 	raft := s.node.consensus
 	if r.ClusterId != raft.ClusterID() {
@@ -258,15 +260,16 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	return response, nil
 }
 
-// clientRequest is what a data node passes on for a client.
+// clientRequest is a request that a data node forwards on behalf of a client.
 type clientRequest interface {
 	GetNodeId() string
 	GetTokenId() string
 	GetClientAddr() string
 }
 
-// clientRequestOf names who sent a command, as token@node: the data node that passed it on has checked the secret, and
-// this node takes its word for it. An older node doesn't say.
+// clientRequestOf returns proposal options that name the client as token@node for the audit log. The forwarding data
+// node has verified the token's secret, and this node trusts it. Earlier releases send no token id, so the actor is
+// then just the node.
 func clientRequestOf(r clientRequest) (consensus.ProposeOptions, error) {
 	o := consensus.ProposeOptions{Actor: r.GetNodeId()}
 	if r.GetTokenId() == "" {
@@ -276,13 +279,14 @@ func clientRequestOf(r clientRequest) (consensus.ProposeOptions, error) {
 		return o, &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "token_id", Message: "token_id " + err.Error()}
 	}
 	o.Actor = r.GetTokenId() + "@" + r.GetNodeId()
-	room := max(raftfsm.ActorBytesMax-len(o.Actor)-1, 0) // else both would be cut
+	room := max(raftfsm.ActorBytesMax-len(o.Actor)-1, 0) // encoding drops a Source that doesn't fit
 	o.Source = strings.ToValidUTF8(r.GetClientAddr()[:min(len(r.GetClientAddr()), room)], "")
 	return o, nil
 }
 
-// mayAsk reports whether the token that a session has authenticated with may still do what it asks for: the data node's view may
-// be behind its revocation. A session of the open default namespace has none, and an older node names none.
+// mayAsk reports whether the client's token still permits the request. The data node has checked that, but it may not
+// have seen a revocation yet. The token id is empty for a client that uses the default namespace without a token, and
+// in requests from earlier releases.
 func mayAsk(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int64) bool {
 	if r.TokenId == "" {
 		return !state.Cluster().GetRequireToken()
@@ -305,7 +309,8 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		return raftfsm.Result{}, err
 	}
 	own := r.Op == atollpb.NamespacesOp_NAMESPACES_OP_NOTIFY
-	if options.Again = own; r.RequestId != "" && !own { // of what tenants do nothing is remembered: it would push other requests out
+	// Tenants' changes get no request id, because they would evict other requests from the table of remembered ids.
+	if options.Again = own; r.RequestId != "" && !own {
 		options.RequestID = "resp:" + r.RequestId
 		options.Digest = raftfsm.DigestOf(r.Op.String(), r.Name, string(r.TokenHash), strconv.FormatUint(r.NamespaceId, 10), r.NotifyEvents)
 	}
@@ -314,9 +319,9 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		return raftfsm.Result{}, err
 	}
 	if outcome, ok := state.Recall(options.RequestID, options.Digest); ok {
-		return outcome.Result, outcome.Err() // the name or the token may be gone by now, and the change is this request's
+		return outcome.Result, outcome.Err() // a retry must succeed even if the namespace or token is gone by now
 	}
-	if r.Op == atollpb.NamespacesOp_NAMESPACES_OP_FLUSHED { // the node's own word
+	if r.Op == atollpb.NamespacesOp_NAMESPACES_OP_FLUSHED { // the data node's own report, so there is no token to check
 		return raft.Propose(ctx, recordFlushes(r), options)
 	}
 	if !mayAsk(state, r, time.Now().UnixMilli()) {
@@ -357,7 +362,7 @@ func recordFlushes(r *atollpb.NamespacesRequest) *raftfsm.RecordFlushes {
 	return c
 }
 
-// answered reports whether a NAMESPACE command has an answer of its own for a refusal.
+// answered reports whether a refusal with this code is returned as a NamespacesResult rather than as a gRPC error.
 func answered(c raftfsm.Code) bool {
 	switch c {
 	case raftfsm.CodeConflict, raftfsm.CodePrecondition, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending:

@@ -6,17 +6,17 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 )
 
-// Finding is one thing that a check of a metadata directory has found wrong.
+// Finding is a problem that Verify found in a metadata directory.
 type Finding = consensus.Finding
 
-// Verified sums up what such a check has read.
+// Verified counts the log entries and snapshots that Verify has read.
 type Verified = consensus.Verified
 
-// Begun reports whether a directory is that of a metadata node that is, or was, of a cluster.
+// Begun reports whether dir belongs to a metadata node that has ever been part of a cluster.
 func Begun(dir string) bool { return consensus.Begun(dir) }
 
-// Verify checks the directory of a stopped metadata node, and changes nothing. What is wrong is handed to say. An
-// error is one of the check itself.
+// Verify checks the directory of a stopped metadata node without changing it, and calls say for each problem. An error
+// means that the check itself failed.
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	return consensus.Verify(ctx, dir, nodeID, say)
 }

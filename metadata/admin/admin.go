@@ -26,19 +26,19 @@ import (
 	"github.com/atolldb/atoll/rpc/guess"
 )
 
-// Consensus is the replicated state.
+// Consensus gives the API access to the metadata that Raft replicates.
 type Consensus interface {
 	Propose(context.Context, raftfsm.Command, consensus.ProposeOptions) (raftfsm.Result, error)
 	Read(context.Context) (*raftfsm.State, error) // linearizable
-	State() *raftfsm.State                        // this node's own, perhaps behind
-	Feed() *raftfsm.Feed                          // of its changes
+	State() *raftfsm.State                        // the local state, which may be stale
+	Feed() *raftfsm.Feed                          // recent changes to the local state
 	RemoveVoter(ctx context.Context, id string, o consensus.ProposeOptions) error
 	Transfer(ctx context.Context, id string) error
-	Silent(context.Context) (map[string]time.Duration, error) // metadata nodes
+	Silent(context.Context) (map[string]time.Duration, error) // metadata nodes that don't answer the leader
 	Status() consensus.Status
 }
 
-// Control knows what the data nodes report, and moves primaries.
+// Control gives the API access to the data nodes' reports, and performs promotions.
 type Control interface {
 	Reports(context.Context) ([]control.Report, error)
 	ReportsNow(context.Context) ([]control.Report, error)
@@ -50,36 +50,36 @@ type Control interface {
 	Group(ctx context.Context, id uint32) (*control.GroupState, error)
 }
 
-// Config is what the API stands on. Every field is required but Now and those that say what their zero is.
+// Config configures the API. Fields are required unless their comment describes the zero value.
 type Config struct {
 	Consensus      Consensus
 	Control        Control
 	DataConn       func(addr string) (grpc.ClientConnInterface, error) // shared connections to data nodes
 	HTTPAddr       string                                              // advertised host:port; its host is accepted in the Host header
-	Version        string                                              // of the program
+	Version        string                                              // the program's version
 	Now            func() time.Time                                    // nil: time.Now
 	Log            *slog.Logger
-	DeleteGrace    time.Duration // for which a deleted namespace can be undeleted; 0: not at all
-	SecretBytesMin int           // of a secret that a caller chooses; 0: adminapi.SecretBytesMin
+	DeleteGrace    time.Duration // how long a deleted namespace can be undeleted; 0 disables that
+	SecretBytesMin int           // minimum length of a caller-chosen secret; 0: adminapi.SecretBytesMin
 	Metrics        *Metrics      // nil: requests are not counted
 	// Diagnose finds the cluster's problems; nil: the verdict is always unknown.
 	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
 }
 
-// The server's bounds.
+// The HTTP server's limits and timeouts.
 const (
 	headerBytesMax = 16 << 10
 	headerWait     = 5 * time.Second
-	requestWait    = 15 * time.Second // to read a whole request
-	replyWait      = 90 * time.Second // to answer it: above the longest wait_ms and a proposal's own limit
+	requestWait    = 15 * time.Second // timeout for reading a whole request
+	replyWait      = 90 * time.Second // timeout for the response; exceeds the largest wait_ms plus a proposal's timeout
 	idleWait       = 2 * time.Minute
 )
 
 type api struct {
 	Config
 	hosts   []string
-	lookups chan struct{} // held while an unknown token is looked up beyond this node
-	streams places        // of the streams
+	lookups chan struct{} // semaphore for checking locally unknown tokens with the leader
+	streams places        // slots for event streams
 	guesses *guess.Guard
 
 	usesMu sync.Mutex
@@ -102,7 +102,8 @@ func New(c Config) (http.Handler, error) {
 
 	mux := http.NewServeMux()
 	a.registerAll(mux)
-	// The token is in a header, which no page of another origin can set; this refuses what such a page sends all the same.
+	// A web page of another origin can't set the Authorization header. Its requests are rejected here as a second line
+	// of defence.
 	origins := http.NewCrossOriginProtection()
 	origins.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		writeProblem(w, newProblem(adminapi.CodeForbidden, "the request comes from a page of another origin"))
@@ -117,7 +118,7 @@ func New(c Config) (http.Handler, error) {
 	return handler, nil
 }
 
-// registerAll adds every operation, and returns their description.
+// registerAll registers every operation, and returns the OpenAPI document.
 func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	config := huma.DefaultConfig("Atoll admin API", a.Version)
 	config.DocsPath, config.SchemasPath, config.CreateHooks = "", "", nil
@@ -151,8 +152,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	return h.OpenAPI()
 }
 
-// NewServer returns a server of the handler with its time-outs set; what net/http has to say goes to
-// the log.
+// NewServer returns an HTTP server for h with the API's timeouts. The error messages of net/http go to log.
 func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 	stop := make(chan struct{})
 	s := &http.Server{
@@ -173,19 +173,20 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 
 type stoppingKey struct{}
 
-// stopping returns a channel that closes when the server of a request's context begins to stop: what would never end
-// by itself ends then. Without such a server it is nil.
+// stopping returns a channel that is closed when the request's server begins to shut down, so that handlers such as
+// streams can end. It returns nil if the server was not created by NewServer.
 func stopping(ctx context.Context) <-chan struct{} {
 	stop, _ := ctx.Value(stoppingKey{}).(chan struct{})
 	return stop
 }
 
-// register adds one operation: its method and path, its id and what it does in a line.
+// register adds an operation with its method, path, id and one-line summary.
 func register[I, O any](h huma.API, method, path, id, summary string, f func(context.Context, *I) (*O, error)) {
 	huma.Register(h, operation(method, path, id, summary), f)
 }
 
-// operation describes what all operations have in common.
+// operation returns an operation's definition, with the security scheme, middleware and error responses that follow
+// from its method and path.
 func operation(method, path, id, summary string) huma.Operation {
 	op := huma.Operation{
 		Method: method, Path: path, OperationID: id, Summary: summary,
@@ -209,7 +210,7 @@ func operation(method, path, id, summary string) huma.Operation {
 	return op
 }
 
-// propose makes a change in the caller's name.
+// propose proposes a command on behalf of the caller, and converts a failure to a problem.
 func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.Consensus.Propose(ctx, c, a.options(ctx, p))
 	if err != nil {
@@ -218,7 +219,8 @@ func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (r
 	return result, nil
 }
 
-// proposeOrTry is propose, unless the caller only asks what the change would do: then the context has that state.
+// proposeOrTry is like propose, but for a dry run it applies the command to a copy of the state instead. The returned
+// context then carries that copy, which stateAt returns.
 func (a *api) proposeOrTry(ctx context.Context, c raftfsm.Command, p ChangeParams, trial TrialParams) (context.Context, raftfsm.Result, error) {
 	if !trial.DryRun {
 		result, err := a.propose(ctx, c, p)
@@ -242,14 +244,15 @@ func (a *api) options(ctx context.Context, p ChangeParams) consensus.ProposeOpti
 	return o
 }
 
-// requestID is what the log and the state keep of an Idempotency-Key: whoever has them must not get at the secrets
-// that were made from it.
+// requestID hashes an Idempotency-Key for the Raft log and the state. The key itself is not stored, because token
+// secrets are derived from it.
 func requestID(key string) string {
 	sum := sha256.Sum256([]byte(key))
 	return "http:" + hex.EncodeToString(sum[:])
 }
 
-// change describes a change that has happened, after waiting for the data nodes if that was asked for.
+// change builds the common part of the response to a successful change. If the request asks for it, change first waits
+// for the data nodes to apply the change.
 func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
 	change := adminapi.Change{Revision: result.Revision, Repeated: result.Repeated}
 	if callerOf(ctx).trial != nil {

@@ -62,7 +62,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 	return &reply[adminapi.AuditList]{out}, nil
 }
 
-// auditFilter returns what lets the asked-for records through.
+// auditFilter returns a predicate that selects the audit records matching the request's parameters.
 func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) (func(*audit.Record) bool, error) {
 	id := ""
 	if in.Namespace != "" {
@@ -83,7 +83,7 @@ func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) 
 	}, nil
 }
 
-// tokenLabels finds the labels of tokens. That of a revoked token is in the record of its revocation.
+// tokenLabels looks up the labels of tokens. A revoked token's label is taken from the audit log.
 type tokenLabels struct {
 	state   *raftfsm.State
 	revoked map[string]string // read from the audit on first use
@@ -93,7 +93,7 @@ func (l *tokenLabels) of(id string) string {
 	if t := l.state.Token(id); t != nil {
 		return t.Label
 	}
-	if id == "control" || l.state.Node(id) != nil { // frequent actors that are no tokens
+	if id == "control" || l.state.Node(id) != nil { // common actors that aren't tokens; avoids scanning the audit log
 		return ""
 	}
 	if l.revoked == nil {
@@ -109,14 +109,15 @@ func (l *tokenLabels) of(id string) string {
 	return l.revoked[id]
 }
 
-// by reports whether a record's actor is a token or a node, or a token by a node's word: token@node.
+// by reports whether an audit record's actor is the token or node with this id. A request that a data node forwarded
+// has the actor token@node, which matches both ids.
 func by(actor, id string) bool {
 	token, node, passed := strings.Cut(actor, "@")
 	return actor == id || passed && (token == id || node == id)
 }
 
-// tokensOf returns the ids of the tokens that a namespace has or, as far as the records tell, had: the record of a
-// token's change names the token alone.
+// tokensOf returns the ids of a namespace's current tokens, and of the former ones that the audit log still shows. The
+// filter needs them because the audit record of a token update doesn't name the namespace.
 func tokensOf(state *raftfsm.State, namespaceID string) map[string]bool {
 	tokens := map[string]bool{}
 	if id, err := strconv.ParseUint(namespaceID, 10, 64); err == nil {

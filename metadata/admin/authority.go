@@ -49,7 +49,8 @@ func (a *api) beginAuthority(ctx context.Context, in *beginAuthorityInput) (*rep
 	return a.changeAuthority(ctx, command, in.ChangeParams)
 }
 
-// nextAuthority makes an authority that the present one endorses.
+// nextAuthority generates a new certificate authority, endorses it with the current one, and returns the command that
+// starts the rotation.
 func nextAuthority(state *raftfsm.State, now time.Time) (*raftfsm.BeginAuthority, error) {
 	record, clusterID := state.Authority(), state.Cluster().GetClusterId()
 	present, err := mtls.ReadAuthority(record.Cert, record.Key)
@@ -106,7 +107,7 @@ func noAuthority() *problem {
 	return newProblem(adminapi.CodePrecondition, "the cluster has no certificate authority: its nodes don't use certificates, or it has just begun")
 }
 
-// authorityJSON describes the authority of a state, and who has which certificate.
+// authorityJSON describes the cluster's certificate authority, and which authority issued each node's certificate.
 func authorityJSON(state *raftfsm.State) (out adminapi.Authority, err error) {
 	record := state.Authority()
 	if record == nil {
@@ -140,7 +141,8 @@ func certJSON(record *atollpb.CertificateAuthority) (adminapi.AuthorityCert, err
 	return adminapi.AuthorityCert{SHA256: hex.EncodeToString(sum[:]), CreatedAt: timeOf(record.CreatedMs), NotAfter: cert.NotAfter}, nil
 }
 
-// authorityNode describes a node that has a certificate; false for one that was removed, and has none that is good.
+// authorityNode describes an enrolled node. It returns false for a removed node that has no usable certificate any
+// more.
 func authorityNode(state *raftfsm.State, k *atollpb.NodeKey) (adminapi.AuthorityNode, bool) {
 	n := adminapi.AuthorityNode{ID: k.NodeId, Roles: []string{}, Certificate: certificateOf(state.Authority(), k)}
 	for _, r := range k.Roles {
@@ -159,7 +161,7 @@ func certificateOf(a *atollpb.CertificateAuthority, k *atollpb.NodeKey) string {
 	switch {
 	case a.Next != nil && shown(a.Next):
 		return adminapi.AuthorityNext
-	case shown(a), len(a.Endorsement) == 0: // the first one asks for no proof
+	case shown(a), len(a.Endorsement) == 0: // nodes' certificates aren't recorded before the first rotation
 		return adminapi.AuthorityCurrent
 	}
 	return adminapi.AuthorityOlder

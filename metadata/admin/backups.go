@@ -20,7 +20,8 @@ import (
 	backupplace "github.com/atolldb/atoll/rpc/place"
 )
 
-// The schedule is metadata. What there is of backups, only a data node can tell: it has the storage's keys.
+// registerBackups registers the operations on data backups. The schedule is part of the metadata. Requests about
+// existing backups are forwarded to a data node, because only data nodes have the storage credentials.
 func (a *api) registerBackups(h huma.API) {
 	const all, one = "/v1/backups", "/v1/backups/{backup}"
 	register(h, http.MethodGet, all, "list-backups", "List the backups of the data, with their schedule", a.listBackups)
@@ -30,10 +31,10 @@ func (a *api) registerBackups(h huma.API) {
 	register(h, http.MethodPost, one+"/verify", "verify-backup", "Start verifying a backup; the list of backups shows the result", a.verifyBackup)
 }
 
-// backupsWait is how long a data node may take to ask the storage.
+// backupsWait is the timeout of a backup request to a data node, which may have to query the storage.
 const backupsWait = time.Minute
 
-// What a first schedule takes where it says nothing.
+// The defaults for the fields that the first schedule leaves unset.
 const (
 	backupEvery      = 6 * time.Hour
 	backupKeepLast   = 4
@@ -120,7 +121,7 @@ type BackupInput struct {
 	Backup string `path:"backup" doc:"its name; latest: the newest one"`
 }
 
-// name is what a data node takes: empty for the newest.
+// name returns the backup's name as data nodes expect it, where "" means the newest backup.
 func (in BackupInput) name() string {
 	if in.Backup == "latest" {
 		return ""
@@ -144,7 +145,7 @@ func (a *api) verifyBackup(ctx context.Context, in *BackupInput) (*reply[adminap
 	return &reply[adminapi.BackupState]{backupStateJSON(node, got)}, nil
 }
 
-// askBackups asks the data node that makes the backups.
+// askBackups sends a request to the data node that is in charge of backups, and returns that node's id and response.
 func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string) (node string, got *atollpb.BackupsResponse, err error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {

@@ -11,10 +11,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// tryPlace has the data nodes try a place for backups, and claim it if it is new to the schedule. One node writes the claim and all must see it, which shows
-// that they share the place. The current place is never claimed again: without its claim, its volume isn't mounted.
+// tryPlace checks that all data nodes share the backup destination. For a new destination, one node writes a claim (a
+// marker of this cluster) there, and every node must then see it. The current destination is never claimed again,
+// because a missing claim means that its volume isn't mounted.
 func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
-	if callerOf(ctx).state.Format() < 3 { // nodes of earlier releases can't; the node that makes the first backup claims the place
+	// Earlier releases can't probe a destination. The node that makes the first backup claims it instead.
+	if callerOf(ctx).state.Format() < 3 {
 		return nil
 	}
 	nodes, err := a.placeUsers(ctx)
@@ -36,7 +38,9 @@ func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
 	if _, blind, err = a.probePlace(ctx, nodes, place); err == nil && blind != "" {
 		err = notShared(place, nodes[0].Id, blind)
 	}
-	if err != nil { // the first node may be the one with the empty mount point; if this fails too, the next trial reports the claim
+	// Remove the claim, because the first node may be the one whose volume isn't mounted. If the removal fails too, the
+	// next attempt reports the leftover claim.
+	if err != nil {
 		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: place})
 	}
 	return err
@@ -46,7 +50,8 @@ func notShared(place, seeing, blind string) error {
 	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, place)
 }
 
-// placeUsers returns the data nodes that try a place: the live ones, or all before any has reported.
+// placeUsers returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is known
+// to be live.
 func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {
@@ -65,7 +70,8 @@ func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
 	return nodes, nil
 }
 
-// probePlace asks the nodes at once. It returns a node that sees the cluster's claim in the place, and one that doesn't; either may be empty.
+// probePlace probes a backup destination on all nodes concurrently. It returns the id of a node that sees the cluster's
+// claim there, and the id of a node that doesn't. Either may be empty.
 func (a *api) probePlace(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
 	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
 	var all sync.WaitGroup

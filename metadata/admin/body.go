@@ -13,14 +13,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// depthMax is how deep a body may nest; those of the API nest two deep.
+// depthMax limits the nesting of a JSON body. Valid requests nest two levels deep.
 const depthMax = 8
 
 var errTooDeep = errors.New("the body nests too deep")
 
-// takeBody reads a request's body, within its bound, and puts it back for the operation. It refuses what
-// encoding/json would mend in silence: bytes that are not UTF-8, of which names and secrets would come
-// out as others, keys that it would overwrite or match by another case, and null, which it takes for an absent key.
+// takeBody reads a request's body, up to the size limit, and restores r.Body for the handler. It rejects input that
+// encoding/json would silently alter: invalid UTF-8 (which would change names and secrets), duplicate keys, keys in the
+// wrong case, and null (which it treats as an absent key).
 func takeBody(w http.ResponseWriter, r *http.Request) ([]byte, *problem) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, adminapi.BodyBytesMax))
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
@@ -37,9 +37,9 @@ func takeBody(w http.ResponseWriter, r *http.Request) ([]byte, *problem) {
 	if p := checkType(r.Header, len(body) > 0); p != nil {
 		return nil, p
 	}
-	// What isn't JSON is left to the operation, which says where.
+	// JSON syntax errors are left to Huma, which reports their position.
 	d := json.NewDecoder(bytes.NewReader(body))
-	d.UseNumber() // a number beyond a float64 doesn't end the walk
+	d.UseNumber() // a number too large for float64 must not abort the check
 	err = checkKeys(d, "body", depthMax, true)
 	if p, ok := errors.AsType[*problem](err); ok {
 		return nil, p
@@ -48,8 +48,8 @@ func takeBody(w http.ResponseWriter, r *http.Request) ([]byte, *problem) {
 	return body, nil
 }
 
-// checkType refuses a body that is not said to be JSON. Whatever the case of its letters, the type is the same: the operation
-// gets it in lower case.
+// checkType rejects a body whose Content-Type is not JSON. Media types are case-insensitive, so it also rewrites the
+// header in lower case for Huma.
 func checkType(h http.Header, body bool) *problem {
 	if !body {
 		return nil
@@ -59,7 +59,7 @@ func checkType(h http.Header, body bool) *problem {
 		return newProblem(adminapi.CodeMediaType, "the body has no content type: it takes Content-Type: application/json")
 	}
 	kind, _, err := mime.ParseMediaType(name)
-	malformed := err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) // the type counts, whatever its parameters say
+	malformed := err != nil && !errors.Is(err, mime.ErrInvalidMediaParameter) // malformed parameters are ignored
 	if malformed || kind != "application/json" && !strings.HasSuffix(kind, "+json") {
 		return newProblem(adminapi.CodeMediaType, "the body has the content type %q: it takes Content-Type: application/json", name)
 	}
@@ -67,8 +67,9 @@ func checkType(h http.Header, body bool) *problem {
 	return nil
 }
 
-// checkKeys walks one JSON value and refuses, with a *problem, a key that comes twice or is not lower-case, null
-// where nothing is removed by it, and a number that isn't written as a whole one. Other errors are about what isn't JSON, or nests deeper than depth, which no operation takes.
+// checkKeys reads one JSON value. It returns a *problem for a duplicate key, a key that is not lower-case, a number
+// that is not written as an integer, and a null unless the null argument allows it (null removes a label or a limit).
+// Any other error means invalid JSON or nesting beyond depth, which every operation rejects anyway.
 func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 	t, err := d.Token()
 	if err != nil {
@@ -96,7 +97,7 @@ func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 				return err
 			}
 			at += "." + key
-			// The caller names labels.
+			// Label keys are chosen by the caller, so they needn't be lower-case.
 			if p := checkKey(key, at, seen[key], location == "body.labels"); p != nil {
 				return p
 			}

@@ -72,7 +72,7 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 		CommitIndex:        status.CommitIndex,
 		Voters:             []adminapi.Voter{},
 	}
-	silent, err := a.Consensus.Silent(ctx) // a leader of c6888c0 doesn't say
+	silent, err := a.Consensus.Silent(ctx) // fails if the leader runs release 0.1.0
 	for _, v := range status.Voters {
 		voter := adminapi.Voter{ID: v.ID, ClusterAddr: v.ClusterAddr, HTTPAddr: v.HTTPAddr}
 		if err == nil {
@@ -103,7 +103,8 @@ func waitsFor(behind []control.Behind) []adminapi.BehindNode {
 	return list
 }
 
-// nameBehind adds to a refusal that waits for an upgrade the nodes that it waits for.
+// nameBehind appends the ids of the nodes that need upgrading to an upgrade_pending problem. It returns other problems
+// unchanged.
 func (a *api) nameBehind(ctx context.Context, p *problem) *problem {
 	if p.Code() != adminapi.CodeUpgradePending {
 		return p

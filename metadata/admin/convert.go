@@ -13,11 +13,13 @@ import (
 // timeMsMax is the end of the year 9999, the last that a time in JSON can have.
 const timeMsMax = 253_402_300_799_999
 
-// timeOf returns a record's time, or the nearest that JSON can hold, since no answer with another could be written: logs may have an
-// expiry from before expiryMs refused it, and data nodes send times of their own.
+// timeOf converts Unix milliseconds to a time, clamped to a range that encoding/json can encode. An out-of-range time
+// would make the whole response fail. Such times can come from old Raft logs, whose token expiries were not validated,
+// and from data nodes' reports.
 func timeOf(ms int64) time.Time { return time.UnixMilli(min(max(ms, 0), timeMsMax)).UTC() }
 
-// expiryMs returns the time at which a caller wants a token to end in Unix milliseconds, of which 0 would be never.
+// expiryMs validates a requested token expiry and converts it to Unix milliseconds. It never returns 0 on success,
+// because 0 means no expiry.
 func expiryMs(at time.Time) (int64, *raftfsm.Error) {
 	switch ms := at.UnixMilli(); {
 	case ms <= 0:
@@ -34,7 +36,7 @@ func word(name, prefix string) string {
 	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, prefix)), "_", "-")
 }
 
-// durabilityOf reads the durability of a field; absent is unspecified.
+// durabilityOf parses a durability level. An empty string means unspecified. field is the name used in the error.
 func durabilityOf(field, s string) (atollpb.Durability, *raftfsm.Error) {
 	switch s {
 	case "":

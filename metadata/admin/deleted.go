@@ -29,8 +29,8 @@ type deleteNamespaceInput struct {
 }
 
 func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*reply[adminapi.DeletedNamespaceReply], error) {
-	// A retry finds the name gone: the state machine, which remembers the key, answers it. Id 0 is no
-	// namespace's.
+	// A retry finds the namespace already deleted. With an Idempotency-Key the command is therefore proposed anyway,
+	// with the unused id 0, and the state machine returns the result that it remembers for the key.
 	n, notFound := namespaceNamed(ctx, in.Name)
 	if notFound != nil && in.IdempotencyKey == "" {
 		return nil, notFound
@@ -54,7 +54,7 @@ func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*r
 	return a.deleted(ctx, result, in.ChangeParams)
 }
 
-// deleted answers a change that has deleted or purged a namespace.
+// deleted builds the response to the deletion or purge of a namespace.
 func (a *api) deleted(ctx context.Context, result raftfsm.Result, p ChangeParams) (*reply[adminapi.DeletedNamespaceReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
@@ -82,7 +82,7 @@ func (a *api) listDeleted(ctx context.Context, in *PageParams) (*reply[adminapi.
 	return &reply[adminapi.DeletedNamespaceList]{out}, nil
 }
 
-// DeletedInput names a deleted namespace, whose name may be another one's by now.
+// DeletedInput identifies a deleted namespace by id, because its name may have been reused.
 type DeletedInput struct {
 	ID uint64 `path:"id" minimum:"1" example:"42"`
 }

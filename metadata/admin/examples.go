@@ -10,19 +10,19 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// What stands for secrets in the examples.
+// Placeholders for secrets in the examples.
 const (
 	exampleSecret    = "atoll_example-of-a-secret-that-nobody-has"
 	exampleJoinToken = "example-of-a-join-token-that-nobody-has"
 	exampleHash      = "5f0c9a3e:ZXhhbXBsZSBvZiBhIGhhc2ggdGhhdCBubyB0b2tlbiBo"
 )
 
-// example is what the description shows of one operation.
+// example is one operation's sample request and response in the OpenAPI document.
 type example struct {
 	request, response any // nil: there is none
 }
 
-// addExamples puts the examples into the description.
+// addExamples adds the examples to the OpenAPI document.
 func addExamples(doc *huma.OpenAPI) {
 	all := examples()
 	for _, path := range doc.Paths {
@@ -49,7 +49,7 @@ func addExample(content map[string]*huma.MediaType, value any) {
 	}
 }
 
-// examples returns the examples of every operation by its id: the same few records in all of them.
+// examples returns the example of every operation, by operation id. All examples use the same few records.
 func examples() map[string]example {
 	r := newExampleRecords()
 	change := adminapi.Change{Revision: 57}
@@ -144,7 +144,7 @@ func exampleDiagnosis() adminapi.Diagnosis {
 
 // exampleRecords are what the examples are made of.
 type exampleRecords struct {
-	namespace, bare    adminapi.Namespace // with its use and without
+	namespace, bare    adminapi.Namespace // with and without usage figures
 	deleted, tombstone adminapi.DeletedNamespace
 	asked              adminapi.CreateToken
 	token, hashed      adminapi.Token
@@ -160,7 +160,7 @@ type exampleRecords struct {
 	group              adminapi.Group
 	status             adminapi.GroupStatus
 	cluster            adminapi.Cluster
-	authority          adminapi.Authority // while it is being replaced
+	authority          adminapi.Authority // during a rotation
 	replaced           adminapi.Authority
 	audit              audit.Record
 }

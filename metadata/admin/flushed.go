@@ -14,7 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The primary of a namespace's group keeps what was flushed, and is asked for it.
+// registerFlushed registers the operations that list and undo FLUSHALL and FLUSHDB. They are forwarded to the primary
+// of the namespace's group, which retains the flushed data.
 func (a *api) registerFlushed(h huma.API) {
 	const path = "/v1/namespaces/{name}"
 	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List the FLUSHALL and FLUSHDB calls that can be undone", a.listFlushes)
@@ -34,7 +35,8 @@ func (a *api) unflush(ctx context.Context, in *unflushInput) (*reply[adminapi.Fl
 	return a.askFlushed(ctx, in.Name, in.Body.Flush)
 }
 
-// askFlushed asks the primary for what is kept, once it has brought back a flush, if there is one to be.
+// askFlushed asks the primary for the flushes of a namespace that can still be undone. If flush is not 0, the primary
+// first undoes that flush.
 func (a *api) askFlushed(ctx context.Context, name string, flush uint64) (*reply[adminapi.FlushedData], error) {
 	n, err := namespaceNamed(ctx, name)
 	if err != nil {
@@ -53,7 +55,7 @@ func (a *api) askFlushed(ctx context.Context, name string, flush uint64) (*reply
 		ClusterId: state.Cluster().GetClusterId(), ToNodeId: primary.Id, WireVersion: rpc.WireVersion, NamespaceId: n.Id, Flush: flush, TokenId: callerOf(ctx).tokenID,
 	})
 	switch {
-	case status.Code(err) == codes.Unimplemented && flush == 0: // its program keeps nothing
+	case status.Code(err) == codes.Unimplemented && flush == 0: // an earlier release, which doesn't retain flushed data
 		got = &atollpb.UnflushResponse{}
 	case err != nil:
 		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for what was flushed: %s", primary.Id, status.Convert(err).Message())

@@ -31,7 +31,7 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 	out := adminapi.GroupStatus{
 		Group: groupJSON(g), PrimarySince: ledSince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
 	}
-	// The leader's record is older than a forced promotion, unless it began after it.
+	// The leader's record of the last failover doesn't cover forced promotions, so show whichever is more recent.
 	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
 		out.LastFailover = forced
 	}
@@ -52,7 +52,7 @@ func epochRecord(state *raftfsm.State, g *atollpb.Group) *audit.Record {
 	return nil
 }
 
-// ledSince returns when the present epoch began, nil where the audit has forgotten it.
+// ledSince returns when the current epoch began, or nil if the audit log no longer has that record.
 func ledSince(state *raftfsm.State, g *atollpb.Group) *time.Time {
 	if r := epochRecord(state, g); r != nil {
 		return &r.At
@@ -78,7 +78,8 @@ func forcedPromotion(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFail
 	return f
 }
 
-// failoverWaitsFor names the nodes without which failover doesn't begin.
+// failoverWaitsFor returns the ids of the nodes that keep automatic failover from being enabled: those that need an
+// upgrade, or else the primary.
 func (a *api) failoverWaitsFor(ctx context.Context, state *raftfsm.State, g *atollpb.Group) ([]string, error) {
 	word := failoverWord(g.Record)
 	if word == adminapi.FailoverOn || word == adminapi.FailoverOff {
@@ -132,7 +133,8 @@ func membersJSON(g *atollpb.Group, known *control.GroupState, reports map[string
 	return list
 }
 
-// behind returns how many entries a member lacks that the primary has told of; nil: nobody knows.
+// behind returns how many log entries a member lags behind the primary, according to their reports. It returns nil if
+// the primary is not live or the two have different histories.
 func behind(primary, member control.Report) *uint64 {
 	if !primary.Live || primary.Written.GetHistoryId() != member.Written.GetHistoryId() {
 		return nil

@@ -18,22 +18,21 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lookupsMax bounds how many unknown tokens are looked up at the leader at once: whoever guesses
-// tokens must not keep the leader busy.
+// lookupsMax limits the concurrent checks of unknown tokens with the leader, so that token guessing can't overload it.
 const lookupsMax = 16
 
 // roleLeader is how consensus names the leader.
 const roleLeader = "leader"
 
-// caller is who sent a request, and the linearizable state in which its token was found good. Handlers
-// answer from that state.
+// caller identifies the sender of a request. state is the result of the linearizable read in which the token was
+// validated, and handlers answer from that state.
 type caller struct {
 	state   *raftfsm.State
 	tokenID string
 	source  string // address that the request came from
 	role    atollpb.Role
 	digest  raftfsm.Digest // of the request
-	trial   *raftfsm.State // what would come of the change that is only tried; nil: it is made
+	trial   *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
 }
 
 type callerKey struct{}
@@ -46,11 +45,11 @@ func callerOf(ctx context.Context) caller {
 	return c
 }
 
-// secured reports whether a path takes an admin token.
+// secured reports whether a path requires a token.
 func secured(path string) bool { return strings.HasPrefix(path, "/v1/") }
 
-// guard stands before every operation: it checks the Host header and the token, and gives what no
-// operation matches the same kind of answer as everything else.
+// guard wraps every operation. It checks the Host header and the token, and answers requests that match no operation
+// with the API's usual problem format.
 func (a *api) guard(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
@@ -80,8 +79,8 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 	})
 }
 
-// receive returns the caller of a request under /v1 and takes its body, in this order: who has no token
-// makes this node read nothing.
+// receive authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
+// without a token can't make this node read a body.
 func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem) {
 	c, err := a.authenticate(r)
 	if errors.Is(err, errBadToken) {
@@ -101,7 +100,8 @@ func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem)
 	return c, nil
 }
 
-// digestOf tells a request from others. How long to wait for data nodes is no part of it.
+// digestOf returns the digest that distinguishes different requests with the same Idempotency-Key. It leaves out the
+// wait parameters, which a retry may change.
 func digestOf(r *http.Request, body []byte, tokenID string) raftfsm.Digest {
 	parts := []string{r.Method, r.URL.Path, string(body), tokenID}
 	query := r.URL.Query()
@@ -113,7 +113,7 @@ func digestOf(r *http.Request, body []byte, tokenID string) raftfsm.Digest {
 	return raftfsm.DigestOf(parts...)
 }
 
-// checkIdempotencyKey refuses a key that is too short to protect the secret that is made from it.
+// checkIdempotencyKey checks the key's length. Token secrets are derived from the key, so it must not be short.
 func checkIdempotencyKey(key string) *problem {
 	if key == "" || len(key) >= adminapi.IdempotencyKeyBytesMin && len(key) <= adminapi.IdempotencyKeyBytesMax {
 		return nil
@@ -124,8 +124,8 @@ func checkIdempotencyKey(key string) *problem {
 	return p
 }
 
-// knowsHost guards against DNS rebinding: a page in a browser can point a name of its own at a loopback
-// address, but it can neither choose an address literal nor localhost.
+// knowsHost reports whether a Host header is an IP address, localhost or the advertised host. This guards against DNS
+// rebinding, in which a web page points its own domain name at a loopback address.
 func (a *api) knowsHost(hostport string) bool {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
@@ -142,7 +142,8 @@ func (a *api) authenticate(r *http.Request) (caller, error) {
 		return caller{}, newProblem(adminapi.CodeUnauthorized, "a token is needed: Authorization: Bearer <token>")
 	}
 	if findToken(a.Consensus.State(), secret) == nil {
-		// A node that is behind may not have heard of the token yet; who leads is not, once it has applied the log.
+		// A follower may not have the token yet, so it must check with the leader. A leader that has applied its log
+		// can reject the token at once.
 		if s := a.Consensus.Status(); s.Role == roleLeader && !s.CatchingUp {
 			return caller{}, errBadToken
 		}
@@ -171,8 +172,9 @@ func (a *api) authenticate(r *http.Request) (caller, error) {
 
 var errBadToken = errors.New("the token is unknown, revoked or expired")
 
-// badToken answers a wrong token, later the more of them have come from the same address. Where too many answers wait
-// already, the connection ends. A right token never waits, whoever else guesses.
+// badToken builds the response to an invalid token, after a delay that grows with the number of failures from the same
+// address. If too many responses are already being delayed, it closes the connection. Requests with a valid token are
+// never delayed.
 func (a *api) badToken(w http.ResponseWriter, r *http.Request) *problem {
 	wait, cut := a.guesses.Failed(r.RemoteAddr, "", a.Now())
 	if cut {
@@ -215,7 +217,7 @@ func unmatched(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
 	writeProblem(w, p)
 }
 
-// discard is a ResponseWriter that keeps the header alone.
+// discard is a ResponseWriter that records only the headers.
 type discard struct{ header http.Header }
 
 func (d *discard) Header() http.Header         { return d.header }

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// inviteTTL is how long an invitation is good when nobody says.
+// inviteTTL is the default validity of an invitation.
 const inviteTTL = time.Hour
 
 func (a *api) registerInvites(h huma.API) {
@@ -64,7 +64,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	}
 
 	out := adminapi.CreatedInvite{Invite: inviteJSON(made)}
-	if made.Id != token.InviteID { // a retry, of a request that made another one
+	if made.Id != token.InviteID { // a retry: the original request created the invitation under another id
 		token = newJoinToken(ctx, authority, made.Id, in.ChangeParams)
 		hash = sha256.Sum256(token.Secret[:])
 	}
@@ -75,8 +75,9 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	return &reply[adminapi.CreatedInvite]{out}, nil
 }
 
-// newJoinToken makes the token of an invitation. With an Idempotency-Key its secret follows from that, as secrets of tokens do,
-// so that a retry shows the same one; from the authority's key, since data nodes have the cluster's token key, and might guess the other.
+// newJoinToken creates the join token of an invitation. With an Idempotency-Key the secret is derived from that key, so
+// that a retry returns the same token. The derivation uses the authority's private key rather than the cluster's token
+// key, because data nodes have the token key and might guess the Idempotency-Key.
 func newJoinToken(ctx context.Context, authority *atollpb.CertificateAuthority, id string, p ChangeParams) mtls.JoinToken {
 	token := mtls.JoinToken{CA: sha256.Sum256(raftfsm.Signer(authority).Cert), InviteID: id}
 	if p.IdempotencyKey == "" {
@@ -88,7 +89,7 @@ func newJoinToken(ctx context.Context, authority *atollpb.CertificateAuthority, 
 	return token
 }
 
-// inviteRoles returns what a node that is invited in a role may become.
+// inviteRoles converts an invitation's role name to the node roles that it grants.
 func inviteRoles(word string) []atollpb.NodeRole {
 	switch word {
 	case adminapi.InviteMeta:

@@ -17,7 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The writes that a failover has lost are on the data node that alone had them, which is asked for them. They are tenants' data: admins alone get at them.
+// registerLost registers the operations on writes that a failover has lost. They are forwarded to the data node that
+// holds those writes. The writes are tenant data, so the operations require the admin role.
 func (a *api) registerLost(h huma.API) {
 	const path = "/v1/nodes/{id}/lost"
 	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a failover lost and that this data node still has", a.listLost)
@@ -60,7 +61,8 @@ func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adm
 	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
 }
 
-// recordWrittenBack puts into the audit whose keys the caller has written back. They are back whether that succeeds or not, so its failure is logged.
+// recordWrittenBack records in the audit log how many keys of each namespace the caller has written back. The keys are
+// already restored, so a failure is only logged.
 func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atollpb.LostCount) {
 	for some := range slices.Chunk(counts, raftfsm.WrittenBackMax) {
 		c := &raftfsm.RecordWrittenBack{NodeID: node}
@@ -101,7 +103,7 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 		return nil, a.problem(err)
 	}
 	got, err := atollpb.NewReplicationClient(conn).Lost(ctx, r)
-	if status.Code(err) == codes.Unimplemented { // its program keeps no lists yet
+	if status.Code(err) == codes.Unimplemented { // an earlier release, which doesn't record lost writes
 		got, err = &atollpb.LostResponse{}, nil
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics counts requests. It is a prometheus.Collector, and the zero value of none: NewMetrics makes one.
+// Metrics is a prometheus.Collector that counts and times requests. Create it with NewMetrics.
 type Metrics struct {
 	requests  *prometheus.CounterVec
 	durations *prometheus.HistogramVec
@@ -22,13 +22,13 @@ func NewMetrics() *Metrics {
 	}
 }
 
-// Describe is prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
 	m.requests.Describe(c)
 	m.durations.Describe(c)
 }
 
-// Collect is prometheus.Collector.
+// Collect implements prometheus.Collector.
 func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	m.requests.Collect(c)
 	m.durations.Collect(c)
@@ -37,7 +37,7 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 // otherOperation is the label of requests that match no operation.
 const otherOperation = "other"
 
-// Around returns a handler that counts what h answers. pattern names a request's operation, empty for none.
+// Around wraps h so that its requests are counted. pattern returns a request's operation, or "" if none matches.
 func (m *Metrics) Around(h http.Handler, pattern func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, operation := time.Now(), pattern(r)
@@ -61,11 +61,11 @@ type observed struct {
 	status int
 }
 
-// WriteHeader is http.ResponseWriter's.
+// WriteHeader implements http.ResponseWriter.
 func (o *observed) WriteHeader(status int) {
 	o.status = status
 	o.ResponseWriter.WriteHeader(status)
 }
 
-// Unwrap is for http.ResponseController, by which streams set their time limits.
+// Unwrap lets http.ResponseController reach the underlying writer, which streams need to set their deadlines.
 func (o *observed) Unwrap() http.ResponseWriter { return o.ResponseWriter }

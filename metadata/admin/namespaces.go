@@ -66,7 +66,7 @@ func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p Change
 	return made, nil
 }
 
-// created answers a change that has made or brought back a namespace.
+// created builds the response to the creation or undeletion of a namespace.
 func (a *api) created(ctx context.Context, result raftfsm.Result, made madeToken, p ChangeParams) (*tagged[adminapi.CreatedNamespace], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
@@ -85,7 +85,8 @@ func (a *api) created(ctx context.Context, result raftfsm.Result, made madeToken
 	return &tagged[adminapi.CreatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }
 
-// etagOf returns the ETag of a namespace that was changed. What only was tried has no revision that another change could name.
+// etagOf returns the ETag of a changed namespace. A dry run creates no real revision, so etagOf then clears
+// n.ModifiedRevision and returns "".
 func etagOf(ctx context.Context, n *adminapi.Namespace) string {
 	if callerOf(ctx).trial != nil {
 		n.ModifiedRevision = 0
@@ -116,7 +117,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
 	}
 	reports, err := a.Control.Reports(ctx)
-	if err != nil && in.State == adminapi.StateImporting { // any other list is useful without them
+	if err != nil && in.State == adminapi.StateImporting { // the other listings are useful without the reports
 		return nil, a.problem(err)
 	}
 	out := adminapi.NamespaceList{Revision: state.Revision()}
@@ -138,7 +139,7 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	return &reply[adminapi.NamespaceList]{out}, nil
 }
 
-// labelFilter reads label parameters.
+// labelFilter parses the key=value label parameters of a list request.
 func labelFilter(params []string) ([]raftfsm.SetLabel, error) {
 	var labels []raftfsm.SetLabel
 	for _, param := range params {
@@ -181,12 +182,13 @@ func namespaceNamed(ctx context.Context, name string) (*atollpb.Namespace, error
 	return n, nil
 }
 
-// lookUp finds an active namespace as callers name it.
+// lookUp finds an active namespace by name, and accepts "default" for the default namespace.
 func lookUp(state *raftfsm.State, name string) *atollpb.Namespace {
 	return state.NamespaceByName(fullName(name))
 }
 
-// fullName returns the name of the namespace that a caller means: "default" is the default one, since no other can have that name.
+// fullName maps "default" to the default namespace's real name, and returns other names unchanged. No namespace can be
+// named "default".
 func fullName(name string) string {
 	if name == "default" {
 		return raftfsm.DefaultNamespace
@@ -203,8 +205,8 @@ type updateNamespaceInput struct {
 }
 
 func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*tagged[adminapi.UpdatedNamespace], error) {
-	// After a renaming a retry finds the name gone: the state machine, which remembers the key, answers it. Id 0 is
-	// no namespace's.
+	// The retry of a rename no longer finds the old name. With an Idempotency-Key the command is therefore proposed
+	// anyway, with the unused id 0, and the state machine returns the result that it remembers for the key.
 	n, notFound := namespaceNamed(ctx, in.Name)
 	if notFound != nil && in.IdempotencyKey == "" {
 		return nil, notFound
@@ -230,14 +232,14 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	}
 
 	out := adminapi.UpdatedNamespace{Namespace: namespaceJSON(n)}
-	if reports, err := a.Control.Reports(ctx); err == nil { // the change is made either way
+	if reports, err := a.Control.Reports(ctx); err == nil { // the update has succeeded even if this fails
 		out.Namespace.Importing = importing(callerOf(ctx).state, reports, n)
 	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }
 
-// updateCommand reads what is to change.
+// updateCommand converts the request to an UpdateNamespace command.
 func (a *api) updateCommand(id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
 	revision, err := in.revision()
 	if err != nil {

@@ -52,7 +52,7 @@ func (a *api) getNode(ctx context.Context, in *NodeInput) (*reply[adminapi.Node]
 	return &reply[adminapi.Node]{describeNode(state, n, reports)}, nil
 }
 
-// reports returns what the leader has heard, by node id.
+// reports returns the data nodes' latest reports to the leader, by node id.
 func (a *api) reports(ctx context.Context) (map[string]control.Report, error) {
 	return a.reportsBy(ctx, a.Control.Reports)
 }
@@ -84,15 +84,16 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 			out.NeverLeads, out.Draining = member.Follows, member.Draining
 		}
 	}
-	// A report of another incarnation is about a disk that is gone.
+	// A report with another incarnation comes from a former data directory of the node.
 	if r, ok := reports[n.Id]; ok && r.Incarnation == n.Incarnation {
 		out.Live, out.Report = r.Live, reportJSON(r)
 	}
 	return out
 }
 
-// checkSilent refuses a node that runs: it would go on serving clients, and nobody would wait for it or
-// ask it to purge. What the state machine refuses in any case is left to it.
+// checkSilent refuses the removal of a running node. Such a node would keep serving clients, but changes would no
+// longer wait for it and it would not be asked to purge namespaces. Unknown nodes and primaries are left for the state
+// machine to refuse.
 func (a *api) checkSilent(ctx context.Context, id string) error {
 	reports, err := a.reports(ctx)
 	if err != nil {
@@ -144,7 +145,7 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	return &reply[adminapi.UpdatedNode]{out}, nil
 }
 
-// guaranteed counts the namespaces whose writes wait for other nodes.
+// guaranteed counts the namespaces with durability replicated or durable, whose writes wait for replicas.
 func guaranteed(state *raftfsm.State) (count uint64) {
 	for n := range state.Namespaces("") {
 		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED {

@@ -18,7 +18,8 @@ const introduction = "The admin API manages an Atoll cluster: its namespaces (te
 	"Only the code `indeterminate` leaves open whether the change was made.\n\n" +
 	"**Lists** come in pages: pass a page's `next` as `after` to get the following page."
 
-// tags groups the operations. An operation gets the first tag that has a part of its path.
+// tags groups the operations in the OpenAPI document. An operation gets the first tag with a pathParts entry that
+// occurs in its path.
 var tags = []struct {
 	name, description string
 	pathParts         []string

@@ -13,12 +13,12 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// reply is the shape of every answer.
+// reply wraps a response body for Huma.
 type reply[T any] struct {
 	Body T
 }
 
-// tagged is the shape of an answer about one record that a change may name by its ETag.
+// tagged wraps a response body together with the record's ETag, which a later change can send in If-Match.
 type tagged[T any] struct {
 	ETag string `header:"ETag"`
 	Body T
@@ -30,7 +30,8 @@ type PageParams struct {
 	Limit int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"records in a page"`
 }
 
-// fill puts the records of a page into a list, and returns what names the last one if there are more.
+// fill builds a page of at most limit records, skipping the rows for which describe returns false. If more records
+// follow, next is the name of the page's last record, which is the cursor for the next page.
 func fill[R, T any](rows iter.Seq[R], limit int, describe func(R) (T, bool), name func(T) string) (page []T, next string) {
 	page = []T{}
 	for row := range rows {
@@ -46,7 +47,7 @@ func fill[R, T any](rows iter.Seq[R], limit int, describe func(R) (T, bool), nam
 	return page, ""
 }
 
-// number reads after where records are named by numbers.
+// number parses the after parameter of a list whose records have numeric ids.
 func (p PageParams) number() (uint64, error) {
 	if p.After == "" {
 		return 0, nil
@@ -58,26 +59,26 @@ func (p PageParams) number() (uint64, error) {
 	return n, nil
 }
 
-// ChangeParams are the parameters of every request that changes something. It is exported, as are the other
-// structs that inputs embed, because Huma passes over unexported ones.
+// ChangeParams are the parameters of every request that changes something. Like the other structs that inputs embed, it
+// is exported because Huma ignores unexported embedded structs.
 type ChangeParams struct {
 	Wait           string `query:"wait" enum:"applied" doc:"applied: answer when every live data node has applied the change"`
 	WaitMs         int    `query:"wait_ms" minimum:"1" maximum:"60000" default:"5000" doc:"milliseconds that wait lasts at most"`
 	IdempotencyKey string `header:"Idempotency-Key" minLength:"16" maxLength:"128" doc:"a retry of the same request with the same key has one effect, and shows the same made secret; another request with it is refused. Whoever has the caller's token and the key can have the secret again: keep the key as secret as the token" example:"4b1f0a52-6d0e-4f4e-9d0e-6a8f6b1f0a52"`
 }
 
-// TrialParams ask what a change would do.
+// TrialParams are the parameters of a change that supports dry runs.
 type TrialParams struct {
 	DryRun bool `query:"dry_run" doc:"true: the change is checked, and answered as if it had been made, but not made; a new token is left out"`
 }
 
-// MatchParams make a change depend on what the caller has seen.
+// MatchParams make a change conditional on the ETag that the caller last saw.
 type MatchParams struct {
 	IfMatch string `header:"If-Match" doc:"the ETag of an earlier answer: the change is refused with 412 when its subject has changed since; *: any" example:"\"42\""`
 }
 
-// refuseUnread refuses what an operation would pass over or misread: a body or an If-Match that it doesn't take, a parameter that comes
-// twice, and one without a value, of which Huma makes a part of the next one's name.
+// refuseUnread rejects input that the operation would ignore or misread: an unexpected body or If-Match header, a
+// repeated query parameter, and a parameter without a value, which Huma would merge into the next parameter's name.
 func refuseUnread(ctx huma.Context, next func(huma.Context)) {
 	u, params := ctx.URL(), ctx.Operation().Parameters
 	query, malformed := url.ParseQuery(u.RawQuery)
@@ -104,7 +105,7 @@ func refuseUnread(ctx huma.Context, next func(huma.Context)) {
 	}
 	for name, values := range query {
 		switch p := find("query", name); {
-		case p == nil: // refused by its name
+		case p == nil: // Huma rejects unknown parameters itself
 		case len(values) > 1 && p.Schema.Type != huma.TypeArray:
 			refuse(ctx, refuseAt("query."+name, "it comes twice"))
 			return
@@ -116,7 +117,7 @@ func refuseUnread(ctx huma.Context, next func(huma.Context)) {
 	next(ctx)
 }
 
-// revision returns the revision that the subject must have, or 0 for any.
+// revision parses If-Match. It returns the revision that the record must have, or 0 for any revision.
 func (p MatchParams) revision() (uint64, error) {
 	if p.IfMatch == "" || p.IfMatch == "*" {
 		return 0, nil

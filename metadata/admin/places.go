@@ -2,9 +2,9 @@ package admin
 
 import "sync"
 
-// places share out the streams that a metadata node takes: a token may have as many as nobody else wants. Once all are
-// taken, a token that has fewer than another gets the newest one of that token, so no client can keep the others out.
-// Whose place is lost may come back where it was, at another node too, by Last-Event-ID.
+// places divides a metadata node's event stream slots fairly among tokens. A token may take any number of free slots.
+// Once all are taken, a token with fewer streams evicts the newest stream of the token with the most, so no client can
+// lock out the others. An evicted client can resume on any metadata node with Last-Event-ID.
 type places struct {
 	mu    sync.Mutex
 	taken map[string][]*place // by token, the newest last
@@ -13,10 +13,10 @@ type places struct {
 
 type place struct {
 	token string
-	lost  chan struct{} // closed when another token has got the place
+	lost  chan struct{} // closed when another token has taken over the slot
 }
 
-// take returns a place, or nil where a token would get more than its share.
+// take returns a slot for a token, or nil if all slots are taken and the token already has its fair share.
 func (p *places) take(token string) *place {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -28,7 +28,7 @@ func (p *places) take(token string) *place {
 			}
 		}
 		list := p.taken[most]
-		if len(list) <= len(p.taken[token])+1 { // the two would take it from each other for ever
+		if len(list) <= len(p.taken[token])+1 { // otherwise two tokens would evict each other forever
 			return nil
 		}
 		newest := list[len(list)-1]
@@ -44,7 +44,7 @@ func (p *places) take(token string) *place {
 	return got
 }
 
-// leave gives a place back, unless it is lost already.
+// leave releases a slot. It does nothing if another token has already taken the slot over.
 func (p *places) leave(of *place) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -69,7 +69,7 @@ func (p *problem) Error() string             { return p.Problem.Error() }
 func (p *problem) GetStatus() int            { return p.Status }
 func (p *problem) ContentType(string) string { return "application/problem+json" }
 
-// GetHeaders returns what must accompany the problem's status.
+// GetHeaders returns the HTTP headers that must accompany the problem's status.
 func (p *problem) GetHeaders() http.Header {
 	switch p.Status {
 	case http.StatusUnauthorized:
@@ -82,7 +82,7 @@ func (p *problem) GetHeaders() http.Header {
 	return nil
 }
 
-// problem maps an error of a read to its answer.
+// problem converts an error to the problem that the client receives. For the error of a change, use changeProblem.
 func (a *api) problem(err error) *problem {
 	var own *problem
 	var refusal *raftfsm.Error
@@ -113,7 +113,8 @@ func (a *api) problem(err error) *problem {
 	return newProblem("internal", "internal error: see this node's log")
 }
 
-// changeProblem maps an error of a change. One that nobody foresaw says nothing about the outcome.
+// changeProblem converts the error of a change to a problem. An unexpected error is reported as indeterminate, because
+// the change may have been committed.
 func (a *api) changeProblem(err error) *problem {
 	p := a.problem(err)
 	if p.Status != http.StatusInternalServerError {
@@ -149,7 +150,7 @@ func locationOf(e *raftfsm.Error) string {
 	return e.Field
 }
 
-// invalidAt refuses a parameter: location is such as query.label.
+// invalidAt returns the problem for an invalid parameter at a location such as query.label.
 func invalidAt(location, format string, args ...any) *problem {
 	p := newProblem(adminapi.CodeInvalid, format, args...)
 	p.Detail = location + ": " + p.Detail
@@ -161,7 +162,7 @@ func invalid(field, format string, args ...any) *raftfsm.Error {
 	return &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: field, Message: fmt.Sprintf(format, args...)}
 }
 
-// scientific is a large number as Huma writes it.
+// scientific matches the scientific notation in which Huma prints large numbers.
 var scientific = regexp.MustCompile(`[0-9.]+e\+[0-9]+`)
 
 func inDigits(text string) string {
@@ -172,9 +173,8 @@ func inDigits(text string) string {
 	return strconv.FormatFloat(f, 'f', -1, 64)
 }
 
-// problemTransformer gives Huma's own refusals (a body that isn't JSON, a parameter beyond its bound) the
-// shape of the others: a type, and a detail that names the field. What was sent isn't sent back: it may
-// be a secret.
+// problemTransformer converts Huma's own errors, such as invalid JSON or an out-of-range parameter, to the API's
+// problem format: a type, and a detail that names the field. It drops the offending value, which may be a secret.
 func problemTransformer(_ huma.Context, _ string, v any) (any, error) {
 	m, ok := v.(*huma.ErrorModel)
 	if !ok {

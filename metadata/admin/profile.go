@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// registerProfiles serves the profiles of the Go runtime to admins, in the form that `go tool pprof` takes. They are the
-// runtime's own, and so no part of the API's description.
+// registerProfiles serves the Go runtime's profiles to admins, in the format of `go tool pprof`. These endpoints are
+// not part of the OpenAPI document.
 func (a *api) registerProfiles(mux *http.ServeMux) {
 	for path, h := range map[string]http.HandlerFunc{
 		"cmdline": pprof.Cmdline,
@@ -31,7 +31,7 @@ func (a *api) registerProfiles(mux *http.ServeMux) {
 	}))
 }
 
-// adminsOnly refuses callers of a lesser role, and profiles that would take longer than an answer may.
+// adminsOnly rejects callers without the admin role, and profiles longer than profileSecondsMax.
 func (a *api) adminsOnly(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := callerOf(r.Context()); c.role != atollpb.Role_ROLE_ADMIN {
@@ -49,5 +49,5 @@ func (a *api) adminsOnly(h http.HandlerFunc) http.Handler {
 	})
 }
 
-// profileSecondsMax is how long a profile may take: less than an answer.
+// profileSecondsMax is the longest profile. It must stay below the server's write timeout, replyWait.
 const profileSecondsMax = 60

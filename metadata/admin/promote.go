@@ -32,7 +32,8 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 		return nil, newProblem(adminapi.CodeInvalid, "insist goes with accept_loss: a promotion that loses nothing needs neither")
 	}
 	o, target, lost := a.options(ctx, in.ChangeParams), in.Body.Target, uint64(0)
-	if _, repeated := state.Recall(o.RequestID, o.Digest); !repeated { // else the state machine answers, however the group is now
+	// a retry gets the remembered result, whatever the group's state is now
+	if _, repeated := state.Recall(o.RequestID, o.Digest); !repeated {
 		if target, lost, err = a.successor(ctx, g, in.Body); err != nil {
 			return nil, err
 		}
@@ -55,11 +56,12 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	return &reply[adminapi.PromoteReply]{out}, nil
 }
 
-// successor returns the node that a promotion means, and how many entries it is known to lose, or why that node shouldn't lead. What the state machine and the
-// controller refuse in any case is left to them.
+// successor chooses or validates the target of a promotion. It returns the target and the number of log entries known
+// to be lost, or an error if the target should not become primary. Cases that the state machine or the controller
+// refuses anyway are left to them.
 func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
 	read := a.Control.Reports
-	if in.AcceptLoss { // then what was written since the last reports counts
+	if in.AcceptLoss { // fetch fresh reports, to count the most recent writes too
 		read = a.Control.ReportsNow
 	}
 	reports, err := a.reportsBy(ctx, read)
@@ -67,7 +69,7 @@ func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promo
 		return "", 0, err
 	}
 	for id, r := range reports {
-		if callerOf(ctx).state.Node(id).GetIncarnation() != r.Incarnation { // it is about a disk that is gone
+		if callerOf(ctx).state.Node(id).GetIncarnation() != r.Incarnation { // a report from the node's former data directory
 			delete(reports, id)
 		}
 	}
@@ -102,7 +104,8 @@ type candidates struct {
 	reports map[string]control.Report
 }
 
-// has returns the position of what a node has, as far as that is of the group's present history. ok is false for one that holds something else, or nothing.
+// has returns the end of a node's log according to its report. ok is false if the node has no data, or data of another
+// history than the group's current one.
 func (c candidates) has(id string) (at group.Position, ok bool) {
 	w := c.reports[id].GetWritten()
 	return group.Position{Epoch: w.GetEpoch(), Index: w.GetIndex()}, w.GetHistoryId() != "" && w.GetHistoryId() == c.group.HistoryId
@@ -113,13 +116,13 @@ func (c candidates) live(id string) bool {
 	return ok && r.Live && r.State != atollpb.NodeState_NODE_STATE_UNSPECIFIED
 }
 
-// more reports whether a has more of the group's log than b.
+// more reports whether log position a is later than b.
 func more(a, b group.Position) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Index > b.Index
 }
 
-// best returns the live replica that serves and has most, empty if there is none. Where nothing may be lost, only one that is sure to have every
-// guaranteed write will do.
+// best returns the live, serving replica with the most recent log, or "" if there is none. If whole is set, the replica
+// must be certain to have every acknowledged replicated or durable write.
 func (c candidates) best(whole bool) (best string) {
 	var most group.Position
 	r, recorded := group.RecordOf(c.group)
@@ -139,7 +142,7 @@ func (c candidates) best(whole bool) (best string) {
 	return best
 }
 
-// keeps refuses a planned promotion of a node that may lack guaranteed writes.
+// keeps refuses the planned promotion of a node that may lack acknowledged replicated or durable writes.
 func (c candidates) keeps(target string) error {
 	r, ok := group.RecordOf(c.group)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
@@ -149,7 +152,7 @@ func (c candidates) keeps(target string) error {
 	return fmt.Errorf("node %q is not in sync, and may lack writes that were promised to last: %s", target, c.describe())
 }
 
-// loses returns how many entries other nodes have reported that a node lacks.
+// loses returns how many log entries the target lacks compared with the node that has reported the most.
 func (c candidates) loses(target string) (lost uint64) {
 	for id := range c.reports {
 		n, _ := c.ahead(id, target)
@@ -168,8 +171,9 @@ func (c candidates) ahead(id, target string) (entries uint64, is bool) {
 	return has.Index - min(has.Index, at.Index), true
 }
 
-// checkForced refuses a forced promotion while another node would lose less. A silent replica counts too: it may be back in a moment, and its last
-// report may be older than the writes that it has acknowledged. Only the silent primary doesn't, since accept_loss means going on without it.
+// checkForced refuses a forced promotion if promoting another node would lose less. Replicas that have stopped
+// reporting count too: they may return in a moment, and may have acknowledged more writes than their last report shows.
+// A primary that has stopped reporting doesn't count, since accept_loss means continuing without it.
 func (c candidates) checkForced(target string) error {
 	if _, ok := c.has(target); !ok { // the controller decides about a node with another history
 		return nil
@@ -232,7 +236,7 @@ func (c candidates) describeSilent(id, target string, whole bool) string {
 	return fmt.Sprintf("node %q is silent, but is the better choice: %s; %s", id, report, stake)
 }
 
-// describe names the nodes in sync and says what is known of each.
+// describe lists the members of the in-sync set with their states, for an error message.
 func (c candidates) describe() string {
 	var b strings.Builder
 	b.WriteString("in sync are")

@@ -41,7 +41,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	switch {
 	case in.Body.Into != "" && in.Body.Into == in.Name:
 		return nil, invalidAt("body.into", "into is the namespace itself: leave it out to replace its data")
-	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // which admins alone may change
+	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
 		return nil, invalidAt("body.into", "into takes no default namespace")
 	case in.Body.Into != "":
 		if target = lookUp(state, in.Body.Into); target == nil {
@@ -64,8 +64,9 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,
 	}
 	again := a.options(ctx, in.ChangeParams)
-	if _, known := state.Recall(again.RequestID, again.Digest); !known { // else it may be under way, or done
-		if _, err := a.askRestore(ctx, state.GroupWith(target), ask); err != nil { // before anything is made for it
+	// skipped for a retry, whose restore may be running or finished
+	if _, known := state.Recall(again.RequestID, again.Digest); !known {
+		if _, err := a.askRestore(ctx, state.GroupWith(target), ask); err != nil { // check before the command creates a namespace
 			return nil, err
 		}
 	}
@@ -112,7 +113,7 @@ func (a *api) askRestore(ctx context.Context, g *atollpb.Group, r *atollpb.Resto
 	return got, nil
 }
 
-// restoreProblem is the table from a primary's refusal to a problem.
+// restoreProblem converts the gRPC error of a primary's restore call to a problem.
 func restoreProblem(node string, err error) error {
 	said := status.Convert(err).Message()
 	switch status.Code(err) {
@@ -157,7 +158,7 @@ type stopRestoreInput struct {
 func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adminapi.Restore], error) {
 	state := callerOf(ctx).state
 	for g := range state.Groups() {
-		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN { // who may not change the default namespace
+		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN { // only admins may stop a restore of the default namespace
 			of, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 			if err == nil && of.Id == in.ID && of.TargetId == state.Cluster().GetDefaultNamespaceId() {
 				return nil, newProblem(adminapi.CodeForbidden, "a restore of the default namespace is stopped by a token of the role admin")

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// leastRole is the table from an operation to the least role that may call it. What it doesn't know takes an admin.
+// leastRole returns the lowest role that may call an operation. Operations that are not listed require admin.
 func leastRole(operation string) atollpb.Role {
 	switch operation {
 	case "list-namespaces", "get-namespace", "list-deleted-namespaces", "get-deleted-namespace",
@@ -24,7 +24,7 @@ func leastRole(operation string) atollpb.Role {
 	return atollpb.Role_ROLE_ADMIN
 }
 
-// rank orders the roles of this API; 0 is none of them.
+// rank orders the API's roles by privilege. It returns 0 for a role that has no access to the API.
 func rank(r atollpb.Role) int {
 	switch r {
 	case atollpb.Role_ROLE_VIEWER:
@@ -39,7 +39,7 @@ func rank(r atollpb.Role) int {
 
 func roleWord(r atollpb.Role) string { return word(r.String(), "ROLE_") }
 
-// describeRole says who may call an operation, for its description.
+// describeRole lists the roles that may call an operation, for the OpenAPI document.
 func describeRole(operation string) string {
 	role := leastRole(operation)
 	switch role {
@@ -51,8 +51,8 @@ func describeRole(operation string) string {
 	return roleWord(role)
 }
 
-// requireRole refuses an operation to a caller of a lesser role. The default namespace, whose tokens open this API,
-// is changed by admins alone.
+// requireRole returns middleware that rejects callers below the operation's role. Changes to the default namespace
+// always require admin, because its tokens grant access to this API.
 func requireRole(operation string) func(huma.Context, func(huma.Context)) {
 	least := leastRole(operation)
 	return func(ctx huma.Context, next func(huma.Context)) {
@@ -69,7 +69,7 @@ func requireRole(operation string) func(huma.Context, func(huma.Context)) {
 	}
 }
 
-// refuse answers before the operation sees the request.
+// refuse writes a problem response from middleware, before the handler runs.
 func refuse(ctx huma.Context, p *problem) {
 	ctx.SetHeader("Content-Type", "application/problem+json")
 	ctx.SetStatus(p.Status)

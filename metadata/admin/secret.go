@@ -15,13 +15,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// madeToken is a token as it is proposed, with the secret that it has under an id; the zero one is none.
+// madeToken is a token that is ready to be proposed. secret returns its secret for a given token id; a retry passes the
+// id that the original request created. The zero value means no token.
 type madeToken struct {
 	raftfsm.NewToken
 	secret func(id string) string
 }
 
-// list returns the token as a command takes it.
+// list returns the token as a slice for a command, or nil for the zero madeToken.
 func (m madeToken) list() []raftfsm.NewToken {
 	if m.ID == "" {
 		return nil
@@ -29,8 +30,9 @@ func (m madeToken) list() []raftfsm.NewToken {
 	return []raftfsm.NewToken{m.NewToken}
 }
 
-// newToken makes a token from what was asked for. With an Idempotency-Key the secret follows from it, so that a
-// retry, at any metadata node, shows the same one; the log and the state have neither.
+// newToken builds a token from a request. With an Idempotency-Key, a generated secret is derived from that key, so that
+// a retry on any metadata node returns the same secret. Neither the key nor the secret is stored in the Raft log or the
+// state.
 func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (madeToken, *raftfsm.Error) {
 	role, refusal := roleOf(in.Role)
 	if refusal != nil {
@@ -74,7 +76,8 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 	return madeToken{t, secret}, nil
 }
 
-// isTokenID reports whether a text has the form of an id that this API or Redis' NAMESPACE makes: the audit names who acts by such ids, and nodes by others.
+// isTokenID reports whether id has the form of a token id that this API or the NAMESPACE command generates. Other forms
+// are refused, because the audit log could confuse them with node ids.
 func isTokenID(id string) bool {
 	digits, made := strings.CutPrefix(id, "tok_")
 	length, letters := 32, "0123456789abcdef"
@@ -84,12 +87,13 @@ func isTokenID(id string) bool {
 	return len(digits) == length && strings.Trim(digits, letters) == ""
 }
 
-// hashText returns a token's hash as people keep it: with the name of its key, without which it is worth nothing.
+// hashText formats a token's hash for export. It is prefixed with the fingerprint of the cluster's token key, because
+// the hash is valid only under that key.
 func hashText(tokenKey, hash []byte) string {
 	return consensus.TokenKeyID(tokenKey) + ":" + base64.RawURLEncoding.EncodeToString(hash)
 }
 
-// parseHash reads what hashText wrote in a cluster of the same key.
+// parseHash parses the output of hashText. It fails if the hash was made under another token key.
 func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Error) {
 	key, text, _ := strings.Cut(in.Hash, ":")
 	hash, err := base64.RawURLEncoding.Strict().DecodeString(text)
@@ -119,8 +123,8 @@ func checkSecret(secret string, least int) *raftfsm.Error {
 	return nil
 }
 
-// createdToken describes the token that a result made, or returns nil when it is gone again. In a repeated result
-// it is that of the first request, whose secret is shown where this request has the same.
+// createdToken describes the token that a command created, or returns nil if the token has been revoked since. For a
+// retry, that is the original request's token, and the secret is included only if this request yields the same secret.
 func createdToken(s *raftfsm.State, n *atollpb.Namespace, result raftfsm.Result, made madeToken) *adminapi.CreatedToken {
 	t := s.Token(result.TokenIDs[0])
 	if t == nil {

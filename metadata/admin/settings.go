@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// stateWord returns the API's word for what a namespace is.
+// stateWord returns the API's name for a namespace's state.
 func stateWord(n *atollpb.Namespace) string {
 	switch {
 	case n.State == atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE:
@@ -23,7 +23,7 @@ func stateWord(n *atollpb.Namespace) string {
 	return adminapi.StateActive
 }
 
-// keys returns a map's keys in their order: a command's bytes don't depend on that of a map.
+// keys returns a map's keys in sorted order, so that a command's encoding doesn't depend on map iteration order.
 func keys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 func labelsOf(m map[string]string) []raftfsm.SetLabel {
@@ -46,7 +46,7 @@ func labelChanges(m map[string]*string) []raftfsm.SetLabel {
 	return labels
 }
 
-// limitsOf reads limits by their names.
+// limitsOf converts a map of limits by name to the form that commands take.
 func limitsOf[V any](m map[string]V, limit func(V) adminapi.SetLimit) ([]raftfsm.SetLimit, *raftfsm.Error) {
 	kinds := map[string]raftfsm.LimitKind{}
 	names := []string{}

@@ -20,7 +20,7 @@ import (
 const (
 	// streamsMax bounds the streams of one metadata node.
 	streamsMax = 256
-	// streamHeartbeat is how long a stream says nothing. Then its token is looked at again.
+	// streamHeartbeat is how long a stream may be idle before its token is checked again and a heartbeat is sent.
 	streamHeartbeat = 10 * time.Second
 	// streamWait is how long a client may take to read one event.
 	streamWait = 5 * time.Second
@@ -41,12 +41,12 @@ type streamInput struct {
 // event is one server-sent event.
 type event struct {
 	name string
-	id   uint64 // revision after which a stream would go on behind it; 0: none
+	id   uint64 // revision after which a client would resume; 0 for none
 	data any
 }
 
-// stream adds an operation that sends events. next returns those after a revision, and the revision up to which they
-// tell everything; a reset among them ends the stream.
+// stream registers an operation that sends server-sent events. next returns the events after a revision, and the
+// revision up to which they are complete. A reset event ends the stream.
 func stream[T any](a *api, h huma.API, path, id, summary string, next func(uint64) ([]event, uint64), example T) {
 	schema := h.OpenAPI().Components.Schemas
 	data := &huma.Schema{OneOf: []*huma.Schema{
@@ -81,18 +81,20 @@ func stream[T any](a *api, h huma.API, path, id, summary string, next func(uint6
 	})
 }
 
-// serveStream sends events until the client leaves, the token ends, the place is lost, or the node stops.
+// serveStream sends events until the client disconnects, its token becomes invalid, another token takes over its slot,
+// or the node stops.
 func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after uint64, next func(uint64) ([]event, uint64)) {
 	h.SetHeader("Content-Type", "text/event-stream")
 	w, ok := h.BodyWriter().(http.ResponseWriter)
 	if !ok {
-		return // no other adaptor than net/http's is used
+		return // can't happen with Huma's net/http adapter
 	}
 	control := http.NewResponseController(w)
 	for {
 		changed := a.Consensus.Feed().Changed()
 		events, to := next(after)
-		if ending(h.Context(), lost) || !a.holds(c) { // at each turn: changes may never pause
+		// checked in every iteration, since a busy stream never reaches the heartbeat
+		if ending(h.Context(), lost) || !a.holds(c) {
 			return
 		}
 		if err := writeEvents(w, control, events); err != nil || len(events) > 0 && events[len(events)-1].name == "reset" {
@@ -126,7 +128,7 @@ func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after 
 	}
 }
 
-// ending reports whether the client has left, its place is lost, or the server begins to stop.
+// ending reports whether the client has disconnected, the stream has lost its slot, or the server is shutting down.
 func ending(ctx context.Context, lost <-chan struct{}) bool {
 	select {
 	case <-lost:
@@ -140,11 +142,12 @@ func ending(ctx context.Context, lost <-chan struct{}) bool {
 	}
 }
 
-// holds reports whether a stream's token, as far as this node knows, is what it was.
+// holds reports whether a stream's token is still valid, with the same role and namespace, according to the local
+// state.
 func (a *api) holds(c caller) bool {
 	state := a.Consensus.State()
 	if state.Revision() < c.state.Revision() {
-		return true // this node is behind: it may not have heard of the token yet
+		return true // the local state is behind and may not have the token yet
 	}
 	was, is := c.state.Token(c.tokenID), state.Token(c.tokenID)
 	return is != nil && was != nil && is.Role == was.Role && is.NamespaceId == was.NamespaceId &&
@@ -165,17 +168,17 @@ func writeEvents(w http.ResponseWriter, control *http.ResponseController, events
 		if e.id > 0 {
 			id = fmt.Sprintf("id: %d\n", e.id)
 		}
-		if err := wait(); err != nil { // anew for each: what a client has missed may be megabytes
+		if err := wait(); err != nil { // extend the deadline for each event, since a backlog may be megabytes
 			return err
 		}
 		if _, err := fmt.Fprintf(w, "event: %s\n%sdata: %s\n\n", e.name, id, data); err != nil {
 			return err
 		}
 	}
-	return control.Flush() // the header, too, before there is an event
+	return control.Flush() // also sends the headers if there is no event yet
 }
 
-// changes are the deltas of the state.
+// changes returns an event for each change to the state after a revision, or a reset if the feed has dropped some.
 func (a *api) changes(after uint64) ([]event, uint64) {
 	deltas, ok := a.Consensus.Feed().Since(after)
 	state := a.Consensus.State()
@@ -190,7 +193,7 @@ func (a *api) changes(after uint64) ([]event, uint64) {
 	return events, after
 }
 
-// changeJSON describes a delta. A token's namespace that is gone since has no name any more.
+// changeJSON converts a delta to its API form. If a token's namespace has been purged since, its name is empty.
 func changeJSON(state *raftfsm.State, d *atollpb.ViewFrame) adminapi.StateChange {
 	out := adminapi.StateChange{
 		FromRevision: d.FromRevision, Revision: d.Revision,
@@ -215,7 +218,7 @@ func changeJSON(state *raftfsm.State, d *atollpb.ViewFrame) adminapi.StateChange
 	return out
 }
 
-// audits are the records of changes. Those in between that are gone make a reset.
+// audits returns an event for each audit record after a revision, or a reset if some of them have been dropped.
 func (a *api) audits(after uint64) ([]event, uint64) {
 	state := a.Consensus.State()
 	labels := &tokenLabels{state: state}
@@ -230,7 +233,7 @@ func (a *api) audits(after uint64) ([]event, uint64) {
 	return events, after
 }
 
-// missed reports whether records may be gone between a revision and the first record after it.
+// missed reports whether audit records between revision after and the record first may have been dropped.
 func missed(state *raftfsm.State, after uint64, first *audit.Record) bool {
 	for oldest := range state.Audit(0) {
 		return oldest.Revision > after && first.Previous != ""

@@ -32,8 +32,8 @@ type createTokenInput struct {
 }
 
 func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adminapi.CreatedTokenReply], error) {
-	// A retry may find the namespace renamed: the state machine, which remembers the key, answers it. Id 0 is no
-	// namespace's.
+	// A retry may find the namespace renamed. With an Idempotency-Key the command is therefore proposed anyway, with
+	// the unused id 0, and the state machine returns the result that it remembers for the key.
 	n, notFound := namespaceNamed(ctx, in.Name)
 	if notFound != nil && in.IdempotencyKey == "" {
 		return nil, notFound
@@ -43,7 +43,8 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 		return nil, a.problem(refusal)
 	}
 
-	// A secret that follows from the key and a given id would be the same once the request is forgotten, and so mustn't come back either.
+	// Set Restore whenever the caller chooses the id. The same Idempotency-Key and id always derive the same secret, so
+	// repeating a request that the state has forgotten could otherwise revive a revoked secret.
 	command := &raftfsm.CreateToken{NamespaceID: n.GetId(), Token: made.NewToken, Restore: in.Body.ID != ""}
 	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
@@ -55,7 +56,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	return a.createdReply(ctx, result, made, in.ChangeParams)
 }
 
-// createdReply answers a change that has made a token.
+// createdReply builds the response to a change that has created a token.
 func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made madeToken, p ChangeParams) (*reply[adminapi.CreatedTokenReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
@@ -68,7 +69,7 @@ func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made made
 
 	out := adminapi.CreatedTokenReply{Token: *created}
 	if callerOf(ctx).trial != nil {
-		out.Token.Secret = "" // which no token will have
+		out.Token.Secret = "" // a dry run's secret would never work
 	}
 	out.Change = a.change(ctx, result, p)
 	return &reply[adminapi.CreatedTokenReply]{out}, nil
@@ -96,7 +97,7 @@ func (a *api) listTokens(ctx context.Context, in *listTokensInput) (*reply[admin
 	return &reply[adminapi.TokenList]{out}, nil
 }
 
-// listAllTokens leaves out the use, which is gathered for one namespace at a time.
+// listAllTokens omits usage figures, because they can only be fetched for one namespace at a time.
 func (a *api) listAllTokens(ctx context.Context, in *PageParams) (*reply[adminapi.TokenList], error) {
 	caller := callerOf(ctx)
 	state := caller.state
@@ -158,8 +159,9 @@ func (a *api) revokeToken(ctx context.Context, in *revokeTokenInput) (*reply[adm
 	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
 }
 
-// ref names the token in a command. A retry may find the token or its namespace gone: with a key it is left to the
-// state machine, which remembers it. No token is of namespace math.MaxUint64.
+// ref builds the reference to the token for a command. A retry may find the token or its namespace gone, so with an
+// Idempotency-Key that is not an error: the state machine returns the result that it remembers for the key. An unknown
+// namespace gets the id math.MaxUint64, which matches no token.
 func (in *TokenInput) ref(ctx context.Context, p ChangeParams, m MatchParams) (raftfsm.TokenRef, error) {
 	n, _, err := in.find(ctx)
 	if err != nil && p.IdempotencyKey == "" {
@@ -173,7 +175,7 @@ func (in *TokenInput) ref(ctx context.Context, p ChangeParams, m MatchParams) (r
 	return ref, err
 }
 
-// proposeFor makes a change of a token, and names the token as the caller did where there is none.
+// proposeFor proposes a change to a token. It rewrites a not-found error to use the names from the request.
 func (a *api) proposeFor(ctx context.Context, in *TokenInput, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.propose(ctx, c, p)
 	if isCode(err, adminapi.CodeNotFound) {

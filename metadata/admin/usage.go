@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// usageJSON puts together what the live nodes told of a namespace, or returns nil where none has. Every node of
-// the group has the rows, so their number is the primary's.
+// usageJSON combines the usage of a namespace that the live nodes have reported, or returns nil if none has. Every node
+// of the group holds the same data, so keys and bytes are taken from the primary alone.
 func usageJSON(primary string, reports []control.Report, id uint64, limits map[string]adminapi.Limit) *adminapi.NamespaceUsage {
 	var out *adminapi.NamespaceUsage
 	for _, r := range reports {
@@ -50,7 +50,7 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 	return out
 }
 
-// importing reports whether an import holds a namespace, by the last report of its primary.
+// importing reports whether a namespace is locked by an import, according to its primary's last report.
 func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
 	primary := state.GroupWith(n).GetPrimary()
 	return slices.ContainsFunc(reports, func(r control.Report) bool {
@@ -59,7 +59,7 @@ func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namesp
 	})
 }
 
-// addUsage puts what the live nodes told into a page of namespaces.
+// addUsage adds the usage that the live nodes have reported to a page of namespaces.
 func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
 	var ids []uint64
 	for _, n := range page {
@@ -69,7 +69,7 @@ func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
 	if err != nil {
 		return a.problem(err)
 	}
-	uses := map[uint64][]control.Report{} // by namespace: a page may be long
+	uses := map[uint64][]control.Report{} // indexed by namespace, to avoid quadratic time on long pages
 	for _, r := range reports {
 		for _, use := range r.GetNamespaceUses() {
 			one := r
@@ -85,7 +85,7 @@ func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
 	return nil
 }
 
-// tokenUses is what the live nodes told of tokens, by id.
+// tokenUses holds the usage of tokens, by token id.
 type tokenUses map[string]*atollpb.TokenUse
 
 func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, error) {
@@ -111,10 +111,10 @@ func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, err
 	return uses, nil
 }
 
-// usesMax tokens at most are remembered: those of this API are few.
+// usesMax limits the tokens whose last use this node remembers. Few tokens have access to the API.
 const usesMax = 10_000
 
-// noteUse remembers that a token was used here, which no data node knows.
+// noteUse records that a token was used on this API, which the data nodes' reports don't cover.
 func (a *api) noteUse(id string) {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()

@@ -13,21 +13,23 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// AskedSuffix ends the name of a file beside the admin token's. It asks for an admin token, and holds the secret while the token is made.
+// AskedSuffix is appended to the admin token file's name to form the name of the request file. Creating that file
+// requests a new admin token, which is how an operator recovers from losing the token.
 //
-// This is the way back to a lost admin token. Whoever can write to the data directory of a metadata node can do with that node, and so with the
-// cluster, what an admin can. So the file needs no other proof: the node makes the token and records that in the audit, as for any other. The file
-// then takes the place of the lost token's. A node that is stopped in between finds the token made, and goes on.
+// Anyone who can write to a metadata node's data directory already controls the cluster, so the request needs no other
+// authentication. The node writes a secret to the request file, creates the token (which is audited as usual), and
+// renames the request file to the token file. If the node is restarted in between, it finds the secret and continues.
 //
-// Who asks makes an empty file, and the node alone writes the secret. So the file is the node's, also if root asked. And if somebody asks again
-// meanwhile, no other secret takes the place of the one that the token is made with.
+// The requester creates only an empty file, and the node writes the secret. That way the node's user owns the result
+// even if root made the request, and a second request can't overwrite the secret of a token that is being created.
 const AskedSuffix = ".asked"
 
-// AskAdminToken asks the metadata node that has its admin token at path for a new one. The node makes it within seconds of having a leader.
+// AskAdminToken requests a new admin token from the metadata node whose token file is at path. The node creates the
+// token within seconds once the cluster has a leader.
 func AskAdminToken(path string) error {
-	f, err := os.OpenFile(path+AskedSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // which follows no link
+	f, err := os.OpenFile(path+AskedSuffix, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // O_EXCL doesn't follow symlinks
 	if errors.Is(err, fs.ErrExist) {
-		return nil // somebody has asked already
+		return nil // a request is already pending
 	}
 	if err == nil {
 		err = f.Close()
@@ -38,13 +40,14 @@ func AskAdminToken(path string) error {
 	return nil
 }
 
-// recoverAdmin makes the admin token that was asked for, unless the one in the file is good.
+// recoverAdmin serves a pending request for an admin token. It creates no new token if the one in the token file is
+// still valid.
 func (n *Node) recoverAdmin(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	path := n.config.AdminTokenFile
 	if _, err := os.Lstat(path + AskedSuffix); cluster == nil || errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	state, err := n.Read(ctx) // a token that was revoked a moment ago isn't good
+	state, err := n.Read(ctx) // linearizable, so that a recent revocation is seen
 	if err != nil {
 		return err
 	}
@@ -57,7 +60,7 @@ func (n *Node) recoverAdmin(ctx context.Context, cluster *atollpb.ClusterInfo) e
 		return os.Remove(path + AskedSuffix)
 	}
 	secret, err := adminSecret(path + AskedSuffix)
-	if err != nil { // it is still empty, or who asked owns it
+	if err != nil { // the file is still empty, or belongs to the requester
 		secret, err = writeAdminSecret(path + AskedSuffix)
 	}
 	if err != nil {

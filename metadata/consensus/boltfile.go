@@ -16,22 +16,27 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// bbolt maps its file into memory and follows what the pages say: a broken one sends it anywhere in the process'
-// memory, or ends the process. So everything that bbolt would follow is checked before it may open the file.
+// bbolt memory-maps its file and trusts the pointers in its pages, so a corrupt page can make it read arbitrary memory
+// or crash the process. This file therefore validates everything that bbolt would follow before bbolt opens the file.
 //
-// The file is pages, numbered from 0. Numbers are little-endian. Two meta pages, written in turn: header (16) |
-// magic (4) | version (4) | page size (4) | flags (4) | root (8) | sequence (8) | freelist (8) | pages (8) |
-// transaction (8) | FNV-1a of that from magic on (8). The others are trees': number (8) | kind (2) | count (2) | pages
-// that it goes on for (4), then count elements of 16 bytes, then their data without gaps. An element of a branch:
-// where its key is, from the element on (4) | length of the key (4) | page (8); of a leaf: flags (4) | where (4) |
-// length of the key (4) | of the value behind it (4). The tree at root holds buckets: values of root (8) |
-// sequence (8), and where root is 0 the bucket's only page.
+// A bbolt file consists of pages, numbered from 0. Numbers are little-endian, and the sizes below are in bytes. Pages 0
+// and 1 are meta pages, which are written alternately. All other reachable pages are B+tree nodes.
+//
+//   - Meta page: header (16), magic (4), version (4), page size (4), flags (4), root (8), sequence (8), freelist (8),
+//     page count (8), transaction id (8), FNV-1a of the fields from magic on (8).
+//   - Tree page: page number (8), kind (2), element count (2), number of overflow pages (4), then the elements of 16
+//     bytes each, then their data without gaps.
+//   - Branch element: offset of the key from the element (4), key length (4), child page (8).
+//   - Leaf element: flags (4), offset of the key (4), key length (4), length of the value after the key (4).
+//
+// The values in the root tree are buckets: root page (8) and sequence (8). If the root page is 0, the bucket's only
+// page follows inline.
 const (
 	metaMagic   = 0xED0CDAED
 	metaVersion = 2
 	metaBytes   = 80
 
-	pageBytes    = 16 // of a header, and of an element
+	pageBytes    = 16 // size of a page header, and of an element
 	kindBranch   = 1
 	kindLeaf     = 2
 	kindFree     = 16
@@ -43,7 +48,7 @@ const (
 
 type boltMeta struct {
 	whole                bool
-	at                   int64 // in the file
+	at                   int64 // offset in the file
 	pageSize, pages, txn int64
 	root, freelist       uint64
 }
@@ -69,9 +74,9 @@ func readMeta(f metaReader, at int64) (m boltMeta, err error) {
 	return m, nil
 }
 
-// newestMeta refuses a file whose newest meta page is broken, and one that is shorter than that page says: bbolt would
-// go back to the transaction before, which Raft has forgotten that it can lose. stale says that the older meta page is
-// broken, which the next transaction mends.
+// newestMeta returns the newest meta page. It fails if that page is corrupt, because bbolt would silently fall back to
+// the previous transaction and lose writes that Raft considers durable. It also fails if the file is shorter than the
+// page says. stale reports that the older meta page is corrupt, which the next transaction repairs.
 func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -106,15 +111,15 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 	return newest, !other.whole, err
 }
 
-// content is what a walk over the pages of a store has found.
+// content summarises what checkPages found in a bbolt file.
 type content struct {
-	begun  bool        // Raft's buckets are there
-	stale  bool        // newestMeta's
-	ranges indexRanges // the entries of the log
+	begun  bool        // Raft's buckets exist
+	stale  bool        // the older meta page is corrupt
+	ranges indexRanges // the indexes of the log entries
 }
 
-// checkPages checks every page that bbolt can reach, and that the store's buckets are there: either none, since a
-// process may have been killed before it begun them, or Raft's two.
+// checkPages validates every page that bbolt can reach. The file must have exactly Raft's two buckets, or none if the
+// process was killed before it created them.
 func checkPages(path string) (c content, err error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -139,7 +144,7 @@ func checkPages(path string) (c content, err error) {
 		err = fmt.Errorf("the buckets are %q", buckets)
 	}
 	if err == nil && meta.freelist != noFreelist {
-		err = w.free(meta.freelist) // a new file's, or another tool's: the store writes none
+		err = w.free(meta.freelist) // the store persists no freelist, but a new file or another tool may
 	}
 	var failed *os.PathError
 	if err != nil && !errors.As(err, &failed) {
@@ -149,7 +154,7 @@ func checkPages(path string) (c content, err error) {
 	return c, err
 }
 
-// pages is a walk over the pages of a bbolt file.
+// pages holds the state of a traversal of a bbolt file.
 type pages struct {
 	f *os.File
 	boltMeta
@@ -157,7 +162,7 @@ type pages struct {
 	reach indexRanges
 }
 
-// leaf is told each key of a tree. The slices are good until it returns.
+// leaf is called for each key of a tree. The slices are valid only until it returns.
 type leaf func(flags uint32, key, value []byte) error
 
 func (w *pages) bucket(name string, value []byte) error {
@@ -177,7 +182,7 @@ func (w *pages) bucket(name string, value []byte) error {
 	return err
 }
 
-// span is the keys that a page may hold: from low, and below high if there is one.
+// span is the range of keys that a page may hold. low is inclusive; high is exclusive, or nil for no upper bound.
 type span struct {
 	low, high []byte
 }
@@ -211,7 +216,7 @@ func (w *pages) page(id uint64, b []byte, s span, isRoot bool, take leaf) error 
 	return nil
 }
 
-// read reads a page and those that it goes on for, once.
+// read reads a page with its overflow pages. It fails if any of them has been read before.
 func (w *pages) read(id uint64) ([]byte, error) {
 	if id < 2 || id >= uint64(w.pages) {
 		return nil, fmt.Errorf("page %d of %d is asked for", id, w.pages)
@@ -240,8 +245,8 @@ func (w *pages) read(id uint64) ([]byte, error) {
 	return b, nil
 }
 
-// free checks the list of free pages, which is a page: header (16) | numbers (8 each), of which the first is their
-// count where that is more than the header can say.
+// free validates the freelist page, which is a header (16 bytes) followed by page numbers (8 bytes each). If the count
+// doesn't fit in the header, the first number is the count.
 func (w *pages) free(id uint64) error {
 	b, err := w.read(id)
 	if err != nil {
@@ -270,7 +275,8 @@ type child struct {
 	page uint64
 }
 
-// elements checks a page's own content, and hands a leaf's on.
+// elements validates the elements of one page. It returns the children of a branch page, and calls take for each
+// element of a leaf page.
 func (w *pages) elements(b []byte, s span, isRoot bool, take leaf) (children []child, err error) {
 	if len(b) < pageBytes {
 		return nil, fmt.Errorf("it has %d bytes", len(b))
@@ -280,7 +286,7 @@ func (w *pages) elements(b []byte, s span, isRoot bool, take leaf) (children []c
 	if kind != kindBranch && kind != kindLeaf || count == 0 && (kind == kindBranch || !isRoot) {
 		return nil, fmt.Errorf("it is of kind %d, with %d elements", kind, count)
 	}
-	next := uint64(pageBytes * (1 + count)) // where the next one's data has to be
+	next := uint64(pageBytes * (1 + count)) // expected offset of the next element's data
 	if next > uint64(len(b)) {
 		return nil, fmt.Errorf("%d elements don't fit", count)
 	}
@@ -311,8 +317,8 @@ func (w *pages) elements(b []byte, s span, isRoot bool, take leaf) (children []c
 	return children, nil
 }
 
-// readBolt reads everything that a store holds, and hands each entry of the log to take, with what is wrong with it,
-// until take returns false. It opens the store read-only. An error is one of the rest of the store.
+// readBolt opens a store read-only and reads all of it. It calls take with each log entry and the error from reading
+// that entry, until take returns false. The returned error covers everything except the log entries.
 func readBolt(path string, take func(*raft.Log, error) bool) (c content, err error) {
 	c, err = checkPages(path)
 	if err != nil || !c.begun {
@@ -323,7 +329,7 @@ func readBolt(path string, take func(*raft.Log, error) bool) (c content, err err
 		return c, fmt.Errorf("open raft log: %w", err)
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	for _, key := range [...]string{termKey, "LastVoteTerm", "LastVoteCand"} { // raft's
+	for _, key := range [...]string{termKey, "LastVoteTerm", "LastVoteCand"} { // the keys that hashicorp/raft stores
 		if _, err := (checkedStable{store}).Get([]byte(key)); err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 			return c, err
 		}

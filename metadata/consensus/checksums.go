@@ -9,13 +9,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// bbolt has no checksums of what it holds: a bit that flips on disk would be another term, another vote or another
-// command. So each entry of Raft's log carries a CRC-32C of its fields in front of its extensions, and each value of
-// the stable store one of its key and value behind it. Where one doesn't match, reading is an error.
+// bbolt doesn't checksum its data, so a flipped bit on disk would silently change a term, a vote or a command. Each
+// Raft log entry therefore has a CRC-32C of its fields at the start of its Extensions, and each value in the stable
+// store ends with a CRC-32C of its key and value. A mismatch makes the read fail.
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checkedLog is a log whose entries carry checksums in the store below.
+// checkedLog wraps a log store. It adds a checksum to each entry that is written, and verifies it on reading.
 type checkedLog struct{ raft.LogStore }
 
 func logSum(l *raft.Log, extensions []byte) uint32 {
@@ -29,7 +29,7 @@ func logSum(l *raft.Log, extensions []byte) uint32 {
 // StoreLog implements raft.LogStore.
 func (c checkedLog) StoreLog(l *raft.Log) error { return c.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. The entries are others' too, so copies are stored.
+// StoreLogs implements raft.LogStore. It adds the checksums to copies, because Raft shares the entries.
 func (c checkedLog) StoreLogs(logs []*raft.Log) error {
 	sealed := make([]*raft.Log, len(logs))
 	for i, l := range logs {

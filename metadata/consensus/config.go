@@ -18,8 +18,8 @@ import (
 var (
 	// ErrNoLeader means that no leader was found in time and that nothing has happened.
 	ErrNoLeader = errors.New("no metadata leader")
-	// ErrIndeterminate means that the change may or may not happen. A retry with the same request id
-	// has one effect.
+	// ErrIndeterminate means that the change may or may not have been committed. Retrying with the same request id is
+	// safe.
 	ErrIndeterminate = errors.New("the change may or may not have happened")
 	// ErrNoRoom means that the leader's disk is full and that nothing has happened.
 	ErrNoRoom = fmt.Errorf("%w that has room on its disk", ErrNoLeader)
@@ -40,7 +40,7 @@ var (
 	ErrStopped = errors.New("the metadata node has stopped")
 )
 
-// Config is what a node needs. Every field but the ones said otherwise is required.
+// Config configures a Node. Fields are required unless their comment gives a default.
 type Config struct {
 	Dir            string // exists, and belongs to this node alone
 	NodeID         string
@@ -51,14 +51,15 @@ type Config struct {
 	AdminTokenFile string   // written 0600 at bootstrap
 	Log            *slog.Logger
 
-	// DialRaft connects to another node's Raft, and DialOptions are those of gRPC; nil: in plain text.
+	// DialRaft opens Raft connections to other nodes, and DialOptions configure gRPC connections. If nil, connections
+	// use plain text.
 	DialRaft    func(ctx context.Context, addr string) (net.Conn, error)
 	DialOptions []grpc.DialOption
 
-	// StallMax is how long one append to the log may take before the node stops; 0 is 20 s. A leader
-	// whose disk hangs would keep its heartbeats, and with them the leadership.
+	// StallMax is how long one append to the log may take before the node stops; 0 means 20 s. A leader whose disk
+	// hangs would otherwise keep sending heartbeats and stay the leader.
 	StallMax time.Duration
-	// Timing overrides the choice by the number of voters.
+	// Timing, if set, overrides the timeouts that are otherwise chosen by the number of voters.
 	Timing *Timing
 	// TimeoutScale multiplies Raft's heartbeat, election and leader lease timeouts, unless Timing is set.
 	TimeoutScale rpc.TimeoutScale
@@ -66,16 +67,16 @@ type Config struct {
 	SnapshotThreshold uint64
 	// TrailingLogs is the number of log entries kept behind a snapshot; 0 is 8,192.
 	TrailingLogs uint64
-	// SnapshotInterval is how often the threshold is looked at; 0 is 15 s.
+	// SnapshotInterval is how often SnapshotThreshold is checked; 0 means 15 s.
 	SnapshotInterval time.Duration
 }
 
 // Timing holds Raft's timeouts.
 type Timing struct {
-	Heartbeat time.Duration // without one, a follower becomes a candidate
+	Heartbeat time.Duration // a follower that gets no heartbeat for this long becomes a candidate
 	Election  time.Duration
-	Lease     time.Duration // without a quorum, a leader steps down
-	Commit    time.Duration // an idle leader's appends
+	Lease     time.Duration // a leader without a quorum for this long steps down
+	Commit    time.Duration // interval of an idle leader's appends
 }
 
 // fastTiming is for a single voter, and clusterTiming for several. grownTiming is for a node that started as the only
@@ -97,12 +98,12 @@ func (t Timing) scaled(s rpc.TimeoutScale) Timing {
 }
 
 const (
-	proposalsMax       = 4096             // waiting on one node
-	peerWait           = 10 * time.Second // for another node's Raft
-	callWait           = 10 * time.Second // of Propose and Read whose context has no deadline
+	proposalsMax       = 4096             // pending proposals on one node
+	peerWait           = 10 * time.Second // I/O timeout of the Raft transport
+	callWait           = 10 * time.Second // timeout of Propose and Read if the context has no deadline
 	enqueueWait        = 2 * time.Second
 	retryWait          = 50 * time.Millisecond
-	closeWait          = 5 * time.Second // for a stopped node's Raft, which may hang on its disk
+	closeWait          = 5 * time.Second // how long Close waits for Raft, which may hang on a failed disk
 	reconcileWait      = time.Second
 	reserveRefillEvery = time.Second // Interval between attempts to refill the disk reserve.
 	snapshotsKept      = 2

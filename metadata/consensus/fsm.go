@@ -13,24 +13,24 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// adaptor is Raft's view of raftfsm. Once a command can't be applied it applies, snapshots and restores
-// nothing more, so that nothing on disk claims otherwise before the process ends.
+// adaptor implements raft.FSM on top of raftfsm. After a command fails to apply, it refuses all further applies,
+// snapshots and restores, so that no snapshot can claim to include that command.
 type adaptor struct {
 	fsm      *raftfsm.FSM
-	restored func(io.ReadCloser) error // told which snapshot was restored
+	restored func(io.ReadCloser) error // called with each snapshot that was restored
 	fatal    func(error)
 	broken   atomic.Pointer[error]
 
 	mu      sync.Mutex
 	waiters int
-	applied chan struct{} // closed at the next command while somebody waits
+	applied chan struct{} // closed and replaced after each command if there are waiters
 }
 
 func newAdaptor(fsm *raftfsm.FSM, restored func(io.ReadCloser) error, fatal func(error)) *adaptor {
 	return &adaptor{fsm: fsm, restored: restored, fatal: fatal, applied: make(chan struct{})}
 }
 
-// Apply implements raft.FSM. It answers an Outcome or an error.
+// Apply implements raft.FSM. It returns a raftfsm.Outcome or an error.
 func (a *adaptor) Apply(log *raft.Log) any {
 	if err := a.broken.Load(); err != nil {
 		return *err
@@ -54,8 +54,8 @@ func (a *adaptor) wake() {
 	}
 }
 
-// wait returns once the command at an index has been applied. The index has to be a command's, or below
-// the newest command's: entries of other kinds never come here.
+// wait blocks until the state has applied the log up to index. The index must not be above that of the newest command,
+// because other kinds of log entries never reach the state machine.
 func (a *adaptor) wait(ctx context.Context, index uint64) error {
 	a.mu.Lock()
 	a.waiters++
@@ -83,7 +83,7 @@ func (a *adaptor) wait(ctx context.Context, index uint64) error {
 	}
 }
 
-// Snapshot implements raft.FSM. The state is immutable, so it costs nothing here.
+// Snapshot implements raft.FSM. The state is immutable, so nothing has to be copied.
 func (a *adaptor) Snapshot() (raft.FSMSnapshot, error) {
 	if err := a.broken.Load(); err != nil {
 		return nil, *err

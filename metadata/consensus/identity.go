@@ -19,21 +19,23 @@ const (
 	identityFormat = 1
 )
 
-// identity says whose a metadata directory is.
+// identity records which node and cluster a metadata directory belongs to.
 type identity struct {
 	Format int    `json:"format"`
 	NodeID string `json:"node_id"`
-	// Incarnation is made with the directory: the cluster keeps it, so that an emptied one is another's.
+	// Incarnation is a random id that is created with the directory. The cluster records it, and can thus tell a wiped
+	// directory from the original.
 	Incarnation string `json:"incarnation"`
 	ClusterID   string `json:"cluster_id"` // empty until a joining node knows it
-	Joined      bool   `json:"joined"`     // it never bootstraps
-	Voters      int    `json:"voters"`     // when last seen; only the timeouts depend on it
+	Joined      bool   `json:"joined"`     // the node joins a cluster and must never bootstrap one
+	Voters      int    `json:"voters"`     // last known number of voters; only used to choose timeouts
 	// HistoryID is the metadata history that the directory's log belongs to; empty until it is known.
 	HistoryID string `json:"metadata_history_id,omitempty"`
 	Checksum  string `json:"checksum"` // CRC-32C in hex of the record with an empty checksum
 }
 
-// Begun reports whether a directory is that of a metadata node that is, or was, of a cluster. A damaged one counts as such.
+// Begun reports whether dir belongs to a metadata node that has ever been part of a cluster. It also returns true if
+// the identity file is unreadable or damaged.
 func Begun(dir string) bool {
 	data, err := os.ReadFile(filepath.Join(dir, identityFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -43,7 +45,7 @@ func Begun(dir string) bool {
 	return err != nil || e != nil || id.ClusterID != ""
 }
 
-// openIdentity reads a directory's identity, or makes that of a new one.
+// openIdentity reads the directory's identity file, or creates it in a new directory.
 func openIdentity(c *Config) (identity, error) {
 	path := filepath.Join(c.Dir, identityFile)
 	data, err := os.ReadFile(path)
@@ -78,7 +80,7 @@ func parseIdentity(data []byte) (identity, error) {
 	if err := json.Unmarshal(data, &id); err != nil {
 		return identity{}, fmt.Errorf("%w: %w", ErrDamage, err)
 	}
-	if id.Format != identityFormat { // before the checksum, which another format may make otherwise
+	if id.Format != identityFormat { // checked first, since another format may use another checksum
 		return identity{}, fmt.Errorf("%w: format %d, this version knows format %d", ErrFormat, id.Format, identityFormat)
 	}
 	if !atomicfile.Sealed(&id, &id.Checksum) {

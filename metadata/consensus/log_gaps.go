@@ -9,22 +9,24 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Where the log meets the snapshots.
+// This file keeps the Raft log consistent with the snapshots.
 //
-// A follower that lags behind the leader's log gets a snapshot, and then the entries behind that. What it had in its log
-// ends somewhere below. Raft leaves those entries where they are, unless the log store calls itself monotonic, so the
-// directories of c6888c0 have a hole between the two. Raft never reads below the snapshot: nothing may take such a hole
-// for damage. An entry that is missing above the newest snapshot is damage, since Raft has to apply it.
+// A follower that has fallen too far behind receives a snapshot and then the entries after it. Its old log ends
+// somewhere below the snapshot. hashicorp/raft leaves those old entries in place unless the log store declares itself
+// monotonic, so directories written by release 0.1.0 can have a gap between the old and the new
+// entries. Raft never reads below the snapshot, so such a gap is not damage. A missing entry above the newest snapshot
+// is damage, because Raft has to apply it.
 //
-// A monotonic store would lose acknowledged entries: Raft then drops the whole log at every snapshot that it is sent, also
-// what the log holds beyond the snapshot, and goes on as if it had that. So gapless drops a log that ends below the
-// snapshot itself, before Raft goes on behind it. Those entries have to go at once: some may have never been committed,
-// and a node that comes to lead would send them to one that lacks them, as committed ones, while its own first entry is on
-// its way to the disk. A crash before that leaves an old log that ends below the snapshot, which the next start drops.
+// Declaring the store monotonic would lose acknowledged entries: Raft then deletes the whole log whenever it installs a
+// snapshot, including entries beyond the snapshot, but continues as if it still had them. Instead, gapless itself
+// deletes a log that ends below the snapshot, before Raft appends again. The deletion can't be delayed. Some of the old
+// entries may never have been committed, and if this node became leader it could send them to a follower as committed
+// while its own first entry was still being written. If the process crashes before the deletion, the next start deletes
+// the old log.
 //
-// A snapshot may also end at an entry that the log holds in another version, from a time when this node led and nobody
-// followed. Nothing behind that one was ever committed. Raft remembers the end of its log, and would refuse all that
-// follows on the snapshot, so the log is dropped and the node has to start anew (diverged).
+// The log may also hold an entry with another term at the snapshot's last index, left from a time when this node led
+// without followers. No entry from there on was ever committed. Raft caches the end of its log and would reject every
+// entry that follows the snapshot, so the log is deleted and the node has to be restarted (errDiverged).
 
 // indexRanges lists the indexes that a log contains, as contiguous ranges in ascending order.
 type indexRanges []indexRange
@@ -49,7 +51,7 @@ func (r indexRanges) entries() iter.Seq[uint64] {
 				if !yield(index) {
 					return
 				}
-				if index == s.last { // which may be the highest number that there is
+				if index == s.last { // tested before the increment, which could overflow
 					break
 				}
 			}
@@ -57,7 +59,7 @@ func (r indexRanges) entries() iter.Seq[uint64] {
 	}
 }
 
-// follows refuses a log that lacks an entry between a snapshot and its own end.
+// follows returns ErrDamage if any entry between the snapshot's index and the end of the log is missing.
 func (r indexRanges) follows(snapshot uint64) error {
 	next := snapshot + 1
 	for _, s := range r {
@@ -72,10 +74,11 @@ func (r indexRanges) follows(snapshot uint64) error {
 	return nil
 }
 
-// gapless is a log whose entries follow on each other.
+// gapless wraps a log store and keeps its entries contiguous.
 type gapless struct{ raft.LogStore }
 
-// heal brings a log that follows on its newest snapshot into the form that gapless keeps.
+// heal removes obsolete entries at startup, so that the log is contiguous. The caller must have checked that no entry
+// after the newest snapshot is missing.
 func (g gapless) heal(r indexRanges, newest restorable) error {
 	_, err := g.follow(newest.index, newest.term)
 	if err == nil && len(r) > 1 {
@@ -84,7 +87,8 @@ func (g gapless) heal(r indexRanges, newest restorable) error {
 	return err
 }
 
-// follow drops the whole log if it ends below a snapshot, or holds another entry where the snapshot ends, and reports whether it was the latter.
+// follow deletes the whole log if it ends below the snapshot at index, or if its entry at index has another term than
+// the snapshot. diverged reports the second case.
 func (g gapless) follow(index, term uint64) (diverged bool, err error) {
 	last, err := g.LastIndex()
 	if err == nil && last >= index {
@@ -107,8 +111,8 @@ func (g gapless) follow(index, term uint64) (diverged bool, err error) {
 // StoreLog implements raft.LogStore.
 func (g gapless) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs implements raft.LogStore. The entries become the end of the log: what it holds there is left of an append that has failed, which
-// the file may show all the same. Raft doesn't know of it, and the next start would take its last term for the log's.
+// StoreLogs implements raft.LogStore. It first deletes any entries at or after the first new index. A failed append can
+// leave such entries in the file without Raft knowing, and the next start would take their last term for the log's.
 func (g gapless) StoreLogs(logs []*raft.Log) error {
 	last, err := g.LastIndex()
 	if err == nil && len(logs) > 0 && logs[0].Index <= last {
@@ -120,10 +124,11 @@ func (g gapless) StoreLogs(logs []*raft.Log) error {
 	return g.LogStore.StoreLogs(logs)
 }
 
-// errDiverged ends a node that is whole again at its next start.
+// errDiverged stops the node. A restart is enough to recover.
 var errDiverged = errors.New("the raft log held changes that were never committed where the leader's snapshot ends: they are dropped, and the node has to be started again")
 
-// namedSnapshots is a snapshot store whose readers know which snapshot they read: Raft doesn't tell the state machine.
+// namedSnapshots is a snapshot store whose readers carry the snapshot's metadata, which Raft doesn't pass to the state
+// machine.
 type namedSnapshots struct{ raft.SnapshotStore }
 
 type namedSnapshot struct {
@@ -140,7 +145,7 @@ func (s namedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, namedSnapshot{r, meta}, nil
 }
 
-// restored is called with the snapshot that has taken the state's place, before Raft goes on behind it.
+// restored is called after a snapshot has replaced the state, and before Raft appends the entries that follow it.
 func (n *Node) restored(r io.ReadCloser) error {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		r = w.WrappedReadCloser()

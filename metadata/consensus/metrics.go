@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics returns the collectors of the node that node returns at a scrape.
+// Metrics returns the Raft collectors. They call node at each scrape.
 func Metrics(node func() *Node) []prometheus.Collector {
 	of := metric.Of[Status]
 	return []prometheus.Collector{metric.New(nil, func(emit func(Status, ...string)) { emit(node().Status()) },

@@ -30,32 +30,32 @@ type Node struct {
 	stream    *stream
 	peers     *Peers
 	observer  *raft.Observer
-	lease     time.Duration // after which a leader without a quorum steps down
+	lease     time.Duration // a leader without a quorum for this long steps down
 	observed  chan raft.Observation
-	silent    sync.Map // string to silence: whom this node, as the leader, doesn't hear of
+	silent    sync.Map // node id to silence, for followers that don't answer this leader
 
 	clusterID   atomic.Pointer[string] // empty until a joining node knows it
-	incarnation string                 // the directory's, which never changes
+	incarnation string                 // identifies the directory; never changes
 	proposals   chan struct{}          // one slot per waiting proposal
 
 	identityMu sync.Mutex
 	identity   identity // guarded by identityMu once the node has started
 
 	readyMu   sync.Mutex
-	readyTerm atomic.Uint64 // of this node's leadership in which it has applied all earlier entries
+	readyTerm atomic.Uint64 // the last term in which this node, as leader, applied all earlier entries
 
-	voterMu sync.Mutex // AddVoter
+	voterMu sync.Mutex // serialises changes to the set of voters
 
 	leaderMu      sync.Mutex
 	leaderChanged chan struct{}
 
-	failed  chan struct{} // closed when the node stops for good
+	failed  chan struct{} // closed when the node stops after a fatal error
 	closing chan struct{} // closed when Close begins
-	closeMu sync.RWMutex  // held to start a goroutine, and to begin Close
+	closeMu sync.RWMutex  // keeps goes from starting a goroutine once Close has begun
 	failure atomic.Pointer[error]
 	once    sync.Once
 	wg      sync.WaitGroup
-	applies sync.WaitGroup // proposals without an answer
+	applies sync.WaitGroup // calls into Raft that have not returned yet
 }
 
 // Open opens the directory and starts Raft. A new directory is bootstrapped when config has no Join;
@@ -157,7 +157,7 @@ func (n *Node) start() error {
 			n.silent.Store(string(of.PeerID), silence{of.LastContact, time.Now()})
 		case raft.ResumedHeartbeatObservation:
 			n.silent.Delete(string(of.PeerID))
-		case raft.PeerObservation: // it comes or goes
+		case raft.PeerObservation: // a peer was added or removed
 			n.silent.Delete(string(of.Peer.ID))
 		}
 		return false
@@ -187,7 +187,8 @@ func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raf
 	return n.raft.ReloadConfig(usual)
 }
 
-// storeTerm stores the term that is stored already, as Raft does at its start: Raft ends the process where it can't.
+// storeTerm rewrites the current term, to find out whether the store is writable. Raft makes the same write when it
+// starts, but panics if the write fails.
 func storeTerm(stable checkedStable) error {
 	term, err := stable.GetUint64([]byte(termKey))
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
@@ -199,14 +200,14 @@ func storeTerm(stable checkedStable) error {
 	return nil
 }
 
-// checkLogGaps refuses a log that doesn't follow on the newest snapshot: Raft passes over snapshots that it can't read,
-// and would apply the log to an older state, or to none.
+// checkLogGaps returns the newest readable snapshot, and fails if the log doesn't continue from it. Raft skips
+// snapshots that it can't read, and would then apply the log to an older or an empty state.
 func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newest restorable, err error) {
 	list, err := snapshots.List()
 	if err != nil {
 		return newest, fmt.Errorf("list raft snapshots: %w", err)
 	}
-	for _, m := range list { // the name of its directory says the same
+	for _, m := range list { // the directory name must agree with the snapshot's term and index
 		if !strings.HasPrefix(m.ID, fmt.Sprintf("%d-%d-", m.Term, m.Index)) {
 			return newest, fmt.Errorf("%w: snapshot %s says term %d and index %d", ErrDamage, m.ID, m.Term, m.Index)
 		}
@@ -237,7 +238,8 @@ func (n *Node) LeaderChanged() <-chan struct{} {
 	return n.leaderChanged
 }
 
-// Close takes a snapshot if that saves the next start time, and stops. It is called once.
+// Close stops the node. It first takes a snapshot if that would noticeably speed up the next start. It must be called
+// only once.
 func (n *Node) Close() error {
 	n.closeMu.Lock()
 	close(n.closing)
@@ -260,7 +262,7 @@ func (n *Node) Close() error {
 	return err
 }
 
-// stopRaft shuts Raft down. It gives up with ErrStopped on a node that has stopped for good and hangs.
+// stopRaft shuts Raft down. If the node has failed and the shutdown hangs, it gives up and returns ErrStopped.
 func (n *Node) stopRaft() error {
 	failed := n.failure.Load() != nil
 	if !failed && n.raft.AppliedIndex() > n.lastSnapshot()+closeSnapshotMin {
@@ -269,14 +271,14 @@ func (n *Node) stopRaft() error {
 		}
 	}
 	answered := make(chan struct{})
-	go func() { n.applies.Wait(); close(answered) }() // as long as an answer is missing
+	go func() { n.applies.Wait(); close(answered) }() // leaks if Raft never answers
 	select {
 	case <-answered:
 	case <-time.After(closeWait):
 	}
 	n.raft.DeregisterObserver(n.observer)
 	down := make(chan error, 1)
-	go func() { down <- n.raft.Shutdown().Error() }() // may outlive a node whose disk hangs
+	go func() { down <- n.raft.Shutdown().Error() }() // leaks if the disk hangs
 	if !failed {
 		return <-down
 	}
@@ -290,7 +292,7 @@ func (n *Node) stopRaft() error {
 
 func (n *Node) lastSnapshot() uint64 { return statNumber(n.raft.Stats()["last_snapshot_index"]) }
 
-// fail stops the node for good: Run returns the first error that was given.
+// fail stops the node permanently. Run returns the error of the first call.
 func (n *Node) fail(err error) {
 	n.once.Do(func() {
 		n.failure.Store(&err)
@@ -299,7 +301,7 @@ func (n *Node) fail(err error) {
 	})
 }
 
-// stopped returns why the node has stopped for good, or nil.
+// stopped returns ErrStopped, joined with the cause if there is one, once the node has failed or Close has begun.
 func (n *Node) stopped() error {
 	if err := n.failure.Load(); err != nil {
 		return errors.Join(ErrStopped, *err)
@@ -312,8 +314,9 @@ func (n *Node) stopped() error {
 	}
 }
 
-// goes runs a function that asks something of Raft and waits for its answer; false once Close has
-// begun. Close lets the answers come before it shuts Raft down, which leaves some for ever without one.
+// goes runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
+// Close has begun. Close waits for these goroutines before it shuts Raft down, because Raft never resolves some futures
+// after its shutdown.
 func (n *Node) goes(f func()) bool {
 	n.closeMu.RLock()
 	defer n.closeMu.RUnlock()
@@ -341,7 +344,8 @@ func (n *Node) Feed() *raftfsm.Feed { return n.fsm.Feed() }
 // Peers returns the connections to other metadata nodes.
 func (n *Node) Peers() *Peers { return n.peers }
 
-// historyID returns the metadata history of this node's log, also before its state is there; empty if none is known.
+// historyID returns the id of the metadata history that this node's log belongs to, or "" if it is unknown. It works
+// before the state has been loaded, too.
 func (n *Node) historyID() string {
 	if cluster := n.fsm.State().Cluster(); cluster != nil {
 		return cluster.MetadataHistoryId
@@ -351,7 +355,7 @@ func (n *Node) historyID() string {
 	return n.identity.HistoryID
 }
 
-// updateIdentity changes the stored identity if change does.
+// updateIdentity applies change to the identity, and writes the identity file if anything has changed.
 func (n *Node) updateIdentity(change func(*identity)) error {
 	n.identityMu.Lock()
 	defer n.identityMu.Unlock()

@@ -23,7 +23,8 @@ type Peers struct {
 	closed bool
 }
 
-// NewPeers returns an empty set, whose connections get the options; without any they are plain text.
+// NewPeers returns an empty connection pool that dials with the given options. Without options, connections use plain
+// text.
 func NewPeers(options ...grpc.DialOption) *Peers {
 	if len(options) == 0 {
 		options = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}

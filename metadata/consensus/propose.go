@@ -15,22 +15,22 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// ProposeOptions is what a caller may say beside a command.
+// ProposeOptions are the optional details of a proposal.
 type ProposeOptions struct {
-	RequestID string         // a retry with the same one has one effect; empty: one is made, unless Again
-	Again     bool           // the command has the same effect again: the state needs to remember no request
-	Digest    raftfsm.Digest // of the caller's request, which a retry under the same id has to repeat
-	Actor     string         // who asks: a token id, a node id, "control"
-	Source    string         // network address that it asks from; empty where no client does
+	RequestID string         // makes retries idempotent; generated if empty, unless Again is set
+	Again     bool           // the command is idempotent by itself and needs no request id
+	Digest    raftfsm.Digest // digest of the caller's request; a retry must repeat it
+	Actor     string         // the requester: a token id, a node id or "control"
+	Source    string         // the client's network address; empty if there is no client
 }
 
 // errNotHere means that this node could not take the proposal and that nothing has happened.
 var errNotHere = errors.New("not the metadata leader")
 
-// Propose brings a command into the log, wherever the leader is, and returns when a majority has it and
-// the leader has applied it. While the context lasts (ten seconds if it has no deadline) it retries what
-// didn't happen, and, under the same request id, what may have happened. The errors are those of the
-// package and *raftfsm.Error.
+// Propose appends a command to the Raft log, forwarding it to the leader if necessary. It returns once the command is
+// committed and the leader has applied it. Until the context ends (or for ten seconds if it has no deadline) it retries
+// failed attempts, always with the same request id, so the command takes effect once. It returns this package's errors
+// or a *raftfsm.Error.
 func (n *Node) Propose(ctx context.Context, c raftfsm.Command, o ProposeOptions) (raftfsm.Result, error) {
 	ctx, cancel := withCallWait(ctx)
 	defer cancel()
@@ -80,7 +80,7 @@ func withCallWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, callWait)
 }
 
-// waitRetry waits until another attempt makes sense.
+// waitRetry waits for a change of leader or for retryWait, whichever comes first.
 func (n *Node) waitRetry(ctx context.Context, changed <-chan struct{}) error {
 	timer := time.NewTimer(retryWait)
 	defer timer.Stop()
@@ -178,12 +178,12 @@ func outcomeOf(future raft.ApplyFuture, err error) (raftfsm.Outcome, error) {
 		errors.Is(err, raft.ErrLeadershipTransferInProgress):
 		return raftfsm.Outcome{}, errNotHere
 	}
-	// Leadership lost, shut down, a disk that refused: the entry may reach the log of others.
+	// After a loss of leadership, a shutdown or a disk error, the entry may still have reached other nodes' logs.
 	return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
-// HandlePropose answers Consensus.Propose: FailedPrecondition says that nothing has happened, Aborted
-// that something may have.
+// HandlePropose implements the Consensus.Propose RPC. FailedPrecondition means that the command was not appended, and
+// Aborted that its outcome is unknown.
 func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*atollpb.ProposeResponse, error) {
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
@@ -211,7 +211,8 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	return &atollpb.ProposeResponse{Revision: outcome.Result.Revision, Result: raftfsm.EncodeOutcome(outcome)}, nil
 }
 
-// checkGrace refuses to delete a namespace by a clock that differs from this node's: the grace might be over at once.
+// checkGrace refuses a namespace deletion whose proposer's clock differs too much from this node's, because the grace
+// period might then expire at once.
 func checkGrace(p raftfsm.Proposal) *raftfsm.Error {
 	if c, ok := p.Command.(*raftfsm.DeleteNamespace); !ok || c.PurgeAtMs == 0 {
 		return nil
@@ -223,10 +224,10 @@ func checkGrace(p raftfsm.Proposal) *raftfsm.Error {
 	return &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "the clock of the metadata node that took this differs from the leader's, by which " + err.Error()}
 }
 
-// ProposeInTerm proposes on this node, once, and only while it leads in a term that it is ready in. The
-// term is looked at before the command waits for its place in the log: leadership that is lost and won again
-// in that time takes the command into a later term. So what a controller decides from reports has to compare
-// and set, as every command of the controllers does.
+// ProposeInTerm makes a single attempt to propose on this node, and only if Leading returns term. The term is checked
+// before the command is queued, so a node that loses and regains the leadership in between appends the command in a
+// later term. Commands that a controller derives from node reports must therefore use compare-and-set, as all of them
+// do.
 func (n *Node) ProposeInTerm(ctx context.Context, term uint64, c raftfsm.Command) (raftfsm.Result, error) {
 	ctx, cancel := withCallWait(ctx)
 	defer cancel()

@@ -15,7 +15,7 @@ func newRaftLogger(log *slog.Logger) hclog.Logger {
 	})
 }
 
-// raftLines takes lines such as "[WARN]  raft: heartbeat timeout reached: last-leader-id=a".
+// raftLines forwards Raft's log lines, such as "[WARN] raft: heartbeat timeout reached: last-leader-id=a", to slog.
 type raftLines struct{ log *slog.Logger }
 
 // Write implements io.Writer; hclog calls it once per line.
@@ -25,7 +25,8 @@ func (w raftLines) Write(line []byte) (int, error) {
 	switch level {
 	case "[WARN":
 		l = slog.LevelWarn
-		if strings.HasSuffix(text, "starting election: last-leader-addr= last-leader-id=") { // as at each start of a single node
+		// normal at every start of a single node
+		if strings.HasSuffix(text, "starting election: last-leader-addr= last-leader-id=") {
 			l = slog.LevelDebug
 		}
 	case "[ERROR":

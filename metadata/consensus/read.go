@@ -13,13 +13,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Read returns a state that contains every change that was acknowledged before the call.
+// Read is a linearizable read: it returns a state that contains every change acknowledged before the call.
 //
-// The leader takes the index of the last command that it has committed, then makes sure that it still
-// leads. Both kinds of node answer once they have applied that command. What the leader has applied would
-// be too little: a follower may be ahead of it, and show what a read at the leader then would not. Once
-// the leader has applied everything of earlier terms, its commit index covers whatever any node shows.
-// Raft's own indexes won't do to wait for: they count entries that never reach the state machine.
+// The leader takes the index of its last committed command as the read index, and then verifies that it still leads.
+// The reading node, leader or follower, returns once it has applied that command. The leader's applied index would be
+// too low, because a follower may have applied more and exposed a change that a later read on the leader would miss.
+// The commit index covers everything that any node exposes, once the leader has applied all entries of earlier terms.
+// Raft's commit index can't be awaited directly, because it also counts entries that never reach the state machine.
 func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
 	ctx, cancel := withCallWait(ctx)
 	defer cancel()
@@ -71,13 +71,13 @@ func (n *Node) readIndexHere() (uint64, error) {
 	if err := n.awaitRaft(func() raft.Future { return n.raft.VerifyLeader() }); err != nil {
 		return 0, err
 	}
-	if n.raft.CurrentTerm() != term { // lost and won again: another may have led between
+	if n.raft.CurrentTerm() != term { // another node may have led in between
 		return 0, errNotHere
 	}
 	return index, nil
 }
 
-// awaitRaft asks Raft and waits for its answer; ErrStopped once Close has begun, or the node has stopped for good.
+// awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
 func (n *Node) awaitRaft(ask func() raft.Future) error {
 	answered := make(chan error, 1)
 	if !n.goes(func() { answered <- ask().Error() }) {
@@ -86,7 +86,7 @@ func (n *Node) awaitRaft(ask func() raft.Future) error {
 	select {
 	case err := <-answered:
 		return err
-	case <-n.failed: // Raft may leave it without one
+	case <-n.failed: // Raft may never resolve the future
 		return n.stopped()
 	}
 }
@@ -126,8 +126,8 @@ func (n *Node) ready() (uint64, error) {
 	return term, nil
 }
 
-// Leading returns the term in which this node leads and has applied everything that was committed
-// before; false when it doesn't lead, or is not that far.
+// Leading returns the current term, and reports whether this node is the leader and has applied all entries of earlier
+// terms.
 func (n *Node) Leading() (uint64, bool) {
 	term := n.readyTerm.Load()
 	return term, term != 0 && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term

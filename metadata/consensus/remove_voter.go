@@ -17,15 +17,15 @@ import (
 // silentWait is how long a voter may take to answer before it counts as stopped.
 const silentWait = 2 * time.Second
 
-// RemoveVoter takes a stopped metadata node out of the cluster, wherever the leader is. A *raftfsm.Error says why not:
-// it is not there, it answers, or without it too few of those that answer would be left. Of the options, who asks and
-// where from are used.
+// RemoveVoter removes a stopped metadata node from the cluster, forwarding the request to the leader if necessary. It
+// returns a *raftfsm.Error if the node is unknown or still running, or if the reachable nodes would not be a majority
+// of the remaining voters. Only Actor and Source of the options are used.
 func (n *Node) RemoveVoter(ctx context.Context, id string, o ProposeOptions) error {
 	return n.changeVoters(ctx, &atollpb.ChangeVotersRequest{Op: atollpb.VotersOp_VOTERS_OP_REMOVE, VoterId: id, Actor: o.Actor, Source: o.Source})
 }
 
-// Transfer hands the leadership to another metadata node, to that of an id if one is given, and returns once the one
-// that led has stepped down.
+// Transfer transfers the leadership to the metadata node id, or to any other node if id is empty. It returns once the
+// old leader has stepped down.
 func (n *Node) Transfer(ctx context.Context, id string) error {
 	return n.changeVoters(ctx, &atollpb.ChangeVotersRequest{Op: atollpb.VotersOp_VOTERS_OP_TRANSFER, VoterId: id})
 }
@@ -56,8 +56,8 @@ func (n *Node) changeVoters(ctx context.Context, r *atollpb.ChangeVotersRequest)
 	return fmt.Errorf("%w: %s", ErrIndeterminate, message)
 }
 
-// HandleChangeVoters answers Consensus.ChangeVoters on the leader: NotFound and FailedPrecondition are refusals,
-// Unavailable says that nothing has happened, anything else that something may have.
+// HandleChangeVoters implements the Consensus.ChangeVoters RPC on the leader. NotFound and FailedPrecondition are
+// refusals, Unavailable means that nothing was changed, and any other error that the outcome is unknown.
 func (n *Node) HandleChangeVoters(ctx context.Context, r *atollpb.ChangeVotersRequest) (*atollpb.ChangeVotersResponse, error) {
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
@@ -101,8 +101,8 @@ func voterRefusal(code raftfsm.Code, format string, args ...any) *raftfsm.Error 
 	return &raftfsm.Error{Code: code, Field: "id", Message: fmt.Sprintf(format, args...)}
 }
 
-// removeVoter removes a voter from Raft, and then from the record. A removal that broke off between the two is gone on
-// with by the next.
+// removeVoter removes a voter from the Raft configuration and then from the cluster record. If it is interrupted
+// between the two steps, calling it again completes the removal.
 func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) error {
 	var target raft.Server
 	var others []raft.Server
@@ -138,14 +138,14 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 		}
 		n.log.Info("metadata node removed", "node_id", id, "addr", string(target.Address))
 		if err := n.unpublish(ctx, id, o); err != nil {
-			return fmt.Errorf("%w: %w", ErrIndeterminate, err) // whatever it says of itself: the voter is gone
+			return fmt.Errorf("%w: %w", ErrIndeterminate, err) // the voter is already out of the Raft configuration
 		}
 		return nil
 	}
 	return n.unpublish(ctx, id, o)
 }
 
-// voterReachable reports whether a voter's process takes connections of this cluster.
+// voterReachable reports whether a voter accepts a Raft connection from this cluster.
 func (n *Node) voterReachable(ctx context.Context, server raft.Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentWait)
 	defer cancel()
@@ -194,14 +194,14 @@ func (n *Node) transfer(id string) error {
 			continue
 		}
 		if id == n.config.NodeID {
-			return nil // it leads
+			return nil // this node already leads
 		}
 		return transferred(n.raft.LeadershipTransferToServer(server.ID, server.Address).Error())
 	}
 	return voterRefusal(raftfsm.CodeNotFound, "metadata node %q was not found", id)
 }
 
-// transferred makes a refusal of a transfer that Raft has given up: the leader is the one that it was.
+// transferred converts the error of a failed leadership transfer to a refusal. The leader is unchanged.
 func transferred(err error) error {
 	if err == nil {
 		return nil

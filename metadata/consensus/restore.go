@@ -21,27 +21,28 @@ import (
 // restoreTerm is the term of the snapshot that a rebuilt node begins with.
 const restoreTerm = 1
 
-// graceMin is what a restore leaves at least of each grace, so that the operator can undelete what wasn't to go: the times in a
-// backup are old.
+// graceMin is the least grace period that a deleted namespace has left after a restore. The purge times in a backup may
+// have passed, and the operator needs time to undelete namespaces.
 const graceMin = 24 * time.Hour
 
-// RestoreConfig says what a new metadata directory is rebuilt from. Every field is required.
+// RestoreConfig configures Restore. Every field is required.
 type RestoreConfig struct {
 	Config
-	// Backup is a snapshot that a metadata node has handed out.
+	// Backup is a snapshot that was downloaded from a metadata node.
 	Backup io.Reader
-	// Floor is at or above every revision that was ever handed out, as far as is known: ids and revisions go on above it.
+	// Floor is at or above every revision that the cluster is known to have issued. New ids and revisions start above
+	// it.
 	Floor uint64
 }
 
-// Restored says what was rebuilt.
+// Restored summarises a restore.
 type Restored struct {
 	ClusterID      string
-	BackupRevision uint64 // that the backup holds: what came after it is lost
-	Revision       uint64 // that the cluster goes on from
+	BackupRevision uint64 // the backup's revision; later changes are lost
+	Revision       uint64 // the revision after the restore
 	Namespaces     int
 	Tokens         int
-	InGrace        []InGrace // the first to be purged before the others
+	InGrace        []InGrace // earliest purge time first
 }
 
 // InGrace is a namespace that is deleted in the backup, and can be undeleted.
@@ -51,10 +52,10 @@ type InGrace struct {
 	PurgeAt time.Time
 }
 
-// Restore builds the directory of the one metadata node of a cluster whose metadata service was lost. The directory
-// must be empty. The cluster keeps its id, gets a new metadata history, and goes on above Floor, so that no id and no
-// revision is handed out twice. A new admin token is written to AdminTokenFile. After an error the directory is
-// worth nothing.
+// Restore builds the directory of a single metadata node for a cluster whose metadata service was lost. The directory
+// must be empty. The cluster keeps its id, gets a new metadata history, and continues above Floor, so that no id or
+// revision is issued twice. A new admin token is written to AdminTokenFile. After an error the directory must be
+// discarded.
 func Restore(c RestoreConfig) (Restored, error) {
 	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
@@ -63,7 +64,7 @@ func Restore(c RestoreConfig) (Restored, error) {
 	if err != nil {
 		return Restored{}, fmt.Errorf("read the backup: %w", err)
 	}
-	secret, err := writeAdminSecret(c.AdminTokenFile) // one that lies there may have been revoked since
+	secret, err := writeAdminSecret(c.AdminTokenFile) // a token already in the file may have been revoked
 	if err != nil {
 		return Restored{}, err
 	}
@@ -85,20 +86,21 @@ func (c *Config) checkDirUnused() error {
 	return nil
 }
 
-// SaveConfig says what the metadata of a new cluster is made of. Every field is required.
+// SaveConfig configures RestoreSave. Every field but DataNodeID is required.
 type SaveConfig struct {
 	Config
-	// View is the view in a save of a data node.
+	// View is the metadata that a data node's save contains.
 	View iter.Seq[*atollpb.ViewFrame]
-	// Floor is at or above every revision in the save: ids and revisions go on above it.
+	// Floor is at or above every revision in the save. New ids and revisions start above it.
 	Floor uint64
-	// DataNodeID and Incarnation name the data node that has the save's rows; an empty id is this node's. DataHistoryID is that of the rows.
+	// DataNodeID and Incarnation identify the data node that holds the saved data; an empty DataNodeID means NodeID.
+	// DataHistoryID is the history id of that data.
 	DataNodeID, Incarnation, DataHistoryID string
 }
 
-// RestoreSave builds the directory of the one metadata node of a new cluster with the namespaces and tokens of a save.
-// The cluster that was saved may still run, so the new one has an id of its own: neither takes a node, a record or a
-// certificate of the other. Otherwise it is as Restore.
+// RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens of a data node's save. The
+// original cluster may still be running, so the new cluster gets its own id, and neither accepts the other's nodes,
+// records or certificates.
 func RestoreSave(c SaveConfig) (Restored, error) {
 	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
@@ -121,10 +123,11 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	})
 }
 
-// begins makes the command that begins the new history.
+// begins builds the command that starts the new metadata history.
 type begins func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command
 
-// rebuild makes a directory whose state is fsm's with a command at an index: what its log begins with.
+// rebuild applies the command to fsm at index, and writes a metadata directory whose first snapshot is the resulting
+// state.
 func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secret string, command begins) (Restored, error) {
 	backup := fsm.State()
 	id := identity{Format: identityFormat, NodeID: c.NodeID, Incarnation: newID(), ClusterID: clusterID, Voters: 1}
@@ -135,7 +138,7 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
 	id.HistoryID = fsm.State().Cluster().MetadataHistoryId
-	// Last: without it the directory is nobody's, and no node starts on half of one.
+	// The identity file is written last, so that no node starts on a half-built directory.
 	if err := id.save(c.Dir); err != nil {
 		return Restored{}, err
 	}
@@ -152,7 +155,7 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 	return r, nil
 }
 
-// begin applies the new history to the old state.
+// begin applies the command that starts the new metadata history to the restored state.
 func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret string, command begins) error {
 	data, err := fsm.Encode(raftfsm.Proposal{
 		Command: command(
@@ -170,13 +173,13 @@ func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret strin
 	return err
 }
 
-// storeSnapshot makes the state what Raft begins with, in a configuration of this node alone.
+// storeSnapshot writes the state as Raft's initial snapshot, with this node as the only voter.
 func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
 	store, _, err := openStore(c.Dir)
 	if err != nil {
 		return err
 	}
-	// The term of the snapshot counts as one that the node has seen.
+	// The current term must not be below the snapshot's term.
 	err = checkedStable{store}.SetUint64([]byte(termKey), restoreTerm)
 	if err = errors.Join(err, store.Close()); err != nil {
 		return fmt.Errorf("write raft's term: %w", err)
@@ -186,7 +189,7 @@ func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}
 	servers := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(c.NodeID), Address: raft.ServerAddress(c.ClusterAddr)}}}
-	_, transport := raft.NewInmemTransport(raft.ServerAddress(c.ClusterAddr)) // which only writes the address
+	_, transport := raft.NewInmemTransport(raft.ServerAddress(c.ClusterAddr)) // only used to encode the address
 	sink, err := snapshots.Create(raft.SnapshotVersionMax, index, restoreTerm, servers, index, transport)
 	if err != nil {
 		return fmt.Errorf("make raft's snapshot: %w", err)

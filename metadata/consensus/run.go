@@ -17,9 +17,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Run initialises or joins the cluster, and keeps this node's addresses in the cluster's record, until
-// the context ends (nil) or the node stops for good. ErrForeign says that it is another cluster's, ErrTaken
-// that its id or its cluster address is another node's.
+// Run initialises or joins the cluster, and keeps this node's addresses in the cluster record up to date. It returns
+// nil when the context ends, and an error when the node fails. ErrForeign means that the node belongs to another
+// cluster, and ErrTaken that another node has its id or cluster address.
 func (n *Node) Run(ctx context.Context) error {
 	reasons := reasons{}
 	for {
@@ -45,14 +45,14 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 }
 
-// reasons counts why a node is not settled. A start goes through a few on its way, so only what comes again
-// is worth a warning, and that once until the node is settled.
+// reasons counts the errors of reconcile by their text. Some errors are normal during startup, so an error is logged as
+// a warning only on its second occurrence, and only once until reconcile succeeds.
 type reasons map[string]int
 
-// reasonsMax bounds the count: reasons may name ports that change.
+// reasonsMax bounds the map, because error texts may contain ephemeral port numbers.
 const reasonsMax = 64
 
-// note counts an error; nil says that the node is settled, so what comes later is new.
+// note counts and logs an error. A nil error resets the counts.
 func (r reasons) note(log *slog.Logger, err error) {
 	if err == nil || len(r) == reasonsMax {
 		clear(r)
@@ -68,7 +68,8 @@ func (r reasons) note(log *slog.Logger, err error) {
 	log.Log(context.Background(), level, "metadata node is not settled yet: it tries again", "err", err)
 }
 
-// reconcile brings the cluster one step nearer to what this node's configuration says.
+// reconcile performs the outstanding steps to make this node a voter of an initialised cluster. Run calls it
+// repeatedly.
 func (n *Node) reconcile(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, callWait)
 	defer cancel()
@@ -103,7 +104,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 	return n.recoverAdmin(ctx, cluster)
 }
 
-// learnCluster asks the nodes to join for their cluster's id and writes it down.
+// learnCluster asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
 func (n *Node) learnCluster(ctx context.Context) error {
 	var errs []error
 	for _, addr := range n.config.Join {
@@ -144,7 +145,7 @@ func (n *Node) askVoter(ctx context.Context, addr string) (*atollpb.AddVoterResp
 	return nil, fmt.Errorf("join metadata node %s: %s", addr, message)
 }
 
-// initialise proposes the cluster's first records. The admin's secret is on disk before anything is.
+// initialise proposes InitCluster. The admin secret is written to disk first, so that a crash can't lose it.
 func (n *Node) initialise(ctx context.Context) error {
 	secret, err := adminSecret(n.config.AdminTokenFile)
 	if err != nil {
@@ -162,7 +163,7 @@ func (n *Node) initialise(ctx context.Context) error {
 	refusal, refused := errors.AsType[*raftfsm.Error](err)
 	switch {
 	case refused && refusal.Code == raftfsm.CodePrecondition:
-		err = nil // an earlier attempt that a slow disk left without an answer has done it
+		err = nil // an earlier attempt timed out but was committed
 	case refused && refusal.Code == raftfsm.CodeInvalid: // the same values would be refused for ever
 		n.fail(fmt.Errorf("initialise the cluster: %w", refusal))
 	}
@@ -189,8 +190,10 @@ func (n *Node) noteVoters() error {
 	return n.updateIdentity(func(id *identity) { id.Voters = voters })
 }
 
-// checkReplaced returns ErrTaken if another directory has this one's place in the cluster. This one was only missing, and comes back without
-// the votes and the entries that the other has acknowledged. What this node knows may also be of before its own directory had the place.
+// checkReplaced returns ErrTaken if the cluster has replaced this directory with another one under the same node id.
+// That happens if this directory was presumed lost and then reappears; it lacks the votes and entries that its
+// replacement has acknowledged. The check uses a linearizable read, because the local state may predate this
+// directory's own admission.
 func (n *Node) checkReplaced(ctx context.Context) error {
 	state, err := n.Read(ctx)
 	if err != nil {

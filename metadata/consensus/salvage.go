@@ -13,8 +13,9 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// Salvage reads the newest state out of the directory of a stopped metadata node, and changes nothing there: its newest snapshot,
-// and all of its log behind that. The end of the log may never have been committed; nobody can tell without a majority.
+// Salvage reads the newest state from the directory of a stopped metadata node, without changing the directory. It
+// loads the newest snapshot and applies all later log entries. The last entries may never have been committed, which
+// can't be determined without a majority.
 func Salvage(dir string) (*raftfsm.State, error) {
 	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil {
@@ -52,10 +53,10 @@ type restorable struct {
 	fsm    *raftfsm.FSM
 	index  uint64
 	term   uint64
-	broken error // why others can't be read
+	broken error // the errors of the snapshots that can't be read
 }
 
-// newestSnapshot returns the newest whole snapshot; an empty state at index 0 if there is none.
+// newestSnapshot returns the newest intact snapshot, or an empty state at index 0 if there is none.
 func newestSnapshot(dir string) (newest restorable, err error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -63,9 +64,9 @@ func newestSnapshot(dir string) (newest restorable, err error) {
 	}
 	for _, e := range entries {
 		if strings.HasSuffix(e.Name(), ".tmp") {
-			continue // Raft removes what it hasn't finished
+			continue // an unfinished snapshot, which Raft removes
 		}
-		// A broken one is passed over: the log may reach back to the one before.
+		// Skip a corrupt snapshot: the log may reach back to the previous one.
 		read, err := readSnapshot(filepath.Join(dir, e.Name()))
 		if err != nil {
 			newest.broken = errors.Join(newest.broken, fmt.Errorf("snapshot %s: %w", e.Name(), err))

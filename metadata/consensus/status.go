@@ -26,21 +26,21 @@ const (
 	RoleShutdown  = "shutdown"
 )
 
-// Status is a node's own account of itself.
+// Status describes a node's local Raft state.
 type Status struct {
 	NodeID, ClusterID    string
 	Initialised          bool   // the cluster's record is in this node's state
-	CatchingUp           bool   // it leads, and has yet to apply what was committed before
+	CatchingUp           bool   // the node leads, but has not yet applied all entries of earlier terms
 	Role                 string // one of the constants above
 	Term                 uint64
 	LeaderID, LeaderAddr string // empty when unknown
 
 	LastLogIndex, CommitIndex, AppliedIndex, Revision uint64
 
-	LastContact time.Duration // since the leader was heard of; 0 on the leader
+	LastContact time.Duration // time since the last contact with the leader; 0 on the leader
 	Voters      []Voter
-	DiskFull    bool  // changes that the cluster can do without are refused while this node leads
-	Err         error // why the node has stopped for good
+	DiskFull    bool  // while this node leads, it refuses non-essential changes
+	Err         error // the error that has stopped the node
 }
 
 // Ready returns nil when the node can serve: initialised, with a leader, not stopped.
@@ -113,8 +113,8 @@ func (n *Node) Leader() (id, addr string, ok bool) {
 	return string(i), string(a), a != ""
 }
 
-// Follows reports whether the node knows a leader, and can store what that one sends: a full disk refuses entries, but not
-// the leader's heartbeats.
+// Follows reports whether the node knows a leader and can store its entries. Knowing a leader is not enough, because a
+// node with a full disk rejects entries but still accepts heartbeats.
 func (n *Node) Follows() bool {
 	_, _, ok := n.Leader()
 	return ok && !n.store.refused.Load() && n.store.logFile.lost() == nil
@@ -155,8 +155,8 @@ func statNumber(s string) uint64 {
 	return v
 }
 
-// Silent returns the metadata nodes that don't answer the leader, and for how long. An error says that the leader can't be asked, or
-// doesn't tell.
+// Silent returns the metadata nodes that don't answer the leader's heartbeats, and for how long each has been silent.
+// It fails if the leader is unreachable or doesn't support the request.
 func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	if n.raft.State() == raft.Leader {
 		return n.silentHere(), nil
@@ -179,11 +179,11 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	return silent, nil
 }
 
-// silence is a metadata node that doesn't answer the leader's heartbeats: since when, and when the last one failed.
+// silence records when a follower last answered the leader, and when the latest heartbeat to it failed.
 type silence struct{ since, failed time.Time }
 
-// silentHere is Silent on the leader. The next heartbeat fails, or doesn't, within peerWait: an older failure may be that of a voter
-// that was replaced since.
+// silentHere implements Silent on the leader. Each heartbeat succeeds or fails within peerWait, so much older failures
+// are ignored: they may belong to a voter that has been replaced since.
 func (n *Node) silentHere() map[string]time.Duration {
 	silent := map[string]time.Duration{}
 	for _, server := range n.servers() {

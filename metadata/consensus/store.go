@@ -22,12 +22,12 @@ import (
 const (
 	boltFile     = "raft.db"
 	reserveFile  = "raft.spare"
-	termKey      = "CurrentTerm" // Raft's
-	snapshotsDir = "snapshots"   // in which Raft makes another one of that name
+	termKey      = "CurrentTerm" // hashicorp/raft's key for the current term
+	snapshotsDir = "snapshots"   // Raft creates a subdirectory of the same name in it
 )
 
-// openStore opens Raft's log. It reads all of an existing one first: bbolt and Raft end the process on some of what
-// is broken, and say little. It returns which entries the log has, too.
+// openStore opens the Raft log, and returns the index ranges that it contains. It first validates an existing file
+// completely, because bbolt and Raft crash on some kinds of corruption without a useful message.
 func openStore(dir string) (*disk, indexRanges, error) {
 	var has content
 	if info, err := os.Stat(filepath.Join(dir, boltFile)); err == nil && info.Size() > 0 {
@@ -58,33 +58,35 @@ func openStore(dir string) (*disk, indexRanges, error) {
 	return d, has.ranges, nil
 }
 
-// boltStore is what disk takes of a *raftboltdb.BoltStore.
+// boltStore is the part of *raftboltdb.BoltStore that disk uses.
 type boltStore interface {
 	raft.LogStore
 	stableStore
 	Close() error
 }
 
-// disk is Raft's store on a disk that may be full, hang or break. No room refuses a write, and the disk reserve serves those
-// that the service needs to go on. After another error nothing more is written, and the node ends: its heartbeats don't need the
-// disk, so it would stay the leader of a cluster that can change nothing.
+// disk wraps Raft's bbolt store to handle a disk that is full, hangs or fails. On a full disk, a write uses the disk
+// reserve, and fails once the reserve is exhausted. After any other write error, nothing more is written and the node
+// stops. Heartbeats don't need the disk, so the node would otherwise stay the leader of a cluster that can't commit
+// anything.
 //
-// What a failed write has left needs care, in this process and in the next one. The kernel shows the pages that it couldn't write,
-// and takes them for written. bbolt would find its newest meta page there, and write over pages that only the one on the
-// disk needs: a power cut then leaves a broken tree. So the newest meta page is written again before anything else is.
+// A failed write needs care, both in this process and after a restart. The kernel keeps the pages that it couldn't
+// write in its cache and marks them clean. bbolt would read its newest meta page from the cache and overwrite pages
+// that the meta page on disk still refers to, so a power cut would leave a corrupt tree. The newest meta page is
+// therefore rewritten and fsynced before any other write.
 type disk struct {
 	boltStore
 	path     string
 	reserve  *diskReserve
 	stallMax time.Duration
 	fatal    func(error)
-	serves   atomic.Bool // Raft runs
-	refused  atomic.Bool // the last append found no room
-	logFile  *logFile    // of the file; nil: nobody looks
+	serves   atomic.Bool // set once Raft is running
+	refused  atomic.Bool // the last append failed on a full disk
+	logFile  *logFile    // detects removal of the file; nil disables the check
 
 	mu     sync.Mutex // one write at a time
 	doubt  bool       // the newest meta page may not be on the disk
-	broken error      // nothing is written any more
+	broken error      // once set, all writes fail with this error
 }
 
 // StoreLog implements raft.LogStore.
@@ -105,8 +107,8 @@ func (d *disk) DeleteRange(first, last uint64) error {
 	return d.write(reserveForTerms, func() error { return d.boltStore.DeleteRange(first, last) })
 }
 
-// Set stores a value of Raft's. Raft ends the process, in the middle of everything, if it can't store its term: here only
-// the goroutine that asks ends, and the node stops as after other errors.
+// Set stores a value in the stable store. Raft panics if it can't store its term. To avoid that, Set ends only the
+// calling goroutine in that case, and the node stops as after any other fatal error.
 func (d *disk) Set(key, value []byte) error {
 	err := d.write(0, func() error { return d.boltStore.Set(key, value) })
 	if err != nil && d.serves.Load() && string(key) == termKey {
@@ -116,9 +118,10 @@ func (d *disk) Set(key, value []byte) error {
 	return err
 }
 
-// write makes one change. Where there is no room it takes that of the disk reserve, down to so many bytes.
+// write runs one change to the store. If the disk is full, it releases pieces of the disk reserve and retries, until
+// only leave bytes of the reserve remain.
 func (d *disk) write(leave int64, change func() error) error {
-	watchdog := time.AfterFunc(d.stallMax, func() { // also while it waits for another write, such as the disk reserve's
+	watchdog := time.AfterFunc(d.stallMax, func() { // the time spent waiting for mu counts too
 		d.fatal(fmt.Errorf("a write to the raft log takes longer than %v: the disk hangs", d.stallMax))
 	})
 	defer watchdog.Stop()
@@ -131,7 +134,7 @@ func (d *disk) write(leave int64, change func() error) error {
 	for isDiskFull(err) && d.reserve.release(leave) {
 		err = d.attempt(change)
 	}
-	if err != nil && !isDiskFull(err) { // a full disk refuses changes; it breaks no promise
+	if err != nil && !isDiskFull(err) { // a full disk loses no acknowledged data, so it is not fatal
 		d.broken = fmt.Errorf("write to the raft log: %w", err)
 		d.fatal(d.broken)
 	}
@@ -149,7 +152,7 @@ func (d *disk) attempt(change func() error) error {
 	return err
 }
 
-// rewriteMetaFile writes the newest meta page of a store again.
+// rewriteMetaFile rewrites and fsyncs the newest meta page of a bbolt file. The comment on disk explains why.
 func rewriteMetaFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -165,7 +168,7 @@ func rewriteMetaFile(path string) (err error) {
 	return rewriteMeta(f)
 }
 
-// rewriteMeta is restate on an open file.
+// rewriteMeta is rewriteMetaFile for an open file.
 func rewriteMeta(f interface {
 	metaReader
 	io.WriterAt
@@ -189,7 +192,8 @@ func rewriteMeta(f interface {
 	return nil
 }
 
-// isDiskFull reports whether a write has failed because the disk, or the quota, is full. Of some errors bbolt keeps only the text.
+// isDiskFull reports whether a write failed because the disk or the quota is full. It also matches the error text,
+// because bbolt doesn't wrap all errors.
 func isDiskFull(err error) bool {
 	if err == nil {
 		return false

@@ -20,7 +20,7 @@ const (
 	secretPrefix = "atoll_"
 	secretChars  = 40
 	base62       = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-	secretMin    = 16 // of a file that the operator wrote
+	secretMin    = 16 // minimum length of a secret in a token file that the operator supplies
 	secretMax    = 512
 )
 
@@ -37,18 +37,21 @@ func NewSecret() string {
 	return string(b)
 }
 
-// secretDomain is in what secrets are derived from. No secret holds it, since none has control characters: so no
-// token's hash is the origin of another's secret.
+// secretDomain separates DeriveSecret from HashSecret, which use the same HMAC key. Secrets can't contain control
+// characters, so no stored token hash can equal the HMAC from which another secret was derived.
 const secretDomain = "\x00atoll token secret\x00"
 
-// DeriveSecret returns the secret of the token of an id that an idempotency key of a caller stands for, in the form of
-// NewSecret: from HMAC-SHA-256 under the cluster's key of the three. Who doesn't know the idempotency key can't make the
-// secret from the state, which holds its SHA-256 alone. The id is another one each time that a token is made: once a
-// request is forgotten, its repetition doesn't bring back a secret that may have been revoked.
+// DeriveSecret derives a token's secret deterministically, so that a retried request returns the same secret. The
+// result has the format of NewSecret, and comes from an HMAC-SHA-256 of the caller, the idempotency key and the token
+// id under the cluster's key.
+//
+// The state holds only the SHA-256 of the idempotency key, so the secret can't be derived from the state alone. Every
+// new token has a new id, so repeating a request that the state has forgotten doesn't revive a secret that may have
+// been revoked.
 func DeriveSecret(key []byte, caller, idempotencyKey, id string) string {
 	h := hmac.New(sha256.New, key)
 	for _, part := range []string{secretDomain, caller, idempotencyKey, id} {
-		h.Write(binary.AppendUvarint(nil, uint64(len(part)))) // with its length, so that no two lists run together
+		h.Write(binary.AppendUvarint(nil, uint64(len(part)))) // the length prefix makes the encoding unambiguous
 		h.Write([]byte(part))
 	}
 	n, base := new(big.Int).SetBytes(h.Sum(nil)), big.NewInt(int64(len(base62)))
@@ -61,17 +64,18 @@ func DeriveSecret(key []byte, caller, idempotencyKey, id string) string {
 	return string(b)
 }
 
-// HashSecret returns how the state knows a token: HMAC-SHA-256 of its secret under the cluster's key.
+// HashSecret returns the hash under which the state stores a token: the HMAC-SHA-256 of its secret under the cluster's
+// key.
 func HashSecret(key []byte, secret string) []byte {
 	h := hmac.New(sha256.New, key)
 	h.Write([]byte(secret))
 	return h.Sum(nil)
 }
 
-// TokenKeyID names the cluster's key of tokens' hashes without telling it: 8 hexadecimal digits.
+// TokenKeyID returns a fingerprint of the cluster's token key, as 8 hexadecimal digits. It doesn't reveal the key.
 func TokenKeyID(key []byte) string { return hex.EncodeToString(HashSecret(key, keyDomain)[:4]) }
 
-// keyDomain is what names a key; no secret is like it.
+// keyDomain is the HMAC input for a key's fingerprint. Its control characters distinguish it from every secret.
 const keyDomain = "\x00atoll token key\x00"
 
 // writeAdminSecret makes a secret for the admin, and writes it to a file.
@@ -83,8 +87,8 @@ func writeAdminSecret(path string) (string, error) {
 	return secret, nil
 }
 
-// adminSecret returns the admin's secret from its file, which it makes if there is none. It is called
-// only before the cluster is initialised, so a crash between file and cluster loses nothing.
+// adminSecret returns the admin secret from its file, and creates the file if it doesn't exist. The file is written
+// before the token is created, so a crash in between loses nothing.
 func adminSecret(path string) (string, error) {
 	data, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -15,18 +15,18 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// handshakeWait bounds how long a fresh Raft connection may take to say its cluster.
+// handshakeWait is the timeout for the handshake of a new Raft connection.
 const handshakeWait = 5 * time.Second
 
-// stream carries Raft's connections. Each starts with the dialer's version and its cluster id, followed by a slash and
-// its metadata history if it knows that, a byte before them for their length, and the acceptor's answer with its
-// own version. So no node of another cluster, or of another version, is ever listened to, nor one of before a
-// restore, which would bring its log along.
+// stream implements raft.StreamLayer. Each connection starts with a handshake. The dialer sends its wire version, a
+// length byte, and its cluster id, followed by a slash and its metadata history id if it knows one. The acceptor
+// answers with a status byte and its own wire version. This keeps out nodes of another cluster or wire version, and
+// nodes from before a restore, which would bring back their old log.
 type stream struct {
 	listener  net.Listener
 	addr      string // advertised
 	clusterID func() string
-	history   func() string // empty: not known yet
+	history   func() string // returns the metadata history id, or "" if unknown
 	connect   func(ctx context.Context, addr string) (net.Conn, error)
 
 	mu     sync.Mutex
@@ -42,7 +42,7 @@ const (
 	handshakeRestored = 4 // another metadata history
 )
 
-// errRestored is of two nodes that a restore lies between.
+// errRestored rejects a connection between a node from before a restore and a node from after it.
 var errRestored = fmt.Errorf("%w: its metadata history is another, so one of the two is of before a restore: start that one with an empty directory", ErrForeign)
 
 func newStream(l net.Listener, addr string, clusterID func() string) *stream {
@@ -119,7 +119,7 @@ func (s *stream) dial(ctx context.Context, address string) (net.Conn, error) {
 	return s.track(&streamConn{Conn: conn, stream: s})
 }
 
-// introduce says the cluster's id and waits for the answer.
+// introduce performs the dialer's side of the handshake.
 func (s *stream) introduce(ctx context.Context, conn net.Conn) error {
 	deadline, ok := ctx.Deadline()
 	if !ok {
@@ -151,7 +151,7 @@ func (s *stream) introduce(ctx context.Context, conn net.Conn) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// streamConn is a connection that its stream knows.
+// streamConn is a connection that its stream tracks until it is closed.
 type streamConn struct {
 	net.Conn
 	stream *stream
@@ -165,7 +165,7 @@ func (c *streamConn) Close() error {
 	return c.Conn.Close()
 }
 
-// acceptedConn checks the dialer's cluster before the first byte is read.
+// acceptedConn performs the acceptor's side of the handshake on the first Read.
 type acceptedConn struct {
 	streamConn
 	once sync.Once

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// Finding is one thing that a check of a metadata directory has found wrong.
+// Finding is a problem that Verify found in a metadata directory.
 type Finding struct {
 	File   string
 	Offset int64 // in the file, in bytes; -1: not known
@@ -25,12 +25,12 @@ type Finding struct {
 
 // Verified sums up what was checked.
 type Verified struct {
-	Entries   uint64 `json:"entries"` // of Raft's log
+	Entries   uint64 `json:"entries"` // Raft log entries
 	Snapshots int    `json:"snapshots"`
 }
 
-// Verify checks the directory of a stopped metadata node, and changes nothing: bbolt and the log are opened
-// read-only, snapshots are read as files. What is wrong is handed to say. An error is one of the check itself.
+// Verify checks the directory of a stopped metadata node without changing it: the Raft log is opened read-only, and
+// snapshots are read as plain files. It calls say for each problem. An error means that the check itself failed.
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	v := &verifier{ctx: ctx, dir: dir, say: say}
 	entries, err := os.ReadDir(dir)
@@ -57,7 +57,7 @@ type verifier struct {
 	dir    string
 	say    func(Finding)
 	sum    Verified
-	newest uint64 // index of the newest whole snapshot
+	newest uint64 // index of the newest intact snapshot
 }
 
 func (v *verifier) find(name string, err error) {
@@ -87,7 +87,7 @@ func (v *verifier) snapshots() {
 	for _, e := range entries {
 		name := filepath.Join(snapshotsDir, snapshotsDir, e.Name())
 		if strings.HasSuffix(name, ".tmp") || v.ctx.Err() != nil {
-			continue // Raft removes what it hasn't finished
+			continue // an unfinished snapshot, which Raft removes
 		}
 		v.sum.Snapshots++
 		read, err := readSnapshot(filepath.Join(v.dir, name))
@@ -104,7 +104,7 @@ func readSnapshot(dir string) (r restorable, err error) {
 	if err != nil {
 		return r, err
 	}
-	var meta struct { // raft's own, which isn't exported
+	var meta struct { // mirrors an unexported type of hashicorp/raft
 		raft.SnapshotMeta
 		CRC []byte
 	}
@@ -165,5 +165,5 @@ func (v *verifier) bolt() error {
 	return has.ranges.follows(v.newest)
 }
 
-// brokenMax is how many broken entries are enough to be told.
+// brokenMax is the number of corrupt log entries after which Verify stops reading the log.
 const brokenMax = 20

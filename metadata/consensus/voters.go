@@ -21,12 +21,15 @@ import (
 // voterWait bounds the check of a new voter's address, and its addition.
 const voterWait = 5 * time.Second
 
-// HandleAddVoter answers Consensus.AddVoter on any node. Without a cluster id it only tells the
-// cluster's, which the caller writes down before it asks again: a voter has to answer Raft before its
-// addition can commit, and it answers only its own cluster. So an id that another directory has, and an
-// address at which Raft knows another id, is refused before that. FailedPrecondition
-// says that the caller is another cluster's, AlreadyExists that its id or its cluster address is another node's,
-// Unimplemented that it speaks another version, or reads none of the cluster's format version.
+// HandleAddVoter implements the Consensus.AddVoter RPC on any node.
+//
+// A new node calls it twice. The first request has no cluster id and only returns the cluster's id, which the caller
+// stores before its second request. This is necessary because a voter must answer Raft before its addition can commit,
+// and it answers only its own cluster. A conflicting node id or address is refused in the first request, before the
+// caller can answer Raft.
+//
+// FailedPrecondition means that the caller belongs to another cluster, and AlreadyExists that another node has its id
+// or cluster address. Unimplemented means that it has another wire version or can't read the cluster's format version.
 func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return nil, status.Error(codes.Unimplemented, err.Error())
@@ -51,7 +54,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 		}
 	case n.raft.State() == raft.Leader:
 		err = n.addVoter(ctx, r)
-	case r.Forwarded: // two nodes that each take the other for the leader must not hand it to and fro
+	case r.Forwarded: // forward only once, in case two nodes each believe that the other leads
 		err = ErrNoLeader
 	default:
 		return n.forwardVoter(ctx, r)
@@ -87,9 +90,9 @@ func voterError(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// checkVoter refuses a node whose id is that of another directory, or whose cluster address is another
-// node's. An id that this node knows keeps its directory, so its own state is enough to refuse, also when the
-// emptied voter is the one that a majority lacks; to agree it takes the cluster's.
+// checkVoter refuses a node whose id belongs to another directory or whose cluster address belongs to another node. The
+// local state is enough to refuse, which works even if the cluster has no majority without the wiped voter. Accepting
+// requires a linearizable read.
 func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if err := n.checkVoterIn(n.fsm.State(), r); err != nil {
 		return err
@@ -104,16 +107,19 @@ func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	return nil
 }
 
-// replaceVoter lets a node whose disk was lost have its old place, if an admin has invited it by its id since: the old voter is
-// removed first, which a majority of the others has to commit. That makes it safe. Who still counts the old voter lacks
-// the removal, so together with the emptied one they are too few to elect a leader. refusal is why it can't have the place as it is.
+// replaceVoter lets a node that has lost its disk rejoin under its old id, if an admin has issued an invitation for
+// that id. Otherwise it returns refusal, the error of checkVoter.
+//
+// The old voter is removed first, and a majority of the other voters must commit that removal. This makes the
+// replacement safe: any voters that still count the old voter have missed the removal, and even with the wiped node
+// they are too few to elect a leader.
 func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, refusal error) error {
 	p := mtls.PeerOf(ctx)
 	if p.NodeID != r.NodeId || !p.Known() {
 		return refusal
 	}
 	i := replacementInvitation(n.fsm.State(), r, p)
-	if i == nil { // this node may be behind
+	if i == nil { // the local state may be stale
 		if state, err := n.Read(ctx); err == nil {
 			i = replacementInvitation(state, r, p)
 		}
@@ -131,8 +137,8 @@ func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, ref
 	return n.checkVoter(ctx, r)
 }
 
-// spend deletes the invitation by which a node gets its place, if there is one. It does so once: the next time that the node comes with an
-// empty directory its disk may only be missing.
+// spend deletes the invitation with which a node has joined, if there is one. The invitation must work only once: if
+// the node later comes with an empty directory again, its disk may merely be unmounted.
 func (n *Node) spend(ctx context.Context, i *atollpb.Invite) error {
 	if i == nil {
 		return nil
@@ -144,7 +150,8 @@ func (n *Node) spend(ctx context.Context, i *atollpb.Invite) error {
 	return err
 }
 
-// replacementInvitation returns the invitation by which a node has enrolled that may take the place of the voter of its id; nil if there is none.
+// replacementInvitation returns the invitation that lets the caller replace the voter that has the same id and another
+// directory. It returns nil if there is no such voter or invitation.
 func replacementInvitation(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
 	m := metadataNode(state.Cluster(), r.NodeId)
 	if m == nil || m.Incarnation == r.Incarnation {
@@ -153,7 +160,8 @@ func replacementInvitation(state *raftfsm.State, r *atollpb.AddVoterRequest, p m
 	return invitationFor(state, r, p)
 }
 
-// invitationFor returns the invitation of its own id by which a node has enrolled; nil if there is none.
+// invitationFor returns the unexpired invitation that was issued for the caller's node id and that the caller's key has
+// used, or nil.
 func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
 	for i := range state.Invites() {
 		if i.NodeId == r.NodeId && i.ExpiresMs > time.Now().UnixMilli() &&
@@ -164,8 +172,8 @@ func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer
 	return nil
 }
 
-// checkVoterIn looks at Raft's configuration beside the record: while a voter moves, each has an address of
-// its own.
+// checkVoterIn checks the caller against both the cluster record and the Raft configuration, because the two hold
+// different addresses while a voter's address is being changed.
 func (n *Node) checkVoterIn(state *raftfsm.State, r *atollpb.AddVoterRequest) *raftfsm.Error {
 	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
 		return err
@@ -182,8 +190,8 @@ func recordOf(r *atollpb.AddVoterRequest) *raftfsm.MetadataNode {
 	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr}
 }
 
-// addVoter adds a voter, or corrects its addresses, on the leader. The cluster's record comes first: from
-// then on the id is this directory's, also if the leader dies before Raft knows the voter.
+// addVoter adds a voter or updates its addresses. It runs on the leader. The cluster record is updated first, so that
+// the id is bound to the caller's directory even if the leader dies before the Raft configuration changes.
 func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if r.NodeId == "" || r.ClusterAddr == "" {
 		return &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "node_id", Message: "node_id and cluster_addr must be given"}
@@ -218,8 +226,9 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	return nil
 }
 
-// RaiseFormat is ProposeInTerm of the first command that no earlier program reads. One that the state refuses stays in the log all the same, where it
-// ends a metadata node of such a program that joins later. So none joins meanwhile, and what would be refused isn't proposed.
+// RaiseFormat proposes a RaiseFormat command with ProposeInTerm. Older releases can't decode that command. Even a
+// refused command stays in the log, where it would stop a metadata node of an older release that joins later. So
+// RaiseFormat blocks the addition of voters while it runs, and doesn't propose a command that a dry run refuses.
 func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFormat) (raftfsm.Result, error) {
 	n.voterMu.Lock()
 	defer n.voterMu.Unlock()
@@ -229,8 +238,8 @@ func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFor
 	return n.ProposeInTerm(ctx, term, c)
 }
 
-// probeVoter checks a new voter's address: one that can't be reached would count for the majority and never
-// answer.
+// probeVoter checks that a new voter's address is reachable. An unreachable voter would raise the quorum size without
+// ever answering.
 func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if r.NodeId == n.config.NodeID {
 		return nil
@@ -244,7 +253,8 @@ func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	return conn.Close()
 }
 
-// publish brings a metadata node's addresses into the cluster's record. The format version may have been raised since the node asked.
+// publish writes a metadata node's addresses to the cluster record. It checks the node's format version again, because
+// the cluster's version may have been raised since the request arrived.
 func (n *Node) publish(ctx context.Context, node raftfsm.MetadataNode, format uint64) error {
 	for {
 		state, err := n.Read(ctx)

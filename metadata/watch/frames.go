@@ -8,15 +8,15 @@ import (
 	"github.com/atolldb/atoll/rpc/viewframe"
 )
 
-// frameBytesMax bounds an encoded frame; frameSlack of it is for what is not records. One record is far
-// smaller than a frame: the state machine bounds its strings and lists.
+// frameBytesMax bounds an encoded frame, of which frameSlack is reserved for the fields other than records. A record
+// always fits in a frame, because the state machine bounds its strings and lists.
 const (
 	frameBytesMax = 1 << 20
 	frameSlack    = 4 << 10
 	recordSlack   = 8 // tag and length of one record
 )
 
-// frames sends a change in frames, the last of which says so. fill puts the change's records into them.
+// frames sends one change as a sequence of frames, and marks the last frame. fill adds the change's records.
 func (w *watcher) frames(from, revision uint64, full bool, fill func(*viewframe.Cutter)) error {
 	c := &viewframe.Cutter{
 		Full: full, FromRevision: from, Revision: revision,
@@ -26,7 +26,7 @@ func (w *watcher) frames(from, revision uint64, full bool, fill func(*viewframe.
 	return c.End()
 }
 
-// addCluster counts the cluster's record as any other.
+// addCluster adds the cluster record, which counts towards the frame size like any other record.
 func addCluster(c *viewframe.Cutter, info *atollpb.ClusterInfo) {
 	c.Add(proto.Size(info), func(f *atollpb.ViewFrame) { f.Cluster = info })
 }
@@ -76,7 +76,7 @@ func addDelta(c *viewframe.Cutter, d *atollpb.ViewFrame) {
 	}
 }
 
-// merge makes one delta of several that follow each other; of each record only its last change remains.
+// merge combines consecutive deltas into one, keeping only the last change to each record.
 func merge(from uint64, deltas []*atollpb.ViewFrame) *atollpb.ViewFrame {
 	if len(deltas) == 1 {
 		return deltas[0]
@@ -117,7 +117,7 @@ func newMerged[K comparable, M any]() *merged[K, M] {
 	return &merged[K, M]{last: map[K]change[M]{}}
 }
 
-// apply adds one delta. Within one, no id is both removed and put.
+// apply adds the changes of one delta. A single delta never both removes and puts the same id.
 func (m *merged[K, M]) apply(removed []K, put []M, id func(M) K) {
 	for _, k := range removed {
 		m.set(k, change[M]{removed: true})

@@ -1,5 +1,5 @@
-// Package watch serves the view stream to data nodes: a delta or a full view, then live changes and
-// heartbeats, in frames of bounded size.
+// Package watch streams the metadata to data nodes, each of which keeps a local copy called its view. A stream begins
+// with a delta or a full view, and continues with live changes and heartbeats, in frames of bounded size.
 package watch
 
 import (
@@ -20,11 +20,12 @@ import (
 
 const (
 	heartbeat = time.Second
-	// leaderless is how long a node that follows no leader keeps its watchers, and ahead how long it keeps
-	// one that has a newer view: others may know more. It sends no heartbeats then, which would say that the view is fresh.
+	// leaderless is how long a stream stays open while this node has no leader. ahead is how long it stays open while
+	// the watcher's view is newer than this node's state. In both cases another metadata node may be more up to date.
+	// No heartbeats are sent meanwhile, because a heartbeat confirms that the view is current.
 	leaderless = 5 * time.Second
 	ahead      = 5 * time.Second
-	// pause between two deltas: a burst of changes travels together, a single one at once.
+	// pause is the minimum time between two deltas. A single change is sent at once, and a burst is merged.
 	pause = 5 * time.Millisecond
 )
 
@@ -33,12 +34,12 @@ type Source interface {
 	ClusterID() string
 	State() *raftfsm.State
 	Feed() *raftfsm.Feed
-	// Follows says whether what a majority commits reaches the state.
+	// Follows reports whether committed changes are currently reaching the state.
 	Follows() bool
 }
 
-// Server serves any number of watchers, each at its own pace: one that can't keep up with the feed gets
-// a full view, and none ever holds the state machine up.
+// Server serves any number of watchers independently. A watcher that falls too far behind the feed gets a full view, so
+// no watcher ever blocks the state machine.
 type Server struct {
 	source Source
 	log    *slog.Logger
@@ -51,7 +52,7 @@ func New(source Source, log *slog.Logger) *Server {
 	return &Server{source: source, log: log, done: make(chan struct{})}
 }
 
-// Close ends every stream, now and later, with Unavailable.
+// Close ends all current and future streams with Unavailable.
 func (s *Server) Close() { s.once.Do(func() { close(s.done) }) }
 
 // Stream is the sending half of Metadata.Watch.
@@ -60,8 +61,8 @@ type Stream interface {
 	Send(*atollpb.ViewFrame) error
 }
 
-// Watch answers Metadata.Watch. It ends with Unavailable when another node may serve better, and with
-// FailedPrecondition for a node of another cluster.
+// Watch implements the Metadata.Watch RPC. It returns Unavailable if the caller should try another metadata node, and
+// FailedPrecondition if the caller belongs to another cluster.
 func (s *Server) Watch(r *atollpb.WatchRequest, stream Stream) error {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
@@ -91,7 +92,8 @@ type watcher struct {
 func (w *watcher) run() error {
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
-	led, level := time.Now(), time.Now() // when a leader was known, and the watcher not ahead, for the last time
+	// led is the last time that this node had a leader, and level the last time that the watcher was not ahead.
+	led, level := time.Now(), time.Now()
 	var pausing <-chan time.Time
 	for {
 		var changed <-chan struct{}
@@ -143,7 +145,7 @@ func (w *watcher) run() error {
 func (w *watcher) send() (bool, error) {
 	state := w.source.State()
 	if w.revision > state.Revision() {
-		return false, nil // it was served by a node that is further
+		return false, nil // the watcher got its view from a node that is ahead of this one
 	}
 	if w.revision > 0 {
 		if deltas, ok := w.source.Feed().Since(w.revision); ok {

@@ -26,16 +26,16 @@ const listedMax = 20
 type Input struct {
 	Now     time.Time
 	State   *raftfsm.State
-	Reports []control.Report               // of every data node, with its uses of the namespaces that Watched returns
+	Reports []control.Report               // of every data node, with usage for the namespaces that Watched returns
 	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
 	Voters  []Voter
-	Behind  []control.Behind // nodes that the next format version waits for
+	Behind  []control.Behind // nodes that keep the cluster from raising its format version
 }
 
 // Voter is a metadata node.
 type Voter struct {
 	ID      string
-	Silent  time.Duration           // how long it has not answered the leader; 0: it answers, or the leader doesn't say
+	Silent  time.Duration           // how long it has not answered the leader; 0 if it answers, or if unknown
 	Reached bool                    // it answered the request for its health
 	Health  *atollpb.MetadataHealth // nil: it was not reached, or runs an earlier release
 }
@@ -44,7 +44,7 @@ type Voter struct {
 func Find(in Input) []adminapi.ClusterProblem {
 	f := &finder{Input: in, reports: map[string]control.Report{}}
 	for _, r := range in.Reports {
-		if in.State.Node(r.NodeId).GetIncarnation() == r.Incarnation { // otherwise it describes a disk that is gone
+		if in.State.Node(r.NodeId).GetIncarnation() == r.Incarnation { // ignore reports from a node's former data directory
 			f.reports[r.NodeId] = r
 		}
 	}
@@ -68,7 +68,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	return f.found
 }
 
-// Summarize gives the verdict on the result of Find, and bounds the list.
+// Summarize derives the overall verdict from the result of Find, and lists at most listedMax problems of each code.
 func Summarize(problems []adminapi.ClusterProblem) adminapi.Diagnosis {
 	d := adminapi.Diagnosis{Verdict: adminapi.VerdictOK, Problems: []adminapi.ClusterProblem{}}
 	for len(problems) > 0 {

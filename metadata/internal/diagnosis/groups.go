@@ -9,13 +9,13 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-const namesMax = 3 // of namespaces in one message
+const namesMax = 3 // the most namespace names in one message
 
 func (f *finder) checkGroup(g *atollpb.Group) {
 	subject := fmt.Sprintf("group %d", g.Id)
 	led := f.checkPrimary(subject, g)
 	r, ok := group.RecordOf(g)
-	if !ok { // before format version 2, which upgradePending reports
+	if !ok { // groups have no record before format version 2; upgradePending reports that
 		return
 	}
 	if f.Groups[g.Id] == nil {
@@ -61,7 +61,7 @@ func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
 		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost: atoll group promote --accept-loss")
 	case f.State.Node(g.Primary) == nil || f.down(g.Primary):
 		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
-	case !f.reported(g.Primary): // checkNode says so
+	case !f.reported(g.Primary): // checkNode reports this case
 	case !f.serves(g.Primary):
 		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is "+stateText(r), "wait, or see atoll node show "+g.Primary+" and its log")
 	default:
@@ -77,7 +77,8 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 			answering++
 		}
 	}
-	// The primary knows best: a member that the leader doesn't hear may still acknowledge, and the reverse.
+	// Prefer the primary's own report to this estimate. A member that the metadata leader can't reach may still
+	// acknowledge the primary's writes, and vice versa.
 	refuses := answering < r.MinInSync
 	if h := f.reports[g.Primary].GetHealth(); h != nil {
 		refuses = h.RefusesReplicated
@@ -108,9 +109,9 @@ func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
 	return strings.Join(names, ", ")
 }
 
-// checkReplica looks at a replica that serves.
+// checkReplica checks the replication state of a replica that serves clients.
 func (f *finder) checkReplica(id string, g *atollpb.Group) {
-	if !f.serves(g.Primary) { // no replica can follow
+	if !f.serves(g.Primary) { // without a primary, no replica can be in sync
 		return
 	}
 	r, recorded := group.RecordOf(g)

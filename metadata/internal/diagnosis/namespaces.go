@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// refusalWindow is how long a command that a limit refused is reported. A write is refused before it would pass the limit of bytes, and rates
-	// have no level at all, so the use alone doesn't show that a tenant is stuck.
+	// refusalWindow is how long a namespace is reported after a limit has refused one of its commands. Usage alone
+	// doesn't show that a tenant is blocked: a write is refused before it would exceed the byte limit, and rate limits
+	// have no stored amount to compare.
 	refusalWindow = time.Minute
-	// An import that doesn't advance is abandoned if nobody is connected to its namespace. Readers may be connected too, so after importStallMax it is
-	// reported anyway.
+	// An import is reported as abandoned after importAbandonedMin without progress if no client is connected to its
+	// namespace. Connected clients may be mere readers, so after importStallMax it is reported in any case.
 	importAbandonedMin = 3 * time.Second
 	importStallMax     = time.Minute
 )
 
-// Watched returns the ids of the namespaces whose use Find needs: those with limits, and those that an import holds.
+// Watched returns the ids of the namespaces whose usage Find needs: those with limits, and those locked by an import.
 func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
 	var ids []uint64
 	for n := range state.Namespaces("") {
@@ -36,11 +37,11 @@ func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
 	return slices.Compact(ids)
 }
 
-// namespaceUse is a namespace's use over all nodes.
+// namespaceUse is a namespace's usage, combined over all nodes.
 type namespaceUse struct {
 	keys, bytes     uint64 // on the primary
 	connections     uint64 // on all nodes
-	connectionsMost uint64 // on one node
+	connectionsMost uint64 // on the node that has the most
 	refusedAt       time.Time
 }
 
@@ -96,7 +97,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	}{
 		{"keys", use.keys, n.Limits.Keys.GetHard()}, {"bytes", use.bytes, n.Limits.Bytes.GetHard()}, {"connections", use.connectionsMost, n.Limits.Connections.GetHard()},
 	} {
-		if l.hard != 0 && l.use >= l.hard-l.hard/100 { // the last percent rarely fits another write
+		if l.hard != 0 && l.use >= l.hard-l.hard/100 { // 99% counts as full, since another write rarely fits
 			reached = append(reached, fmt.Sprintf("%d of %d %s", l.use, l.hard, l.name))
 		}
 	}

@@ -14,7 +14,7 @@ const (
 	clockSkewMax = time.Minute
 )
 
-// contact returns how the leader's own connection to a data node fares, and for how long it has been so.
+// contact returns the state of the metadata leader's connection to a data node, and how long that state has lasted.
 func (f *finder) contact(id string) (atollpb.Contact, time.Duration) {
 	for _, m := range f.Groups[f.State.GroupOf(id).GetId()].GetMembers() {
 		if m.NodeId == id {
@@ -24,7 +24,8 @@ func (f *finder) contact(id string) (atollpb.Contact, time.Duration) {
 	return atollpb.Contact_CONTACT_UNSPECIFIED, 0
 }
 
-// down reports whether a data node has stopped reporting. A port that began to refuse connections after the last report shows that sooner.
+// down reports whether a data node has stopped reporting. A node also counts as down, without waiting for its report to
+// expire, if its port began to refuse connections after its last report.
 func (f *finder) down(id string) bool {
 	r, known := f.reports[id]
 	contact, since := f.contact(id)
@@ -39,7 +40,7 @@ func (f *finder) reported(id string) bool {
 // current reports whether a data node's report can be relied on.
 func (f *finder) current(id string) bool { return f.reported(id) && !f.down(id) }
 
-// serves reports whether a data node answers clients, if only their reads.
+// serves reports whether a data node answers clients, even if it is read-only.
 func (f *finder) serves(id string) bool {
 	state := f.reports[id].GetState()
 	return !f.down(id) && (state == atollpb.NodeState_NODE_STATE_SERVING || state == atollpb.NodeState_NODE_STATE_READ_ONLY)
@@ -68,7 +69,7 @@ func (f *finder) checkNode(id string) {
 	case !f.reported(id):
 		f.add(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
 		return
-	case id == g.GetPrimary(): // checkPrimary looks at its state
+	case id == g.GetPrimary(): // checkPrimary checks the primary's state
 	case !f.serves(id):
 		f.add(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
 	default:
