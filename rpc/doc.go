@@ -1,6 +1,6 @@
-// Package rpc holds what crosses a process boundary inside an Atoll cluster: the protobuf services
-// and records (atollpb), the shared listener, and the positions that every stream speaks of. It is a
-// leaf: it imports no other package of this module.
+// Package rpc holds the basics of communication between the processes of an Atoll cluster: the shared listener,
+// dialing, and the wire and format versions. The protobuf services and records are in the subpackage atollpb. Package
+// rpc imports no other package of this module.
 package rpc
 
 //go:generate sh generate.sh

@@ -14,8 +14,8 @@ const (
 	raftByte = 0x52
 	grpcByte = 'P'
 
-	// firstByteWait bounds how long a fresh connection may keep silent, and muxPendingMax how many may
-	// at once.
+	// firstByteWait limits how long a new connection may take to identify its protocol. muxPendingMax limits how many
+	// connections may be in that state at once.
 	firstByteWait = 5 * time.Second
 	muxPendingMax = 1024
 )
@@ -29,8 +29,8 @@ const (
 	PartRaft
 )
 
-// Mux splits the connections of one listener, so that one port carries Raft and gRPC. A connection that doesn't say
-// within five seconds which of them it is for is closed.
+// Mux splits the connections of one listener, so that one port carries Raft and gRPC. A connection that doesn't
+// identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
 	listener net.Listener
@@ -42,12 +42,13 @@ type Mux struct {
 	pending  chan struct{}
 }
 
-// Split takes a listener of plain text over, and tells its connections by their first byte. It accepts until Close.
+// Split takes ownership of a plaintext listener and routes its connections by their first byte. It accepts connections
+// until Close.
 func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 
-// SplitBy is Split with another way to tell a fresh connection's part, such as a handshake of TLS. The connection
-// that which returns is handed on; after an error the one that it got is closed. What which reads and writes ends
-// after five seconds, its context at Close, and at most 1,024 run at once.
+// SplitBy is like Split, but calls which to identify the protocol of each new connection, for example by a TLS
+// handshake. The connection that which returns is passed on; after an error, the original connection is closed. Its
+// reads and writes time out after five seconds, and its context ends at Close. At most 1,024 calls run at once.
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
 	m := &Mux{which: which, listener: l, done: make(chan struct{}), pending: make(chan struct{}, muxPendingMax)}
 	m.grpc, m.raft = newMuxListener(l.Addr()), newMuxListener(l.Addr())
@@ -83,7 +84,7 @@ func (m *Mux) accept() {
 			_ = m.raft.Close()
 			return
 		}
-		if err != nil { // such as too many open files: let some close
+		if err != nil { // For example, too many open files: wait for some to close.
 			select {
 			case <-m.done:
 				return
@@ -104,7 +105,7 @@ func (m *Mux) accept() {
 	}
 }
 
-// route finds out the connection's part and hands it on.
+// route identifies the connection's protocol and passes the connection to the matching listener.
 func (m *Mux) route(conn net.Conn) {
 	ctx := closedContext{m.done}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -124,7 +125,7 @@ func (m *Mux) route(conn net.Conn) {
 	}
 }
 
-// byFirstByte tells the part of a connection in plain text.
+// byFirstByte identifies the protocol of a plaintext connection by its first byte.
 func byFirstByte(_ context.Context, conn net.Conn) (net.Conn, Part, error) {
 	var first [1]byte
 	if _, err := conn.Read(first[:]); err != nil {
@@ -154,7 +155,7 @@ func (c closedContext) Err() error {
 	}
 }
 
-// prefixedConn gives back the byte that was read to route it.
+// prefixedConn replays the byte that was read to route the connection.
 type prefixedConn struct {
 	net.Conn
 	prefix []byte

@@ -2,12 +2,13 @@ package rpc
 
 import "fmt"
 
-// WireVersion is the version of everything that the processes of a cluster say to each other. The first
-// message of a stream carries it, and so does the handshake of a Raft connection. 2 and 3: rows have the form of store's position
-// version of that number.
+// WireVersion is the version of the protocols between the processes of a cluster. It is sent in the first message of a
+// stream and in the handshake of a Raft connection. In versions 2 and 3, rows have the storage format of the same
+// number (the version of package store's position record).
 const WireVersion = 3
 
-// CheckWire refuses a peer that speaks another version; 0 is one that names none.
+// CheckWire returns an error if a peer's wire version differs from WireVersion. A peer that sends no version has
+// version 0.
 func CheckWire(got uint32) error {
 	if got != WireVersion {
 		return fmt.Errorf("wire_version: the peer speaks version %d, this program speaks version %d", got, WireVersion)
@@ -15,11 +16,11 @@ func CheckWire(got uint32) error {
 	return nil
 }
 
-// FormatNewest is the latest format version that this program reads. CONTRIBUTING.md says what each version brings.
+// FormatNewest is the latest format version that this program reads. CONTRIBUTING.md lists what each version adds.
 //
-// Nodes of two programs live in one cluster while it is upgraded. A metadata node ends at a command, a version of a command or a
-// snapshot that it doesn't know, and a data node that passes over an unknown setting doesn't keep it. So the cluster has a format
-// version: what needs a later one is not written, and refused where somebody asks for it. Once every node has told the leader that
-// it reads a later version, raftfsm.RaiseFormat sets it. There is no way back: what is written from then on may be unreadable for the
-// earlier program.
+// During a rolling upgrade, a cluster runs two releases. A metadata node stops at a command, command version or
+// snapshot that it doesn't know, and a data node ignores an unknown setting and so doesn't enforce it. The cluster
+// therefore has a format version: nothing that needs a later version is written, and requests for such features are
+// rejected. Once every node has told the leader that it reads a later version, raftfsm.RaiseFormat raises the cluster's
+// version. This can't be undone, because the earlier release may be unable to read what is written afterwards.
 const FormatNewest = 3

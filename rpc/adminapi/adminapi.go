@@ -1,8 +1,8 @@
-// Package adminapi is the vocabulary of the admin HTTP API under /v1: the JSON records that the
-// metadata service answers, the problems that it refuses with, and a small client.
+// Package adminapi defines the admin HTTP API under /v1: the JSON requests and responses of the metadata service, its
+// error responses (problems), and a small client.
 //
-// Times are RFC 3339 in UTC. Revisions and indexes are numbers below 2^63. The tags doc, enum and the
-// like become the API's OpenAPI description.
+// Times are RFC 3339 in UTC. Revisions and indexes are numbers below 2^63. The API's OpenAPI description is generated
+// from the struct tags (doc, enum and others).
 package adminapi
 
 import "time"
@@ -10,26 +10,27 @@ import "time"
 // BodyBytesMax bounds a request's body.
 const BodyBytesMax = 64 << 10
 
-// IdempotencyKey is the header by which a retry has one effect. Its bounds are in bytes. A made secret can be had
-// again with it, from its caller's token: keep it as secret as the token until the change has been answered.
+// IdempotencyKey is the header that makes a retried request take effect only once. The bounds of its value are in
+// bytes. The key, together with the caller's token, retrieves a generated secret again, so keep the key as secret as
+// the token until the request has been answered.
 const (
 	IdempotencyKey         = "Idempotency-Key"
 	IdempotencyKeyBytesMin = 16
 	IdempotencyKeyBytesMax = 128
 )
 
-// IfMatch is the header by which a change is refused unless its subject is as the caller has seen it: it takes the
-// ETag of an earlier answer, which is modified_revision in quotes.
+// IfMatch is the header that makes a change conditional on the record being unchanged since the caller read it. Its
+// value is the ETag of an earlier response, which is modified_revision in quotes.
 const IfMatch = "If-Match"
 
-// The bounds of a secret that a caller chooses, in bytes. The lower one is the default of the servers'
-// secret-bytes-min.
+// The length limits of a token secret that the caller chooses, in bytes. The minimum is the default of the server
+// setting secret-bytes-min.
 const (
 	SecretBytesMin = 16
 	SecretBytesMax = 512
 )
 
-// Change is what every request that changes something answers.
+// Change holds the response fields that are common to all requests that modify the metadata.
 type Change struct {
 	Revision         uint64   `json:"revision" doc:"of the metadata state that contains the effect"`
 	Repeated         bool     `json:"repeated,omitempty" doc:"an earlier request with the same Idempotency-Key had the effect"`
@@ -61,7 +62,7 @@ type Node struct {
 	Report       *NodeReport `json:"report,omitempty" doc:"absent until the present leader has heard of the node"`
 }
 
-// NodeReport is a node's own word on what it holds.
+// NodeReport is the status that a data node last reported about itself.
 type NodeReport struct {
 	AgeMs        int64    `json:"age_ms" doc:"since the leader received it"`
 	State        string   `json:"state" enum:"unknown,loading,syncing,serving,read-only"`
@@ -98,7 +99,7 @@ type NodeList struct {
 	Next     string `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
 }
 
-// Cluster is the metadata service as the answering node sees it.
+// Cluster is the state of the metadata service, as seen by the node that answers the request.
 type Cluster struct {
 	ClusterID          string  `json:"cluster_id"`
 	DefaultNamespaceID uint64  `json:"default_namespace_id"`
@@ -115,11 +116,11 @@ type Cluster struct {
 	RequireToken       bool    `json:"require_token" doc:"no client gets into the default namespace without a token; else those on a node's own machine do"`
 	TokenKey           string  `json:"token_key" doc:"names the key of tokens' hashes: a cluster that was restored from this one's metadata has the same"`
 	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"there is a backup schedule; absent: the metadata node is of an earlier release"`
-	// WaitsFor is absent while no node is behind, and where no leader can be asked.
+	// WaitsFor is absent if no node is behind, or if the leader can't be reached.
 	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes without which the format version can't grow: what needs a later one is refused with upgrade_pending until they are upgraded, started or removed"`
 }
 
-// BehindNode is a node that keeps the cluster from a later format version.
+// BehindNode is a node that prevents the cluster from upgrading its format version.
 type BehindNode struct {
 	ID            string `json:"id"`
 	Role          string `json:"role" enum:"metadata,data"`
@@ -135,7 +136,7 @@ type Voter struct {
 	SilentMs    int64  `json:"silent_ms,omitempty" doc:"since the leader last heard of it, if it is not live"`
 }
 
-// UpdateCluster changes the cluster's settings; what is absent stays as it is.
+// UpdateCluster is a request to change the cluster's settings. Absent fields stay unchanged.
 type UpdateCluster struct {
 	DefaultDurability string `json:"default_durability,omitempty" minLength:"1" doc:"of namespaces that are made without one: async, local, replicated or durable" example:"local"`
 	RequireToken      *bool  `json:"require_token,omitempty" doc:"true: no client gets into the default namespace without a token, and those who are in are cut"`
@@ -147,12 +148,12 @@ type UpdatedCluster struct {
 	Cluster Cluster `json:"cluster"`
 }
 
-// Health is what /healthz and /readyz answer with status 200; otherwise they answer a Problem.
+// Health is the response of /healthz and /readyz on success (status 200). On failure they return a Problem.
 type Health struct {
 	Status string `json:"status" doc:"ok"`
 }
 
-// Transfer asks for another leader of the metadata service.
+// Transfer is a request to transfer the Raft leadership of the metadata service.
 type Transfer struct {
 	Target string `json:"target,omitempty" doc:"id of the metadata node that is to lead; absent: any other" example:"meta-2"`
 }

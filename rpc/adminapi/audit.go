@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// AuditList is one page of the records of changes, the oldest first.
+// AuditList is one page of audit records, oldest first.
 type AuditList struct {
 	Revision uint64         `json:"revision"`
 	Records  []audit.Record `json:"records"`
@@ -24,13 +24,15 @@ type AuditList struct {
 	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in these records"`
 }
 
-// LabelledRecord is a record of the audit with the labels of its tokens. Labels can change, so the record's hash doesn't cover them.
+// LabelledRecord is an audit record with the labels of the tokens that it mentions. Labels can change, so the record's
+// hash doesn't cover them.
 type LabelledRecord struct {
 	audit.Record
 	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in this record; not covered by hash"`
 }
 
-// Label returns a record with the labels that labelOf knows of its actor, and of the tokens whose flushes it counts.
+// Label adds token labels to an audit record: the label of the actor, and those of the tokens in token_id fields, which
+// records of flushes have. labelOf returns an empty string for a token without a known label.
 func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
 	actor, _, _ := strings.Cut(r.Actor, "@")
 	ids := []string{actor}
@@ -48,7 +50,8 @@ func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
 	return out
 }
 
-// StateChange is what one or more changes did to the metadata. Whole records are given, as they are after them.
+// StateChange is the effect of one or more changes on the metadata. It contains the complete new version of each
+// changed record.
 type StateChange struct {
 	FromRevision      uint64      `json:"from_revision" doc:"the change applies to a state at or above it and below revision"`
 	Revision          uint64      `json:"revision" doc:"of the state after the change"`
@@ -61,25 +64,26 @@ type StateChange struct {
 	Groups            []Group     `json:"groups,omitempty" doc:"added or changed"`
 }
 
-// Reset ends a stream whose place is not remembered any more: list again, and begin after the list's revision.
+// Reset ends an event stream whose position the server no longer retains. The client must list the records again and
+// resume after the list's revision.
 type Reset struct {
 	Revision uint64 `json:"revision" doc:"of the state of the node that answers"`
 }
 
-// Heartbeat says that nothing has happened.
+// Heartbeat is sent on an idle event stream.
 type Heartbeat struct {
 	Revision uint64 `json:"revision" doc:"of the state of the node that answers"`
 }
 
-// AuditFilter says which records of changes are asked for. Empty fields ask for all.
+// AuditFilter selects audit records. An empty field matches all records.
 type AuditFilter struct {
-	After     uint64 // revision
-	Namespace string // name, or the id of a deleted one
-	Actor     string // id or label of a token, or id of a node
-	Last      int    // only so many, the newest; 0: all
+	After     uint64 // Only records after this revision.
+	Namespace string // The namespace's name, or its ID if it was deleted.
+	Actor     string // A token's ID or label, or a node's ID.
+	Last      int    // Only this many of the newest records; 0 means all.
 }
 
-// Audit returns the records of changes that a filter lets through, the oldest first.
+// Audit returns the audit records that match a filter, oldest first.
 func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, error) {
 	list, err := c.LabelledAudit(ctx, f)
 	var records []audit.Record
@@ -120,11 +124,11 @@ func numeral(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// ErrReset says that a stream's place is not remembered any more.
+// ErrReset means that the server no longer retains the changes at which an event stream should continue.
 var ErrReset = errors.New("the changes asked for are not remembered any more: list again, and begin after the list's revision")
 
-// Events calls f with the record of each change after a revision (0: of those to come), until the context ends, f returns an
-// error, or the stream breaks. After ErrReset some records were missed.
+// Events calls f with each audit record after the given revision, or with future records only if after is 0. It runs
+// until the context ends, f returns an error, or the stream breaks. ErrReset means that some records were missed.
 func (c *Client) Events(ctx context.Context, after uint64, f func(audit.Record) error) error {
 	return c.LabelledEvents(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
 }
@@ -140,7 +144,8 @@ func (c *Client) LabelledEvents(ctx context.Context, after uint64, f func(Labell
 	})
 }
 
-// Watch calls f with what changes after a revision, until the context ends, f returns an error, or the stream breaks.
+// Watch calls f with each change of the metadata after the given revision, until the context ends, f returns an error,
+// or the stream breaks.
 func (c *Client) Watch(ctx context.Context, after uint64, f func(StateChange) error) error {
 	return c.stream(ctx, "/v1/watch", after, "change", func(data []byte) error {
 		var s StateChange
@@ -151,7 +156,7 @@ func (c *Client) Watch(ctx context.Context, after uint64, f func(StateChange) er
 	})
 }
 
-// stream reads server-sent events and hands on those of one name.
+// stream reads server-sent events and calls f with the data of each event that has the given name.
 func (c *Client) stream(ctx context.Context, path string, after uint64, name string, f func([]byte) error) error {
 	if after > 0 {
 		path += "?after=" + numeral(after)

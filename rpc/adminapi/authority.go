@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// The authorities that a node's certificate may be of.
+// The values of AuthorityNode.Certificate, which tell which certificate authority signed a node's certificate.
 const (
 	AuthorityCurrent = "current"
 	AuthorityNext    = "next"
 	AuthorityOlder   = "older"
 )
 
-// Authority is the cluster's certificate authority, without its key, and what the nodes have of it.
+// Authority describes the cluster's certificate authority (without its private key) and the state of each node's
+// certificate.
 type Authority struct {
 	Revision    uint64          `json:"revision"`
 	Certificate AuthorityCert   `json:"certificate" doc:"the present one"`
@@ -22,7 +23,7 @@ type Authority struct {
 	Nodes       []AuthorityNode `json:"nodes" doc:"by id"`
 }
 
-// AuthorityCert is what is public of an authority.
+// AuthorityCert is the public information about a certificate authority.
 type AuthorityCert struct {
 	SHA256    string    `json:"sha256" doc:"of its certificate in DER, in hexadecimal; join tokens name it" example:"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"`
 	CreatedAt time.Time `json:"created_at"`
@@ -37,12 +38,12 @@ type AuthorityNode struct {
 	Removed     bool     `json:"removed,omitempty" doc:"a metadata node that was taken out of the cluster: its certificate is good until the authority is replaced"`
 }
 
-// FinishAuthority asks for the end of a replacement.
+// FinishAuthority is a request to complete the rotation of the certificate authority.
 type FinishAuthority struct {
 	Force bool `json:"force,omitempty" doc:"also if that locks nodes out, which have to be invited again"`
 }
 
-// ChangedAuthority answers a change of the authority.
+// ChangedAuthority is the response to a request that begins or finishes a rotation of the certificate authority.
 type ChangedAuthority struct {
 	Change
 	Authority Authority `json:"authority"`
@@ -50,17 +51,18 @@ type ChangedAuthority struct {
 
 const authorityPath = "/v1/cluster/authority"
 
-// Authority returns the cluster's certificate authority, and how far its nodes have renewed.
+// Authority returns the cluster's certificate authority, and which nodes have renewed their certificates.
 func (c *Client) Authority(ctx context.Context) (Authority, error) {
 	return call[Authority](ctx, c, http.MethodGet, at(authorityPath), nil)
 }
 
-// BeginAuthority makes another authority, by which every node renews its certificate. Both are trusted until FinishAuthority.
+// BeginAuthority starts a rotation: it creates a new certificate authority, from which every node gets a new
+// certificate. Both authorities are trusted until FinishAuthority.
 func (c *Client) BeginAuthority(ctx context.Context, opts ...Option) (ChangedAuthority, error) {
 	return call[ChangedAuthority](ctx, c, http.MethodPost, at(authorityPath), nil, opts...)
 }
 
-// FinishAuthority takes the trust from the authority that is being replaced.
+// FinishAuthority completes a rotation: the cluster stops trusting the old certificate authority.
 func (c *Client) FinishAuthority(ctx context.Context, in FinishAuthority, opts ...Option) (ChangedAuthority, error) {
 	return call[ChangedAuthority](ctx, c, http.MethodPost, at(authorityPath+"/finish"), in, opts...)
 }

@@ -9,14 +9,14 @@ import (
 )
 
 const (
-	// BackupPath is where a metadata node hands out a snapshot of the metadata.
+	// BackupPath is the path at which a metadata node serves a snapshot of the metadata.
 	BackupPath = "/v1/backup"
-	// RevisionHeader says which revision a backup holds.
+	// RevisionHeader is the response header that holds the snapshot's revision.
 	RevisionHeader = "Atoll-Revision"
 )
 
-// Backup writes a snapshot of the metadata to w, and returns the revision that it holds. It holds the cluster's keys. A
-// snapshot carries its own checksum, which a restore looks at: after an error what was written is worth nothing.
+// Backup writes a snapshot of the metadata to w and returns its revision. The snapshot contains the cluster's secret
+// keys, and a checksum that a restore verifies. After an error the caller must discard the output.
 func (c *Client) Backup(ctx context.Context, w io.Writer) (revision uint64, err error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+BackupPath, nil)
 	if err != nil {

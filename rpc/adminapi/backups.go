@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Backups is the schedule, who works at it, and what the storage has.
+// Backups holds the backup schedule, the status of the node that makes the backups, and the contents of the backup
+// storage.
 type Backups struct {
 	Revision uint64          `json:"revision"`
 	Schedule *BackupSchedule `json:"schedule,omitempty" doc:"absent: nobody has asked for backups"`
@@ -15,7 +16,7 @@ type Backups struct {
 	Log      []BackupLog     `json:"log" doc:"what is stored of the group's log, the oldest first; there is a gap between two"`
 }
 
-// BackupSchedule says where backups go, how often, and which stay.
+// BackupSchedule sets the destination, the interval and the retention of backups.
 type BackupSchedule struct {
 	Place      string    `json:"place" doc:"an absolute path, or s3://HOST/BUCKET/PREFIX"`
 	EveryMs    int64     `json:"every_ms"`
@@ -25,7 +26,7 @@ type BackupSchedule struct {
 	SetAt      time.Time `json:"set_at"`
 }
 
-// BackupState is what the data node that makes the backups says.
+// BackupState is the status reported by the data node that makes the backups.
 type BackupState struct {
 	Node            string    `json:"node,omitempty" doc:"that makes the backups; absent: none yet"`
 	Running         bool      `json:"running" doc:"it makes one, or is about to since one was asked for"`
@@ -51,13 +52,13 @@ type BackupState struct {
 	VerifyBytesTotal uint64    `json:"verify_bytes_total,omitempty" doc:"of the backup that is being read back"`
 }
 
-// Backup is one in the storage.
+// Backup describes one stored backup.
 type Backup struct {
 	Name   string    `json:"name"`
 	MadeAt time.Time `json:"made_at"`
 	Index  uint64    `json:"index" doc:"of the last entry in it: the log goes on behind"`
 	KeyID  string    `json:"key_id,omitempty" doc:"tells the key that it is encrypted with from others; absent: it isn't encrypted"`
-	// What follows is told of a single one.
+	// The following fields are set only when a single backup is requested.
 	Node      string `json:"node,omitempty" doc:"that has made it"`
 	ClusterID string `json:"cluster_id,omitempty"`
 	Files     uint64 `json:"files,omitempty"`
@@ -65,7 +66,7 @@ type Backup struct {
 	NewBytes  uint64 `json:"new_bytes,omitempty" doc:"that no earlier backup had"`
 }
 
-// BackupLog is a part of the stored log.
+// BackupLog is a contiguous range of replication log entries in the backup storage.
 type BackupLog struct {
 	First  uint64    `json:"first" doc:"index of its first entry"`
 	Last   uint64    `json:"last"`
@@ -73,7 +74,8 @@ type BackupLog struct {
 	ToAt   time.Time `json:"to_at"`
 }
 
-// ScheduleBackups changes the schedule; what is absent stays as it is, or takes a default in the first one.
+// ScheduleBackups is a request to change the backup schedule. Absent fields stay unchanged, or get their defaults if
+// there is no schedule yet.
 type ScheduleBackups struct {
 	Place      string `json:"place,omitempty" doc:"an absolute path, or s3://HOST/BUCKET/PREFIX; the storage's keys are in the configuration of each data node" example:"s3://s3.example.org/backups/atoll"`
 	EveryMs    int64  `json:"every_ms,omitempty" minimum:"60000" maximum:"31622400000" doc:"at first 6 hours" example:"3600000"`
@@ -91,7 +93,7 @@ type ScheduledBackups struct {
 
 const backupsPath = "/v1/backups"
 
-// Backups returns the schedule, and what the storage has.
+// Backups returns the backup schedule and the stored backups.
 func (c *Client) Backups(ctx context.Context) (Backups, error) {
 	return call[Backups](ctx, c, http.MethodGet, at(backupsPath), nil)
 }
@@ -106,12 +108,12 @@ func (c *Client) ScheduleBackups(ctx context.Context, in ScheduleBackups, opts .
 	return call[ScheduledBackups](ctx, c, http.MethodPatch, at(backupsPath), in, opts...)
 }
 
-// RunBackup has a backup be made now, and doesn't wait for it.
+// RunBackup starts a backup and returns without waiting for it.
 func (c *Client) RunBackup(ctx context.Context) (BackupState, error) {
 	return call[BackupState](ctx, c, http.MethodPost, at(backupsPath), nil)
 }
 
-// VerifyBackup has a backup be read back, and doesn't wait for that.
+// VerifyBackup starts to verify a backup by reading it back, and returns without waiting for the result.
 func (c *Client) VerifyBackup(ctx context.Context, name string) (BackupState, error) {
 	return call[BackupState](ctx, c, http.MethodPost, at(backupsPath).id("backup", name).then("/verify"), nil)
 }

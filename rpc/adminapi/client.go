@@ -17,30 +17,31 @@ import (
 	"time"
 )
 
-// replyBytesMax bounds what the client reads of one answer.
+// replyBytesMax limits the size of a response that the client reads.
 const replyBytesMax = 16 << 20
 
-// pageLen is how many records of a list the client asks for at once. So many namespaces with all the labels that they
-// take, each of their bytes two of JSON, are within replyBytesMax.
+// pageLen is the number of records that the client requests per page. A page of namespaces with the maximum of labels
+// fits into replyBytesMax, even if JSON escaping doubles every byte.
 const pageLen = 400
 
-// Client calls the admin API of one metadata node, any of the cluster. Its methods may be called from
-// any goroutine. A refusal is a *Problem.
+// Client calls the admin API through any one metadata node of the cluster. It is safe for concurrent use. An error
+// response of the server is returned as a *Problem.
 type Client struct {
 	base  string
 	token string
 	http  *http.Client
 }
 
-// ClientOption changes a client.
+// ClientOption configures a Client.
 type ClientOption func(*http.Transport)
 
-// WithTLS says which certificates the client takes of an https address.
+// WithTLS sets the TLS configuration for an https address, such as the certificates to trust.
 func WithTLS(c *tls.Config) ClientOption {
 	return func(t *http.Transport) { t.TLSClientConfig = c }
 }
 
-// ShownAddr returns an address (host:port, or a URL) without what may be a secret in it: the user, the password, and a query.
+// ShownAddr returns an address (host:port or a URL) for display. It masks the parts that may be secret: the user, the
+// password and the query.
 func ShownAddr(addr string) string {
 	scheme, rest, ok := strings.Cut(addr, "://")
 	if !ok {
@@ -52,18 +53,18 @@ func ShownAddr(addr string) string {
 	if asked {
 		rest += "?" + hiddenPart
 	}
-	// A password may hold a slash that should have been escaped: what is before the last @ is never shown.
+	// A password may contain an unescaped slash, so everything before the last @ is masked.
 	if i := strings.LastIndexByte(rest, '@'); i >= 0 {
 		rest = hiddenPart + rest[i:]
 	}
 	return scheme + rest
 }
 
-// hiddenPart stands for a part of an address that isn't shown.
+// hiddenPart replaces the masked parts of an address.
 const hiddenPart = "xxxxx"
 
-// NewClient returns a client of a metadata node's HTTP address (host:port, or a URL). The token may be
-// empty for Health and Ready alone. A user and a query in the URL count for nothing.
+// NewClient returns a client for a metadata node's HTTP address (host:port or a URL). Only the health checks work with
+// an empty token. User information and a query in the URL are ignored.
 func NewClient(addr, token string, options ...ClientOption) (*Client, error) {
 	if !strings.Contains(addr, "://") {
 		addr = "http://" + addr
@@ -72,10 +73,10 @@ func NewClient(addr, token string, options ...ClientOption) (*Client, error) {
 	if err != nil || u.Host == "" {
 		return nil, fmt.Errorf("admin address %q: it takes host:port or a URL", ShownAddr(addr))
 	}
-	if strings.Contains(u.Path, "@") { // else a part of the password would be asked for as a host, and named in errors
+	if strings.Contains(u.Path, "@") { // Otherwise part of the password would be resolved as a host name and appear in errors.
 		return nil, fmt.Errorf("admin address %q: a '/' in a password is written as %%2F", ShownAddr(addr))
 	}
-	u.User, u.RawQuery, u.Fragment = nil, "", "" // errors of requests name the URL
+	u.User, u.RawQuery, u.Fragment = nil, "", "" // Request errors quote the URL.
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return nil, errors.New("the admin token has control characters")
 	}
@@ -85,23 +86,23 @@ func NewClient(addr, token string, options ...ClientOption) (*Client, error) {
 	}
 	return &Client{base: strings.TrimSuffix(u.String(), "/"), token: token, http: &http.Client{
 		Transport: transport,
-		// The API never redirects. What does would carry a change, and the token, to another path.
+		// The API never redirects. Following a redirect would send the request and the token to another path.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
 }
 
-// Close ends the idle connections.
+// Close closes the idle connections.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Option changes one request.
 type Option func(*http.Request)
 
-// WithIdempotencyKey makes retries that carry the same key have one effect.
+// WithIdempotencyKey makes requests that carry the same key take effect only once.
 func WithIdempotencyKey(key string) Option {
 	return func(r *http.Request) { r.Header.Set(IdempotencyKey, key) }
 }
 
-// WithIfMatch makes a change refused, with CodeMismatch, unless its subject's modified_revision is this.
+// WithIfMatch makes a change fail with CodeMismatch unless the record's modified_revision equals revision.
 func WithIfMatch(revision uint64) Option {
 	return func(r *http.Request) { r.Header.Set(IfMatch, ETag(revision)) }
 }
@@ -109,7 +110,7 @@ func WithIfMatch(revision uint64) Option {
 // ETag returns the ETag of a record.
 func ETag(revision uint64) string { return `"` + strconv.FormatUint(revision, 10) + `"` }
 
-// DryRun asks what a change of a namespace would do: it is refused or answered as if it were made.
+// DryRun makes the server validate a change of a namespace and respond as usual, without applying the change.
 func DryRun() Option {
 	return func(r *http.Request) {
 		q := r.URL.Query()
@@ -118,8 +119,8 @@ func DryRun() Option {
 	}
 }
 
-// WaitApplied makes a change answer when every live data node has applied it, or after d (at most 60
-// seconds), with the nodes that have not.
+// WaitApplied delays the response until every live data node has applied the change, or for at most d (60 seconds or
+// less). The response lists the nodes that have not applied it.
 func WaitApplied(d time.Duration) Option {
 	return func(r *http.Request) {
 		q := r.URL.Query()
@@ -209,7 +210,7 @@ func problemOf(resp *http.Response, data []byte) error {
 	return p
 }
 
-// target is the path of a request; err says why it must not be sent.
+// target is the path of a request. If err is set, the path is invalid and the request must not be sent.
 type target struct {
 	path string
 	err  error
@@ -220,8 +221,8 @@ func at(path string) target { return target{path: path} }
 // then appends a fixed part.
 func (t target) then(path string) target { return target{t.path + path, t.err} }
 
-// id appends what the caller named. Servers and proxies take empty and dotted segments out of a path, so
-// that the request would be about something else.
+// id appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove
+// such segments, and the request would then address another resource.
 func (t target) id(field, value string) target {
 	if value == "" || value == "." || value == ".." {
 		return target{t.path, errors.Join(t.err, fmt.Errorf("%s %q: an HTTP path can't hold it", field, value))}
@@ -229,7 +230,7 @@ func (t target) id(field, value string) target {
 	return t.then("/" + url.PathEscape(value))
 }
 
-// pages returns everything of a list that comes in pages. The next one begins after what the last one named.
+// pages fetches all pages of a list. Each page returns the cursor after which the next page begins.
 func pages[T any](to target, fetch func(target) ([]T, string, error)) ([]T, error) {
 	all := []T{}
 	q := url.Values{"limit": {strconv.Itoa(pageLen)}}
@@ -266,12 +267,12 @@ func (c *Client) Node(ctx context.Context, id string) (Node, error) {
 	return call[Node](ctx, c, http.MethodGet, node(id), nil)
 }
 
-// UpdateNode changes what a group does with a data node.
+// UpdateNode changes a data node's settings: whether it may become primary, and whether it is draining.
 func (c *Client) UpdateNode(ctx context.Context, id string, in UpdateNode, opts ...Option) (UpdatedNode, error) {
 	return call[UpdatedNode](ctx, c, http.MethodPatch, node(id), in, opts...)
 }
 
-// RemoveNode forgets a data node.
+// RemoveNode removes a data node's registration.
 func (c *Client) RemoveNode(ctx context.Context, id string, opts ...Option) (Change, error) {
 	return call[Change](ctx, c, http.MethodDelete, node(id), nil, opts...)
 }
@@ -329,7 +330,7 @@ func (c *Client) RemoveMetadataNode(ctx context.Context, id string) (Change, err
 	return call[Change](ctx, c, http.MethodDelete, at("/v1/metadata-nodes").id("node id", id), nil)
 }
 
-// TransferLeadership has another metadata node lead.
+// TransferLeadership makes another metadata node the Raft leader.
 func (c *Client) TransferLeadership(ctx context.Context, in Transfer) (Change, error) {
 	return call[Change](ctx, c, http.MethodPost, at("/v1/metadata-nodes/transfer"), in)
 }

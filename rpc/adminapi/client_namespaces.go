@@ -15,13 +15,13 @@ func (c *Client) CreateNamespace(ctx context.Context, in CreateNamespace, opts .
 	return call[CreatedNamespace](ctx, c, http.MethodPost, at("/v1/namespaces"), in, opts...)
 }
 
-// WithLabel lets only namespaces with a label, key=value, into a list. It may be given several times.
+// WithLabel filters a list of namespaces by a label, given as key=value. It may be repeated.
 func WithLabel(label string) Option { return withQuery("label", label) }
 
-// WithState lets only namespaces in a state (StateActive, StateSuspended or StateInGrace) into a list.
+// WithState filters a list of namespaces by state (StateActive, StateSuspended or StateInGrace).
 func WithState(state string) Option { return withQuery("state", state) }
 
-// WithUsage adds to each namespace of a list what it uses.
+// WithUsage includes each namespace's resource usage in a list.
 func WithUsage() Option { return withQuery("usage", "true") }
 
 func withQuery(name, value string) Option {
@@ -50,15 +50,16 @@ func (c *Client) UpdateNamespace(ctx context.Context, name string, in UpdateName
 	return call[UpdatedNamespace](ctx, c, http.MethodPatch, namespace(name), in, opts...)
 }
 
-// AtOnce makes a deletion pass over the grace: nothing brings the data back.
+// AtOnce makes a deletion skip the grace period, so the data can't be recovered.
 func AtOnce() Option { return withQuery("now", "true") }
 
-// DeleteNamespace deletes a namespace with its tokens, and its data when its grace is over.
+// DeleteNamespace deletes a namespace and its tokens. The data is deleted when the grace period ends.
 func (c *Client) DeleteNamespace(ctx context.Context, name string, opts ...Option) (DeletedNamespaceReply, error) {
 	return call[DeletedNamespaceReply](ctx, c, http.MethodDelete, namespace(name), nil, opts...)
 }
 
-// DeletedNamespaces returns the namespaces in grace, and those whose rows are not purged everywhere, by id.
+// DeletedNamespaces returns, ordered by ID, the deleted namespaces that are in their grace period or that some node has
+// not purged yet.
 func (c *Client) DeletedNamespaces(ctx context.Context) ([]DeletedNamespace, error) {
 	return pages(at("/v1/deleted-namespaces"), func(to target) ([]DeletedNamespace, string, error) {
 		page, err := call[DeletedNamespaceList](ctx, c, http.MethodGet, to, nil)
@@ -71,12 +72,12 @@ func (c *Client) DeletedNamespace(ctx context.Context, id uint64) (DeletedNamesp
 	return call[DeletedNamespace](ctx, c, http.MethodGet, deleted(id), nil)
 }
 
-// UndeleteNamespace brings a namespace in grace back.
+// UndeleteNamespace restores a deleted namespace during its grace period.
 func (c *Client) UndeleteNamespace(ctx context.Context, id uint64, in Undelete, opts ...Option) (CreatedNamespace, error) {
 	return call[CreatedNamespace](ctx, c, http.MethodPost, deleted(id).then("/undelete"), in, opts...)
 }
 
-// PurgeNamespace ends a namespace's grace: its data is deleted at once.
+// PurgeNamespace ends a deleted namespace's grace period, so its data is deleted immediately.
 func (c *Client) PurgeNamespace(ctx context.Context, id uint64, opts ...Option) (DeletedNamespaceReply, error) {
 	return call[DeletedNamespaceReply](ctx, c, http.MethodPost, deleted(id).then("/purge"), nil, opts...)
 }
@@ -88,7 +89,7 @@ func (c *Client) CreateToken(ctx context.Context, name string, in CreateToken, o
 	return call[CreatedTokenReply](ctx, c, http.MethodPost, namespace(name).then("/tokens"), in, opts...)
 }
 
-// Tokens returns the tokens of a namespace, with their use.
+// Tokens returns the tokens of a namespace, with their time of last use and connection counts.
 func (c *Client) Tokens(ctx context.Context, name string) ([]Token, error) {
 	return pages(namespace(name).then("/tokens"), func(to target) ([]Token, string, error) {
 		page, err := call[TokenList](ctx, c, http.MethodGet, to, nil)
@@ -96,7 +97,7 @@ func (c *Client) Tokens(ctx context.Context, name string) ([]Token, error) {
 	})
 }
 
-// AllTokens returns the tokens of all namespaces, for an admin with their hashes.
+// AllTokens returns the tokens of all namespaces. If the caller is an admin, they include their hashes.
 func (c *Client) AllTokens(ctx context.Context) ([]Token, error) {
 	return pages(at("/v1/tokens"), func(to target) ([]Token, string, error) {
 		page, err := call[TokenList](ctx, c, http.MethodGet, to, nil)
@@ -104,7 +105,7 @@ func (c *Client) AllTokens(ctx context.Context) ([]Token, error) {
 	})
 }
 
-// Token returns a token of a namespace, with its use.
+// Token returns one token of a namespace, with its time of last use and connection count.
 func (c *Client) Token(ctx context.Context, name, id string) (Token, error) {
 	return call[Token](ctx, c, http.MethodGet, token(name, id), nil)
 }
@@ -114,12 +115,12 @@ func (c *Client) UpdateToken(ctx context.Context, name, id string, in UpdateToke
 	return call[UpdatedToken](ctx, c, http.MethodPatch, token(name, id), in, opts...)
 }
 
-// RotateToken puts a new token in another's place.
+// RotateToken replaces a token with a new one.
 func (c *Client) RotateToken(ctx context.Context, name, id string, in RotateToken, opts ...Option) (CreatedTokenReply, error) {
 	return call[CreatedTokenReply](ctx, c, http.MethodPost, token(name, id).then("/rotate"), in, opts...)
 }
 
-// RevokeToken ends a token of a namespace.
+// RevokeToken revokes a token of a namespace.
 func (c *Client) RevokeToken(ctx context.Context, name, id string, opts ...Option) (Change, error) {
 	return call[Change](ctx, c, http.MethodDelete, token(name, id), nil, opts...)
 }

@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// FlushedData is what the flushes of a namespace have left, for as long as it is kept.
+// FlushedData lists the flushes (FLUSHALL or FLUSHDB) of a namespace whose data is still retained and can be restored.
 type FlushedData struct {
 	Flushes []Flush `json:"flushes" doc:"the newest first"`
 }
 
-// Flush is one FLUSHALL or FLUSHDB, or a change that has put other data in the place of these databases.
+// Flush is one FLUSHALL or FLUSHDB, or another operation that replaced the contents of these databases.
 type Flush struct {
 	ID        uint64            `json:"id"`
 	At        time.Time         `json:"at"`
@@ -19,24 +19,25 @@ type Flush struct {
 	Databases []FlushedDatabase `json:"databases"`
 }
 
-// FlushedDatabase is what a database had.
+// FlushedDatabase is the size of a database at the time it was flushed.
 type FlushedDatabase struct {
 	DB    uint32 `json:"db"`
 	Keys  uint64 `json:"keys"`
 	Bytes uint64 `json:"bytes" doc:"of keys and values"`
 }
 
-// Unflush asks for flushed data.
+// Unflush is a request to undo a flush.
 type Unflush struct {
 	Flush uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"the flush to be undone, by its id"`
 }
 
-// Flushes lists what the flushes of a namespace have left.
+// Flushes lists the flushes of a namespace that can still be undone.
 func (c *Client) Flushes(ctx context.Context, name string) (FlushedData, error) {
 	return call[FlushedData](ctx, c, http.MethodGet, namespace(name).then("/flushes"), nil)
 }
 
-// Unflush brings back what a flush has deleted, and returns what is kept now: what the databases had instead among it.
+// Unflush restores the data that a flush deleted, and returns the updated list of flushes. The data that the databases
+// held before this call is retained and appears in that list.
 func (c *Client) Unflush(ctx context.Context, name string, in Unflush) (FlushedData, error) {
 	return call[FlushedData](ctx, c, http.MethodPost, namespace(name).then("/unflush"), in)
 }

@@ -2,7 +2,7 @@ package adminapi
 
 import "time"
 
-// Group is the nodes that hold the same data.
+// Group is a replication group: a primary and its replicas.
 type Group struct {
 	ID               uint32     `json:"id"`
 	Primary          string     `json:"primary" doc:"empty until the first node joins"`
@@ -17,7 +17,7 @@ type Group struct {
 	ModifiedRevision uint64     `json:"modified_revision" doc:"in quotes it is the ETag"`
 }
 
-// What a group's failover can be.
+// The values of Group.Failover.
 const (
 	FailoverOn          = "on"
 	FailoverOff         = "off"
@@ -39,7 +39,7 @@ type GroupList struct {
 	Next     string  `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
 }
 
-// GroupStatus is a group with what the metadata leader knows of its members now.
+// GroupStatus is a group with the current state of its members, as known to the metadata leader.
 type GroupStatus struct {
 	Group
 	PrimarySince *time.Time     `json:"primary_since,omitempty" doc:"when its epoch began; absent where the audit doesn't reach back so far"`
@@ -64,7 +64,8 @@ type GroupMember struct {
 	Note          string  `json:"note,omitempty" doc:"what is wrong with it"`
 }
 
-// GroupFailover is a change of a group's primary, with how long after it was noticed each phase ended.
+// GroupFailover describes a change of a group's primary. The end of each phase is given in milliseconds after
+// NoticedAt.
 type GroupFailover struct {
 	Cause       string    `json:"cause" enum:"gone,silent,restarted,refused,planned,forced"`
 	Reason      string    `json:"reason"`
@@ -80,7 +81,7 @@ type GroupFailover struct {
 	Failed      string    `json:"failed,omitempty" doc:"why nothing came of it"`
 }
 
-// UpdateGroup changes a group's settings; what is absent stays as it is.
+// UpdateGroup is a request to change a group's settings. Absent fields stay unchanged.
 type UpdateGroup struct {
 	MinInSync       uint32 `json:"min_insync,omitempty" minimum:"1" maximum:"9" doc:"at most the number of the group's nodes" example:"2"`
 	Failover        *bool  `json:"failover,omitempty" doc:"false: the primary stays until an operator promotes another one, and needs no lease"`
@@ -93,7 +94,7 @@ type UpdatedGroup struct {
 	Group Group `json:"group"`
 }
 
-// UpdateNode changes what a group does with a data node; what is absent stays as it is.
+// UpdateNode is a request to change a data node's settings. Absent fields stay unchanged.
 type UpdateNode struct {
 	NeverLeads *bool `json:"never_leads,omitempty" doc:"true: it becomes the primary only where an operator names it"`
 	Draining   *bool `json:"draining,omitempty" doc:"true: it is about to be stopped, so it hands over if it is the primary, and leaves the in-sync set if enough others stay; its next start ends this"`
@@ -106,15 +107,15 @@ type UpdatedNode struct {
 	Node    Node   `json:"node"`
 }
 
-// Promote asks for another primary.
+// Promote is a request to make a replica the primary.
 type Promote struct {
 	Target     string `json:"target,omitempty" minLength:"1" doc:"node id of a replica; absent: the best one" example:"data-2"`
 	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"at once, without the primary: what the target has not written is lost"`
 	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss: also where a live node or a silent replica has, or may have, more than the target"`
 }
 
-// PromoteReply answers Promote. A planned promotion has then begun: follow the group until its
-// promotion is absent.
+// PromoteReply is the response to Promote. A planned promotion has only begun at this point: poll the group until its
+// Promotion field is absent.
 type PromoteReply struct {
 	Change
 	LostEntries uint64 `json:"lost_entries,omitempty" doc:"with accept_loss: entries that other nodes have told of, and the target hasn't"`

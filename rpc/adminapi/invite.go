@@ -13,10 +13,10 @@ const (
 	InviteServer = "server"
 )
 
-// InviteTTLMax is the longest time that an invitation may be good for.
+// InviteTTLMax is the longest validity of an invitation.
 const InviteTTLMax = 365 * 24 * time.Hour
 
-// Invite lets nodes join the cluster, without its secret.
+// Invite describes an invitation, which lets nodes join the cluster. It doesn't include the invitation's secret.
 type Invite struct {
 	ID        string    `json:"id" example:"5f0c9a3e7b12d846"`
 	Role      string    `json:"role" enum:"data,meta,server" doc:"of the nodes; server: of any"`
@@ -27,7 +27,7 @@ type Invite struct {
 	UsesMax   uint32    `json:"uses_max"`
 }
 
-// InviteList is one page of the invitations by id. Those that are used up or expired stay for a while.
+// InviteList is one page of invitations, ordered by ID. Used-up and expired invitations stay listed for a while.
 type InviteList struct {
 	Revision uint64   `json:"revision"`
 	Invites  []Invite `json:"invites"`
@@ -64,7 +64,7 @@ func (c *Client) Invites(ctx context.Context) ([]Invite, error) {
 	})
 }
 
-// DeleteInvite takes an invitation back; nodes that have used it stay.
+// DeleteInvite revokes an invitation. Nodes that have already used it stay in the cluster.
 func (c *Client) DeleteInvite(ctx context.Context, id string, opts ...Option) (Change, error) {
 	return call[Change](ctx, c, http.MethodDelete, invite(id), nil, opts...)
 }

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// LostWrites is what a data node keeps of writes that it alone had when it came back to its group, after a failover.
+// LostWrites describes the writes that a failover lost: writes that only one data node had, and that it preserved when
+// it rejoined its group.
 type LostWrites struct {
 	Lists    []LostList `json:"lists" doc:"one for each return of the node with such writes, the newest first"`
 	Keys     []LostKey  `json:"keys" doc:"a page of them, or, of a restore, those that were not written back"`
@@ -16,7 +17,7 @@ type LostWrites struct {
 	Next     string     `json:"next,omitempty" doc:"pass as after to go on; empty at the end"`
 }
 
-// LostList is what one return of a node has brought.
+// LostList summarizes the lost writes that a node preserved on one occasion of rejoining its group.
 type LostList struct {
 	MadeAt     time.Time       `json:"made_at"`
 	Reason     string          `json:"reason" doc:"the primary's word on why the node's entries are not the cluster's"`
@@ -60,7 +61,7 @@ type RestoreLost struct {
 
 func lostOf(id string) target { return node(id).then("/lost") }
 
-// LostWrites returns a page of what a data node keeps of lost writes, of one namespace unless that is empty.
+// LostWrites returns one page of the lost writes that a data node has preserved. A non-empty namespace filters them.
 func (c *Client) LostWrites(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
 	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}})
 }
@@ -79,12 +80,13 @@ func (c *Client) lostWrites(ctx context.Context, id, namespace, after string, q 
 	return call[LostWrites](ctx, c, http.MethodGet, lostOf(id).then("?"+q.Encode()), nil)
 }
 
-// RestoreLost writes lost writes of a data node back, as many as are good for one answer. It may be repeated.
+// RestoreLost writes one batch of a data node's lost writes back to the cluster. The response's Next continues with the
+// following batch. It is safe to retry.
 func (c *Client) RestoreLost(ctx context.Context, id string, in RestoreLost) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodPost, lostOf(id).then("/restore"), in)
 }
 
-// RemoveLost removes all that a data node keeps of lost writes.
+// RemoveLost deletes all lost writes that a data node has preserved.
 func (c *Client) RemoveLost(ctx context.Context, id string) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodDelete, lostOf(id), nil)
 }

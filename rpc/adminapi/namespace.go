@@ -28,23 +28,24 @@ const (
 	StateDeleted   = "deleted"
 )
 
-// StateImporting selects the namespaces with Importing in a list. It is never a Namespace's State, which an import doesn't change.
+// StateImporting is a list filter that selects the namespaces whose Importing field is set. It never appears in
+// Namespace.State, because an import doesn't change the state.
 const StateImporting = "importing"
 
-// Limit bounds one thing that a namespace uses; 0 is no bound.
+// Limit is a namespace's quota for one resource. A value of 0 means unlimited.
 type Limit struct {
 	Soft uint64 `json:"soft,omitempty" doc:"beyond it an event is noted; not above hard"`
 	Hard uint64 `json:"hard,omitempty" doc:"beyond it what would use more is refused"`
 }
 
-// SetLimit is a limit in a change; null removes it.
+// SetLimit is a Limit in a request. A JSON null removes the limit.
 type SetLimit struct {
 	_    struct{} `nullable:"true"`
 	Soft uint64   `json:"soft,omitempty" maximum:"9223372036854775807" doc:"0: none"`
 	Hard uint64   `json:"hard,omitempty" maximum:"9223372036854775807" doc:"0: none"`
 }
 
-// NamespaceUsage is what the live nodes last told of a namespace's use.
+// NamespaceUsage is a namespace's resource usage, as last reported by the live nodes.
 type NamespaceUsage struct {
 	Keys              *uint64  `json:"keys,omitempty" doc:"on the primary; absent while it is not live"`
 	Bytes             *uint64  `json:"bytes,omitempty" doc:"of keys and values on the primary; absent while it is not live"`
@@ -58,7 +59,8 @@ type NamespaceUsage struct {
 	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"by limit, how much of its hard bound is used, rounded down; connections and rates are limited on each node, and the busiest one counts"`
 }
 
-// NamespaceList is one page of namespaces in the byte order of their names; those in grace come by id.
+// NamespaceList is one page of namespaces in the byte order of their names. Deleted namespaces in their grace period
+// are ordered by ID.
 type NamespaceList struct {
 	Revision   uint64      `json:"revision"`
 	Namespaces []Namespace `json:"namespaces"`
@@ -72,7 +74,7 @@ type CreateNamespace struct {
 	Labels     map[string]string   `json:"labels,omitempty" doc:"at most 64; a key has 1 to 63 bytes of letters, digits, '.', '_', '/' and '-', a value at most 255 bytes" example:"{\"env\":\"prod\"}"`
 	Limits     map[string]SetLimit `json:"limits,omitempty" doc:"by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
 	Token      *CreateToken        `json:"token,omitempty" doc:"a first token, made with the namespace in one step"`
-	// IgnoreSelect is for applications that count on Kvrocks' SELECT.
+	// IgnoreSelect is for applications that rely on SELECT doing nothing, as in Kvrocks.
 	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT answers OK and changes nothing: clients stay in database 0"`
 }
 
@@ -83,7 +85,7 @@ type CreatedNamespace struct {
 	Token     *CreatedToken `json:"token,omitempty"`
 }
 
-// UpdateNamespace changes settings of a namespace. What is absent stays.
+// UpdateNamespace is a request to change a namespace's settings. Absent fields stay unchanged.
 type UpdateNamespace struct {
 	Name       string               `json:"name,omitempty" minLength:"1" doc:"a new name; not of the default namespace" example:"acme-2"`
 	Durability string               `json:"durability,omitempty" minLength:"1" doc:"async, local, replicated or durable" example:"local"`
@@ -91,9 +93,9 @@ type UpdateNamespace struct {
 	Limits     map[string]*SetLimit `json:"limits,omitempty" doc:"sets each, both bounds; null removes it" example:"{\"keys\":{\"hard\":1000},\"bytes\":null}"`
 	Suspended  *bool                `json:"suspended,omitempty" doc:"true: no session gets in, and none stays; in the default namespace all but those of admins"`
 	ReadOnly   *bool                `json:"read_only,omitempty" doc:"writes are refused"`
-	// IgnoreSelect counts for a client from its next SELECT on.
+	// IgnoreSelect takes effect at a client's next SELECT.
 	IgnoreSelect *bool `json:"ignore_select,omitempty" doc:"SELECT answers OK and changes nothing: clients stay in database 0"`
-	// NotifyEvents is what a tenant may also set by CONFIG SET notify-keyspace-events.
+	// NotifyEvents is the same setting that a tenant changes with CONFIG SET notify-keyspace-events.
 	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which events of keys are published in its channels, by the letters of Redis' notify-keyspace-events; empty: none" example:"Ex"`
 }
 
@@ -103,8 +105,8 @@ type UpdatedNamespace struct {
 	Namespace Namespace `json:"namespace"`
 }
 
-// DeletedNamespace is a namespace in grace, which can be undeleted, or a tombstone, whose rows some node still has
-// to purge.
+// DeletedNamespace is either a namespace in its grace period, which can be undeleted, or a tombstone, whose data some
+// node has yet to purge.
 type DeletedNamespace struct {
 	ID               uint64     `json:"id" example:"42"`
 	Name             string     `json:"name" doc:"free to be used again" example:"acme"`
@@ -115,7 +117,7 @@ type DeletedNamespace struct {
 	ModifiedRevision uint64     `json:"modified_revision" doc:"in quotes it is the ETag"`
 }
 
-// DeletedNamespaceList is one page of the namespaces in grace and the tombstones by id.
+// DeletedNamespaceList is one page of deleted namespaces, ordered by ID.
 type DeletedNamespaceList struct {
 	Revision   uint64             `json:"revision"`
 	Namespaces []DeletedNamespace `json:"namespaces"`
@@ -128,7 +130,7 @@ type DeletedNamespaceReply struct {
 	Namespace *DeletedNamespace `json:"namespace,omitempty" doc:"absent when every node has purged it, or it was undeleted since"`
 }
 
-// Undelete asks for a deleted namespace back. Its old tokens stay revoked.
+// Undelete is a request to restore a deleted namespace. Its old tokens stay revoked.
 type Undelete struct {
 	Name  string       `json:"name,omitempty" minLength:"1" doc:"a new name; absent: the one that it had" example:"acme"`
 	Token *CreateToken `json:"token,omitempty" doc:"a first token, made in the same step"`

@@ -9,8 +9,8 @@ import (
 // ProblemPrefix begins the type of every problem that is Atoll's own; the rest is its code.
 const ProblemPrefix = "urn:atoll:problem:"
 
-// The codes of problems. A refusal of the state machine has its own code: exists, token_exists,
-// not_found, forbidden, invalid, conflict, precondition, request_reused, upgrade_pending.
+// The problem codes. When the metadata state machine rejects a command, the code is that of its error: exists,
+// token_exists, not_found, forbidden, invalid, conflict, precondition, request_reused or upgrade_pending.
 const (
 	CodeMalformed    = "malformed" // the request can't be read
 	CodeInvalid      = "invalid"
@@ -20,26 +20,28 @@ const (
 	CodeForbidden    = "forbidden"
 	CodeConflict     = "conflict"
 	CodePrecondition = "precondition"
-	// CodeMismatch: the subject is not at the revision that If-Match names. Nothing happened: read it again.
+	// CodeMismatch means that the record is not at the revision given in If-Match. Nothing was changed; read the record
+	// again.
 	CodeMismatch = "mismatch"
-	// CodeRequestReused: the Idempotency-Key had its effect for another request. Nothing happened.
+	// CodeRequestReused means that the Idempotency-Key was already used for a different request. Nothing was changed.
 	CodeRequestReused = "request_reused"
-	// CodeUpgradePending: nodes that the detail names are down, or run a program that doesn't know what was asked for. Nothing happened.
+	// CodeUpgradePending means that the nodes named in the detail are down, or run a release that doesn't support the
+	// request. Nothing was changed.
 	CodeUpgradePending = "upgrade_pending"
 	CodeUnauthorized   = "unauthorized"
 	CodeWrongHost      = "wrong_host"
-	CodeNoLeader       = "no_leader"   // nothing happened
-	CodeTooMuch        = "too_much"    // nothing happened: try again later
-	CodeMediaType      = "media_type"  // the body is not said to be JSON
+	CodeNoLeader       = "no_leader"   // Nothing was changed.
+	CodeTooMuch        = "too_much"    // Nothing was changed; try again later.
+	CodeMediaType      = "media_type"  // The Content-Type is not JSON.
 	CodeMethod         = "method"      // the path doesn't take this method
-	CodeTooLarge       = "too_large"   // nothing happened
-	CodeUnavailable    = "unavailable" // nothing happened
-	// CodeIndeterminate is the one that leaves open whether the change happened. A retry with the same
-	// Idempotency-Key is safe.
+	CodeTooLarge       = "too_large"   // Nothing was changed.
+	CodeUnavailable    = "unavailable" // Nothing was changed.
+	// CodeIndeterminate means that the change may or may not have been applied. A retry with the same Idempotency-Key
+	// is safe.
 	CodeIndeterminate = "indeterminate"
 )
 
-// Problem is a refusal in the form of RFC 9457. It is an error.
+// Problem is an error response in the format of RFC 9457. It implements error.
 type Problem struct {
 	Type   string         `json:"type,omitempty"`
 	Title  string         `json:"title,omitempty"`
@@ -54,7 +56,7 @@ type ProblemField struct {
 	Location string `json:"location,omitempty"` // such as body.name
 }
 
-// Code returns the problem's code, or an empty string where the answer is not Atoll's.
+// Code returns the problem's code, or an empty string if the response did not come from Atoll.
 func (p *Problem) Code() string {
 	code, ok := strings.CutPrefix(p.Type, ProblemPrefix)
 	if !ok {
@@ -74,10 +76,12 @@ func (p *Problem) Error() string {
 	return fmt.Sprintf("HTTP status %d", p.Status)
 }
 
-// ErrMaybe is what errors of a change are that leave open whether it was made. A retry with the same Idempotency-Key is safe.
+// ErrMaybe matches the errors after which it is unknown whether the change was applied. A retry with the same
+// Idempotency-Key is safe.
 var ErrMaybe = errors.New("the change may or may not have been made")
 
-// Is reports whether target is a *Problem of the same type, so that callers may compare with errors.Is, or is ErrMaybe where that holds.
+// Is supports errors.Is. A problem matches any *Problem of the same type, and matches ErrMaybe if its code is
+// CodeIndeterminate.
 func (p *Problem) Is(target error) bool {
 	if target == ErrMaybe {
 		return p.Code() == CodeIndeterminate

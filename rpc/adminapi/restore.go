@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// RestoreNamespace asks for what a namespace had at an earlier moment.
+// RestoreNamespace is a request for a point-in-time restore of a namespace.
 type RestoreNamespace struct {
 	At   *time.Time `json:"at,omitempty" doc:"the moment; absent: now, which makes a copy and takes into"`
 	Into string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new namespace, or an empty one, that gets the data; absent: the namespace's own data is replaced, and kept aside as after a flush" example:"acme-copy"`
@@ -20,7 +20,8 @@ const (
 	RestoreFailed  = "failed"
 )
 
-// Restore is one that is under way, or the last one of a group's primary since its start.
+// Restore describes the running restore of a group's primary, or else its most recent restore since the process
+// started.
 type Restore struct {
 	ID        string     `json:"id"`
 	State     string     `json:"state" enum:"running,done,failed" doc:"failed: the namespace is as it was, but for keys of only that were written"`
@@ -49,17 +50,18 @@ type RestoreList struct {
 	Restores []Restore `json:"restores" doc:"one for each group at most: the one under way, or the last one"`
 }
 
-// RestoreNamespace begins a restore, which goes on by itself: Restores tells how far it is.
+// RestoreNamespace starts a restore, which continues in the background. Restores reports its progress.
 func (c *Client) RestoreNamespace(ctx context.Context, name string, in RestoreNamespace, opts ...Option) (BegunRestore, error) {
 	return call[BegunRestore](ctx, c, http.MethodPost, namespace(name).then("/restore"), in, opts...)
 }
 
-// Restores returns what is known of restores.
+// Restores returns the running or most recent restore of each group.
 func (c *Client) Restores(ctx context.Context) (RestoreList, error) {
 	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores"), nil)
 }
 
-// StopRestore ends a restore that is under way: then the namespace stays as it was. One that has ended stays so.
+// StopRestore cancels a running restore, which leaves the namespace as it was. It has no effect on a restore that has
+// ended.
 func (c *Client) StopRestore(ctx context.Context, id string) (Restore, error) {
 	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").id("restore id", id), nil)
 }

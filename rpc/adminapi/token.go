@@ -32,7 +32,7 @@ type CreateToken struct {
 	Role      string     `json:"role,omitempty" minLength:"1" doc:"read-write (default), read-only, or on the default namespace viewer, operator and admin: roles of this API" example:"read-only"`
 	Label     string     `json:"label,omitempty" doc:"at most 128 bytes" example:"dashboards"`
 	ExpiresAt *time.Time `json:"expires_at,omitempty" doc:"before the year 10000 (UTC); absent: never"`
-	// AllowShort is for a token that clients have from another server already.
+	// AllowShort is for migrating a short secret that clients already use with another server.
 	AllowShort bool `json:"allow_short,omitempty" doc:"the secret may have fewer bytes than secret-bytes-min; for admins alone"`
 }
 
@@ -48,14 +48,14 @@ type CreatedTokenReply struct {
 	Token CreatedToken `json:"token"`
 }
 
-// RotateToken asks for a token in another's place, with its role and expiry.
+// RotateToken is a request to replace a token with a new one that has the same role and expiry.
 type RotateToken struct {
 	OverlapMs int64  `json:"overlap_ms,omitempty" minimum:"0" maximum:"7776000000" doc:"milliseconds for which the old token works on, at most 90 days; 0: it ends at once" example:"3600000"`
 	Secret    string `json:"secret,omitempty" doc:"as in creation"`
 	Label     string `json:"label,omitempty" doc:"at most 128 bytes; absent: the old one's" example:"dashboards"`
 }
 
-// UpdateToken changes a token. What is absent stays.
+// UpdateToken is a request to change a token. Absent fields stay unchanged.
 type UpdateToken struct {
 	Label     *string `json:"label,omitempty" doc:"at most 128 bytes" example:"dashboards"`
 	ExpiresAt string  `json:"expires_at,omitempty" minLength:"1" doc:"a time (RFC 3339) before the year 10000 (UTC), or never" example:"2030-01-01T00:00:00Z"`

@@ -1,5 +1,5 @@
-// Package atomicfile replaces the small files that say who a process is, and seals their records with a checksum. The data
-// plane's files on Pebble's filesystem are those of datanode/diskfile.
+// Package atomicfile atomically replaces small files, such as those that hold a node's identity, and protects JSON
+// records with a checksum. For files on Pebble's filesystem interface, data nodes use datanode/diskfile instead.
 package atomicfile
 
 import (
@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 )
 
-// Write replaces a file, readable by its owner only, so that a crash at any step leaves the old or the new content. When
-// it returns nil the new one is durable. One caller at a time may write a path.
+// Write replaces a file so that a crash at any step leaves either the old or the new content. The file is readable only
+// by its owner. When Write returns nil, the new content is durable. Calls for the same path must not run concurrently.
 func Write(path string, data []byte) error {
 	temp := path + ".tmp"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
@@ -20,7 +20,7 @@ func Write(path string, data []byte) error {
 		return err
 	}
 	_, err = f.Write(data)
-	err = errors.Join(err, f.Chmod(0o600), f.Sync(), f.Close()) // a file left by a crash keeps its mode
+	err = errors.Join(err, f.Chmod(0o600), f.Sync(), f.Close()) // A temporary file left by a crash may have another mode.
 	if err == nil {
 		err = os.Rename(temp, path)
 	}
@@ -30,7 +30,7 @@ func Write(path string, data []byte) error {
 	return SyncDir(filepath.Dir(path))
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir fsyncs a directory, which makes its entries durable.
 func SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
@@ -39,7 +39,8 @@ func SyncDir(path string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Seal sets the checksum of a record, which is one of its fields: the CRC-32C in hex of the record as JSON with an empty checksum.
+// Seal computes a record's checksum and stores it in *checksum, which must be a field of the record. The checksum is
+// the hexadecimal CRC-32C of the record's JSON encoding with that field empty.
 func Seal(record any, checksum *string) error {
 	*checksum = ""
 	b, err := json.Marshal(record)

@@ -1,5 +1,6 @@
-// Package audit is the record of a change of the metadata: who made it, from where, and what was before and after. Each
-// record's hash covers the one before it, so that none can be changed or taken out unseen. No record holds a secret.
+// Package audit defines the audit record of a metadata change: the actor, the source address, and the old and new
+// values. Each record's hash covers the previous record's hash, so changing or removing a record is detectable. Records
+// never contain secrets.
 package audit
 
 import (
@@ -23,7 +24,8 @@ type Record struct {
 	Hash     string        `json:"hash" doc:"SHA-256 of previous and everything else, each text and number in its place"`
 }
 
-// FieldChange is one field of one record of the metadata that became another. A text that is empty was or is not there.
+// FieldChange is the change of one field of a metadata record. An empty Before or After means that the field was or is
+// absent.
 type FieldChange struct {
 	Record string `json:"record" doc:"kind of what changed: namespace, token, node, group, cluster and the like; refusal for what was turned away, with the reason as its id"`
 	ID     string `json:"id" doc:"of it"`
@@ -32,8 +34,8 @@ type FieldChange struct {
 	After  string `json:"after,omitempty"`
 }
 
-// Sum returns the hash that the record should have: the SHA-256, in hexadecimal, of its fields in the order of the struct,
-// Hash left out. A text is its length and its bytes, a number and a list's length a varint, a time its Unix milliseconds.
+// Sum computes the record's hash: the hexadecimal SHA-256 of all fields but Hash, in struct order. Numbers and list
+// lengths are encoded as varints, strings as their length and bytes, and times as Unix milliseconds.
 func (r *Record) Sum() string {
 	s := summer{sha256.New()}
 	s.number(r.Revision)
@@ -63,8 +65,9 @@ func (s summer) text(t string) {
 	_, _ = s.Write([]byte(t))
 }
 
-// Verify returns the index of the first record that was changed or doesn't follow the one before it in the list, or -1.
-// Records in front of the first one may be gone: a cluster keeps a bounded number.
+// Verify checks the hash chain. It returns the index of the first record that was modified or doesn't follow its
+// predecessor, or -1 if there is none. The first record's predecessor is not checked, because a cluster drops old
+// records.
 func Verify(records []Record) int {
 	for i := range records {
 		r := &records[i]

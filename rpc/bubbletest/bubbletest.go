@@ -1,4 +1,4 @@
-// Package bubbletest runs tests in bubbles with a clock of their own, as testing/synctest does.
+// Package bubbletest wraps testing/synctest, which runs a test in a "bubble" with a fake clock.
 package bubbletest
 
 import (
@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 )
 
-// Run runs f as [synctest.Test] does, with one processor for the whole program. Timers of a bubble that fire on two
-// processors at once share a context of the race detector, which crashes then (Go 1.26; golang/go#78156 may be the same).
+// Run calls [synctest.Test] with GOMAXPROCS set to 1. Timers of a bubble that fire on two processors at once share one
+// race detector context, which crashes the race detector (Go 1.26; golang/go#78156 may be the same bug).
 func Run(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))

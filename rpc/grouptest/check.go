@@ -7,7 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// requiredEntry is an entry that the group has to keep; without an epoch it is none.
+// requiredEntry is a log entry that the group must never lose. An epoch of 0 means that no entry is required at this
+// index.
 type requiredEntry struct {
 	entry
 	acknowledged bool
@@ -19,7 +20,7 @@ func (w *World) violate(format string, args ...any) {
 	}
 }
 
-// require notes that somebody has seen an entry at a node, and relies on it.
+// require records that the entry at position i became visible to clients on a node, so the group must not lose it.
 func (w *World) require(i int, e entry, at *node) {
 	if e.kind == epochBegins || e.kind != durable && e.epoch < w.since {
 		return
@@ -36,7 +37,8 @@ func (w *World) require(i int, e entry, at *node) {
 	}
 }
 
-// Check returns which promise is broken, after every step. Replies are taken to be sent as soon as they may: nothing later is worse.
+// Check describes the first violated guarantee, or returns "". It must be called after every step. It assumes that
+// primaries reply as early as they may, which is the worst case.
 func (w *World) Check() string {
 	answering := -1
 	for i := range w.nodes {
@@ -54,7 +56,7 @@ func (w *World) Check() string {
 		answering = i
 		w.checkHasRequired(n, "answers")
 	}
-	// The record's primary has to have everything, unless it has lost its power again.
+	// The primary in the group's record must have all required entries, unless it has lost power since its election.
 	if p := &w.nodes[w.primary()]; p.Member == w.record.Primary {
 		w.checkHasRequired(p, "was made primary")
 	}
@@ -67,7 +69,7 @@ func (w *World) Check() string {
 	return w.violation
 }
 
-// reply has a primary send what it may.
+// reply simulates a primary sending every reply that it is allowed to send.
 func (w *World) reply(n *node) {
 	for i, e := range n.log {
 		if e.kind != replicated && e.kind != durable || e.kind == replicated && e.epoch < w.since || !n.lead.Keeps(uint64(i+1), e.kind == durable) {
@@ -91,7 +93,7 @@ func (w *World) reply(n *node) {
 	}
 }
 
-// checkHasRequired checks that a node has all that the group keeps.
+// checkHasRequired checks that a node has all required entries.
 func (w *World) checkHasRequired(n *node, does string) {
 	for i, e := range w.required {
 		if e.epoch != 0 && (len(n.log) <= i || n.log[i] != e.entry) {
@@ -101,7 +103,7 @@ func (w *World) checkHasRequired(n *node, does string) {
 	}
 }
 
-// checkLogsMatch looks for two entries that have the same epoch and index.
+// checkLogsMatch checks that entries with the same epoch and index are identical on all nodes.
 func (w *World) checkLogsMatch() {
 	for a := range w.nodes {
 		for b := range a {
@@ -115,15 +117,17 @@ func (w *World) checkLogsMatch() {
 	}
 }
 
-// elected is what a new primary means for the promises. After power cuts of the whole set only `durable` entries have to be there.
+// elected updates the required entries when a new primary is elected. After the whole in-sync set has lost power, only
+// `durable` entries must survive.
 func (w *World) elected(c group.Change) {
 	w.elections++
 	n := &w.nodes[slices.Index(ids[:], c.Member.Node)]
-	alone := len(w.record.InSync) < w.record.MinInSync && w.operations+w.wiped == 0 // the group has let that happen
+	// The protocol itself let the in-sync set get too small, which excuses no loss.
+	alone := len(w.record.InSync) < w.record.MinInSync && w.operations+w.wiped == 0
 	if !w.record.AllMarked() || alone {
 		return
 	}
-	w.since = w.revision + 1 // a message of before may still show what is lost
+	w.since = w.revision + 1 // A delayed message from an earlier epoch may still expose a lost entry.
 	w.required = slices.Clone(w.required)
 	for i, e := range w.required {
 		if e.epoch == 0 || e.kind == durable || len(n.log) > i && n.log[i] == e.entry {

@@ -1,9 +1,11 @@
-// Package grouptest runs the decisions of package group on members, disks, a network and a metadata service that it makes up, in two ways.
+// Package grouptest tests the replication protocol of package group against simulated members, disks, network and
+// metadata service. It has two modes.
 //
-// Simulate takes random schedules: messages that come late, twice or never, partitions, slow disks, stopped processes, clocks that drift, kills and power
-// cuts, and at the end a time in which everything works again. A schedule that breaks a promise is made as short as possible.
+// Simulate runs random schedules with delayed, duplicated and lost messages, partitions, slow disks, paused processes,
+// clock drift, kills and power cuts, followed by a period without faults. A schedule that violates a guarantee is
+// shrunk as far as possible.
 //
-// Search takes every schedule of a few members within bounds, breadth first, and each state once.
+// Search explores all schedules of a small group within given bounds, breadth first, and visits each state once.
 //
-// Both take steps of one World, which checks the promises after each.
+// Both apply steps to a World, and check the guarantees after each step.
 package grouptest

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// stepMetadata is what the metadata service does, and an operator there.
+// stepMetadata executes a step of the metadata service or of an operator.
 func (w *World) stepMetadata(s Step) bool {
 	switch s.op {
 	case commit:
@@ -49,14 +49,14 @@ func (w *World) stepMetadata(s Step) bool {
 			return false
 		}
 		w.watch = next
-		if w.request(c); w.search && w.FailoverAfter == 0 { // nothing that happens in between makes a difference
+		if w.request(c); w.search && w.FailoverAfter == 0 { // Commit at once: no step in between can affect the outcome.
 			return w.stepMetadata(Step{op: commit, n: uint16(len(w.pending) - 1)})
 		}
 	case term:
 		if w.terms++; w.terms > w.Epochs {
 			return false
 		}
-		// What the leader before has proposed is committed before the new one reads anything, or never.
+		// A proposal of the previous Raft leader is committed before the new leader reads anything, or never.
 		w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool { return c.Kind == group.Lead })
 		w.watch = w.record.Watch(w.clock)
 	default:
@@ -70,7 +70,7 @@ func (w *World) stepOperator(s Step) bool {
 		return false
 	}
 	next, err := w.record, error(nil)
-	switch last := !w.Whole(int(s.a)); { // the last member that has everything is the operator's to lose
+	switch last := !w.Whole(int(s.a)); { // The simulated operator never removes the last member that has all entries.
 	case s.op == minimum && s.n > 0 && int(s.n) != w.record.MinInSync:
 		next, err = w.record.Configure(int(s.n), w.record.FailoverAfter*time.Duration(4+s.a)/4, w.revision+1)
 	case s.op == takeOut && !last:
@@ -86,7 +86,7 @@ func (w *World) stepOperator(s Step) bool {
 	return true
 }
 
-// done reports whether the group has had all its epochs.
+// done reports whether the group has reached the setup's limit of epochs.
 func (w *World) done() bool { return w.elections+1 >= w.Epochs }
 
 func (w *World) inSet(id string) group.Member {
@@ -100,7 +100,7 @@ func (w *World) inSet(id string) group.Member {
 
 func (w *World) primary() int { return slices.Index(ids[:], w.record.Primary.Node) }
 
-// refused reports whether a node that can be asked no longer obeys the epoch.
+// refused reports whether a running node has fenced off the current epoch.
 func (w *World) refused() bool {
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.up && !n.vote.Obeys(w.record.Epoch) {
@@ -110,12 +110,13 @@ func (w *World) refused() bool {
 	return false
 }
 
-// stepFault ends processes and takes power away, and brings both back.
+// stepFault executes a step that injects a fault (kill, power cut, disk loss, pause) or recovers from one.
 func (w *World) stepFault(s Step) bool {
 	n := &w.nodes[s.a]
 	switch s.op {
 	case kill:
-		if !n.up || w.faults == w.Faults || w.search && w.FailoverAfter == 0 && n.lead == nil { // no difference to one that hears nothing
+		// A killed replica behaves like one that receives no messages.
+		if !n.up || w.faults == w.Faults || w.search && w.FailoverAfter == 0 && n.lead == nil {
 			return false
 		}
 		w.faults++
@@ -151,7 +152,7 @@ func (w *World) stepFault(s Step) bool {
 			return false
 		}
 		n.up, n.paused, n.given = true, false, group.Began(n.clock)
-		w.applyRecord(n) // by the view that it has stored
+		w.applyRecord(n) // The node starts from its stored copy of the record.
 		w.register(int(s.a))
 	case register:
 		if !n.up || n.paused || !w.record.Marked(n.Member) {
@@ -164,8 +165,9 @@ func (w *World) stepFault(s Step) bool {
 	return true
 }
 
-// survivesWipe reports whether the loss of a node's disk is the only one, which the group promises to survive: no other member's disk was emptied just now, and
-// one that surely has everything has fsynced what is `durable`. A new primary counts the one before it as having done so.
+// survivesWipe reports whether the group is guaranteed to survive the loss of a node's disk. No other in-sync member
+// may have just lost its disk, and a member that is known to have all entries must have fsynced the `durable` ones. (A
+// new primary assumes that its predecessor has fsynced them.)
 func (w *World) survivesWipe(gone int) bool {
 	last := 0
 	for i, e := range w.required {
@@ -188,12 +190,12 @@ func (w *World) register(i int) {
 	w.send(message{kind: askToJoin, from: i, to: w.Nodes, member: w.nodes[i].Member})
 }
 
-// kill ends the process. What it has written is in the kernel.
+// kill ends the node's process. Its unsynced writes survive in the page cache.
 func (n *node) kill() {
 	n.up, n.paused, n.lead, n.given = false, false, nil, group.Given{}
 }
 
-// power takes the machine's power. Of what isn't fsynced the disk may have written some entries.
+// power simulates a power cut, which at most kept of the unsynced entries survive.
 func (n *node) power(kept int) {
 	n.kill()
 	n.boot++

@@ -7,8 +7,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// Heal lets everything work again, but for one node that is gone for good (-1: none), and returns what is still wrong after a fair time: the others
-// must have the same log, with all that was promised, and take guaranteed writes.
+// Heal ends all faults, except that the node gone (-1 for none) stays down forever, and gives the group time to
+// recover. The remaining nodes must then have identical logs with all required entries, and accept durable writes. Heal
+// describes what is still wrong, or returns "".
 func (w *World) Heal(gone int) string {
 	w = w.clone()
 	setup := *w.Setup
@@ -35,9 +36,10 @@ func (w *World) Heal(gone int) string {
 	return ""
 }
 
-// recover is one round of what goes on all the time.
+// recover runs one round of the background work of all nodes and the metadata service. It describes what has not
+// recovered yet, or returns "".
 func (w *World) recover(gone int) string {
-	w.pass(w.record.FailoverAfter * 5 / 4) // as long as the slowest clock needs
+	w.pass(w.record.FailoverAfter * 5 / 4) // Long enough for the slowest clock.
 	for i := range w.nodes {
 		if i != gone {
 			w.nodes[i].paused = false
@@ -50,7 +52,7 @@ func (w *World) recover(gone int) string {
 	}
 	w.Do(Step{op: ask, a: uint8(w.primary())})
 	due := w.refused()
-	if w.FailoverAfter > 0 { // else the primary is always suspected
+	if w.FailoverAfter > 0 { // Without leases, Due would always suspect the primary.
 		due = w.watch.Due(w.record, due, w.clock)
 	}
 	if p := &w.nodes[w.primary()]; due || !p.leads() || p.lead.Epoch != w.record.Epoch {
@@ -59,7 +61,7 @@ func (w *World) recover(gone int) string {
 	at := w.primary()
 	p := &w.nodes[at]
 	if len(w.record.InSync) == 0 && w.wiped > 0 && (w.Setup.MinInSync == 1 || w.operations > 0) {
-		return "" // the only copy that the group waited for is gone, and an operator decides
+		return "" // The only in-sync copy is lost, so recovery needs an operator.
 	}
 	if !p.leads() || p.lead.Epoch != w.record.Epoch {
 		return "nobody leads"
@@ -90,7 +92,7 @@ func (w *World) replace() {
 	w.pass(w.record.FailoverAfter * 5 / 4)
 }
 
-// replicate has all members take the primary's log and fsync it.
+// replicate copies the primary's log to all members and fsyncs it there.
 func (w *World) replicate(at, gone int) {
 	w.Do(Step{op: ask, a: uint8(at)})
 	w.Do(Step{op: fsync, a: uint8(at)})
@@ -100,14 +102,15 @@ func (w *World) replicate(at, gone int) {
 			continue
 		}
 		all := Step{op: ship, a: uint8(at), b: uint8(i), n: unheard - 1}
-		w.Do(all) // joins
+		w.Do(all) // The first message only makes the member follow the primary.
 		w.Do(all)
 		w.Do(Step{op: fsync, a: uint8(i)})
 		w.Do(all)
 	}
 }
 
-// checkRecovered has the primary take a guaranteed write where enough nodes are there for one, and says what is wrong.
+// checkRecovered checks that the primary can commit a durable write, if enough nodes are alive for that. It describes
+// what is wrong, or returns "".
 func (w *World) checkRecovered(at, gone int) string {
 	p := &w.nodes[at]
 	live := len(w.nodes)
@@ -136,7 +139,8 @@ func (w *World) checkRecovered(at, gone int) string {
 	return ""
 }
 
-// Whole reports whether the group can go on without a node: a member of the set that surely has everything is left.
+// Whole reports whether the group can continue without the node gone: another in-sync member must be known to have all
+// entries.
 func (w *World) Whole(gone int) bool {
 	return slices.ContainsFunc(w.record.InSync, func(m group.Member) bool {
 		i := slices.Index(ids[:], m.Node)

@@ -7,36 +7,37 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// kind of a message.
+// kind is the type of a message.
 type kind uint8
 
 const (
-	stream    kind = iota + 1 // from a primary: its log, its commit index, and a question for a lease
-	ack                       // to a primary: how far a member has come, and the lease
-	askLease                  // to the metadata service
-	lease                     // from it
-	askEnd                    // from the metadata leader: promise the end of an epoch
-	promise                   // to it
-	askToJoin                 // to the metadata service: a node's disk and boot
+	stream    kind = iota + 1 // From a primary: its log, its commit index and a lease request.
+	ack                       // To a primary: the member's log position and the lease grant.
+	askLease                  // To the metadata service: a lease request.
+	lease                     // From the metadata service: a lease grant.
+	askEnd                    // From the metadata leader: a request to fence off an epoch.
+	promise                   // To the metadata leader: the reply to askEnd.
+	askToJoin                 // To the metadata service: registers a node's incarnation and boot.
 )
 
-// message is on its way. It can be delivered late, twice, or never; only a stream and its answers stay in order in the product, so more goes wrong here.
+// message is a message in flight. It can be delayed, duplicated or lost. The simulation is harsher than the real
+// system, in which a log stream and its acknowledgements stay in order.
 type message struct {
 	kind     kind
-	from, to int // nodes; the metadata service is behind the last one
+	from, to int // Node indexes; the index after the last node is the metadata service.
 	epoch    uint64
-	member   group.Member // of the sender
+	member   group.Member // The sender's identity.
 	asked    time.Duration
 
-	log             []entry // stream
+	log             []entry // Set in stream messages.
 	commit          uint64
-	most            int    // entries that the member takes
-	unheard         bool   // the answer is lost
-	written, synced uint64 // ack
+	most            int    // The most entries that the receiver appends.
+	unheard         bool   // The receiver's acknowledgement is lost.
+	written, synced uint64 // Set in ack messages.
 	promise         group.Promise
 }
 
-// link is the bit of the connection between two places.
+// link returns the bit of World.cut for the connection between a and b.
 func (w *World) link(a, b int) uint32 {
 	if a > b {
 		a, b = b, a
@@ -44,20 +45,20 @@ func (w *World) link(a, b int) uint32 {
 	return 1 << (a*(w.Nodes+1) + b)
 }
 
-// send puts a message on its way. An instant one arrives now.
+// send queues a message, or delivers it at once if Setup.instant is set.
 func (w *World) send(m message) {
 	if w.instant {
 		w.deliver(m)
 		return
 	}
-	const netMax = 24 // the oldest is lost
+	const netMax = 24 // When the queue is full, the oldest message is dropped.
 	if len(w.net) == netMax {
 		w.net = slices.Delete(w.net, 0, 1)
 	}
 	w.net = append(w.net, m)
 }
 
-// deliver has the receiver handle a message. It reports whether anybody was there.
+// deliver passes a message to its receiver. It returns false if the receiver is unreachable, down or paused.
 func (w *World) deliver(m message) bool {
 	if w.cut&w.link(m.from, m.to) != 0 {
 		return false
@@ -93,7 +94,7 @@ func (w *World) deliver(m message) bool {
 	return true
 }
 
-// serve is the metadata service.
+// serve handles a message to the metadata service.
 func (w *World) serve(m message) {
 	switch m.kind {
 	case askLease:
@@ -105,13 +106,14 @@ func (w *World) serve(m message) {
 		w.watch = w.watch.Heard(m.promise)
 	case askToJoin:
 		n := &w.nodes[m.from]
-		if m.member == n.Member { // a process that is no more asks for nothing
+		if m.member == n.Member { // Ignore requests from an earlier boot or disk of the node.
 			w.commit(w.record.Register(group.Node{Member: m.member}, w.revision+1))
 		}
 	}
 }
 
-// follow is a member that hears from a primary: it makes its log the primary's, takes entries, and answers.
+// follow handles a primary's stream message on a member, which aligns its log with the primary's, appends entries and
+// acknowledges them.
 func (w *World) follow(m message) {
 	n := &w.nodes[m.to]
 	if !n.vote.Obeys(m.epoch) || n.lead != nil && n.lead.Epoch >= m.epoch {
@@ -140,14 +142,14 @@ func (w *World) acknowledge(from, to int, asked time.Duration) message {
 	}
 }
 
-// join makes the node's log the beginning of the primary's.
+// join makes the node's log a prefix of the primary's log.
 func (n *node) join(m message) {
 	n.lead = nil
 	switch how, after := group.Joins(n.summary(), summary(m.log), uint64(n.rows)); how {
 	case group.Cut:
 		n.log = n.log[:after]
 		n.synced = min(n.synced, len(n.log))
-	case group.Sync: // complete at once: until it is, the member is as good as silent
+	case group.Sync: // A full sync is modelled as instant, because a syncing member behaves like a silent one.
 		n.log = m.log
 		n.rows, n.synced = len(n.log), len(n.log)
 	}

@@ -2,7 +2,7 @@ package grouptest
 
 import "slices"
 
-// stepNetwork is what a network does with the messages on their way.
+// stepNetwork executes a network step: it toggles a link, or delivers, duplicates or drops a message.
 func (w *World) stepNetwork(s Step) bool {
 	if s.op == link {
 		b := min(int(s.b), w.Nodes)
@@ -27,7 +27,8 @@ func (w *World) stepNetwork(s Step) bool {
 	return true
 }
 
-// find returns which message a step means: of those from a to b the n-th. So most steps mean the same when others are left out of a schedule.
+// find returns the index in w.net of the message that a step refers to: the n-th message from a to b. Counting per link
+// keeps the meaning of most steps stable when a schedule is shrunk.
 func (w *World) find(s Step) int {
 	n := int(s.n)
 	for i, m := range w.net {
@@ -42,7 +43,7 @@ func (w *World) find(s Step) int {
 	return -1
 }
 
-// stepOfMessage is the contrary of find.
+// stepOfMessage is the inverse of find.
 func (w *World) stepOfMessage(i int) (a, b uint8, n uint16) {
 	m := w.net[i]
 	for _, other := range w.net[:i] {

@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// Found is what a search has seen.
+// Found is the result of a search.
 type Found struct {
-	States, Steps int // different ones, and all that were taken
-	Depth         int // to which every schedule was taken
+	States, Steps int // The number of distinct states, and of all steps executed.
+	Depth         int // All schedules up to this length were explored.
 	Complete      bool
 	Violation     *Violation
 }
 
-// Search takes every schedule of a setup up to a depth, the shorter ones first, and each state once. It ends at a number of states. With heal it
-// checks too that the group recovers from each state.
+// Search explores all schedules of a setup up to the given depth, breadth first, and visits each state once. It stops
+// after the given number of states. With heal set, it also checks that the group recovers from each state.
 func Search(setup Setup, depth, states int, heal bool) Found {
 	s := &setup
 	s.instant, s.search = true, true
@@ -62,12 +62,13 @@ func Search(setup Setup, depth, states int, heal bool) Found {
 	return found
 }
 
-// tree has the states in the order in which they were found, each as the step that led to it: millions of worlds would need too much memory. A world is made
-// again from the one before it, and those on the way to the last one are kept, which has most of its way in common with the next.
+// tree stores the states in the order of discovery, each as its parent and the step from it, because millions of Worlds
+// would need too much memory. A World is rebuilt by replaying steps. The Worlds on the path to the last requested state
+// are cached, since the next state shares most of that path.
 type tree struct {
 	states []from
 	ids    []uint32
-	worlds []*World // of ids, from the first on
+	worlds []*World // The cached World of each state in ids, starting at the root.
 	way    []uint32
 }
 
@@ -105,8 +106,8 @@ func (t *tree) path(id uint32) []Step {
 	return steps
 }
 
-// steps are all that a search takes: lost and late messages are steps that come late or never, and a member that has heard the primary, which hasn't
-// heard the answer.
+// steps lists the steps that a search tries in each state. There are no network steps: a delayed or lost message is
+// modelled as a step that runs later or never, and a lost acknowledgement as a ship step with the unheard flag.
 func (s *Setup) steps() (all []Step) {
 	for a := range uint8(s.Nodes) {
 		for _, kind := range s.Writes {

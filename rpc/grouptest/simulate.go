@@ -7,20 +7,22 @@ import (
 	"time"
 )
 
-// Violation is a schedule that breaks a promise.
+// Violation is a schedule that violates a guarantee of the protocol.
 type Violation struct {
 	Setup *Setup
 	Steps []Step
 	Why   string
 }
 
-// weights say how often each step is drawn. Faults are rare enough for the group to get somewhere between them.
+// weights are the relative frequencies of the steps. Faults are rare enough for the group to make progress between
+// them.
 var weights = [ops]int{
 	write: 120, ship: 120, fsync: 60, decide: 100, miss: 10, learn: 200, ask: 20, commit: 150, end: 40, lost: 20, choose: 150, switchover: 50, term: 2,
 	kill: 4, power: 3, blackout: 1, wipe: 1, start: 60, register: 60, pass: 12, minimum: 1, takeOut: 1, forget: 1, deliver: 300, repeat: 10, drop: 15, link: 4, pause: 3,
 }
 
-// odds returns the weights of one schedule, and their sum. Some kinds of step are frequent in it and others rare, or all schedules would be alike.
+// odds returns randomly scaled weights for one schedule, and their sum. Without the scaling, all schedules would have a
+// similar mix of steps.
 func odds(r *rand.Rand) (w [ops]int, total int) {
 	for o, n := range weights {
 		w[o] = n * [...]int{1, 4, 4, 4, 12}[r.IntN(5)]
@@ -29,7 +31,7 @@ func odds(r *rand.Rand) (w [ops]int, total int) {
 	return w, total
 }
 
-// draw returns the setup of a seed.
+// draw returns a random setup.
 func draw(r *rand.Rand) *Setup {
 	s := &Setup{
 		Nodes: 3, FailoverAfter: 3 * time.Second, Writes: "ard", Entries: 30, Epochs: 12, Faults: 10, Operations: 3, BeginEntries: r.IntN(2) == 0,
@@ -42,7 +44,7 @@ func draw(r *rand.Rand) *Setup {
 		s.MinInSync = 1 + r.IntN(s.Nodes)
 	}
 	if r.IntN(4) == 0 {
-		s.FailoverAfter = 0 // more failovers
+		s.FailoverAfter = 0 // Without leases, failovers are more frequent.
 	}
 	for range s.Nodes {
 		s.Drift = append(s.Drift, time.Duration(r.IntN(21)-10))
@@ -50,7 +52,8 @@ func draw(r *rand.Rand) *Setup {
 	return s
 }
 
-// Simulate takes the random schedule of a seed, and then heals the group.
+// Simulate runs the random schedule of a seed and then checks that the group recovers. It returns nil if no guarantee
+// was violated.
 func Simulate(seed uint64, length int) *Violation {
 	r := rand.New(rand.NewPCG(seed, 0))
 	v := &Violation{Setup: draw(r)}
@@ -72,7 +75,7 @@ func Simulate(seed uint64, length int) *Violation {
 	return nil
 }
 
-// pick draws a step. Most are the primary's, whichever node that is.
+// pick draws a random step. Steps that only a primary can take mostly go to the current primary.
 func (w *World) pick(r *rand.Rand, odds *[ops]int, total int) Step {
 	at, o := r.IntN(total), op(0)
 	for at >= odds[o] {
@@ -117,7 +120,7 @@ func (w *World) likely(r *rand.Rand, other uint8) uint8 {
 	return other
 }
 
-// heals tries each way in which the group has to recover.
+// heals checks that the group recovers with all nodes, and without each node that it should be able to lose.
 func (w *World) heals() string {
 	if why := w.Heal(-1); why != "" {
 		return why
@@ -132,7 +135,8 @@ func (w *World) heals() string {
 	return ""
 }
 
-// run takes the steps anew, and returns those that did something until a promise broke, and which.
+// run replays steps in a new World up to the first violation. It returns the steps that had an effect, and the
+// violation.
 func (v *Violation) run(steps []Step) (took []Step, why string) {
 	w := New(v.Setup)
 	for _, s := range steps {
@@ -146,7 +150,7 @@ func (v *Violation) run(steps []Step) (took []Step, why string) {
 	return took, w.heals()
 }
 
-// shorten leaves out steps, fewer and fewer at a time, as long as a promise still breaks.
+// shorten shrinks the schedule by removing ever smaller runs of steps, as long as a guarantee is still violated.
 func (v *Violation) shorten() *Violation {
 	best, why := v.run(v.Steps)
 	if why == "" {
@@ -171,7 +175,7 @@ func (v *Violation) shorten() *Violation {
 	return &Violation{v.Setup, best, why}
 }
 
-// String lists the steps, with what they leave.
+// String lists the steps, each with the resulting state.
 func (v *Violation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, after %d steps (%d nodes, min_insync %d, failover after %v):\n", v.Why, len(v.Steps), v.Setup.Nodes, v.Setup.MinInSync, v.Setup.FailoverAfter)

@@ -8,12 +8,13 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// stateHasher makes one number of all worlds that go on alike. Members are interchangeable, so it takes the least over all ways to name them. Of revisions and
-// boots only the order counts, not the number: else no state would ever come again once the record has changed.
+// stateHasher hashes a World so that equivalent worlds have the same hash. Members are interchangeable, so it takes the
+// smallest hash over all permutations of their names. Revisions and boot numbers are hashed by rank, not by value;
+// otherwise no state would recur once the group's record has changed.
 type stateHasher struct {
 	seed      maphash.Seed
-	names     [][]byte // every order of the members
-	revisions uint64   // that occur, as bits
+	names     [][]byte // All permutations of the members.
+	revisions uint64   // Bit set of the revisions that occur in the world.
 	boots     [5]uint64
 	likes     [5]uint64
 	name      []byte
@@ -59,7 +60,8 @@ func (k *stateHasher) key(w *World) uint64 {
 	return least
 }
 
-// like is the same number for members that may be interchangeable. Only names that follow its order are tried, mostly one.
+// like returns a fingerprint that is equal for members that may be interchangeable. Only permutations that sort the
+// members by fingerprint are hashed, and usually there is just one.
 func (k *stateHasher) like(w *World, n *node) uint64 {
 	h := uint64(len(n.log)<<24 | n.synced<<16 | n.rows<<8 | bits.OnesCount64(k.boots[n.Node[0]-'A']&(1<<n.boot-1)))
 	mix := func(b uint64) { h = (h ^ b) * 0x9e3779b97f4a7c15; h ^= h >> 29 }
@@ -158,7 +160,7 @@ func (k *stateHasher) flags(all ...bool) {
 	k.put(b)
 }
 
-// order is how many of the revisions that occur are lower.
+// order writes the rank of a revision among the revisions that occur in the world.
 func (k *stateHasher) order(revision uint64) {
 	k.put(byte(bits.OnesCount64(k.revisions & (1<<revision - 1))))
 }
@@ -201,7 +203,7 @@ func (k *stateHasher) record(r *group.Record) {
 	}
 }
 
-// age writes how long ago something was, up to when it no longer counts.
+// age writes the time since an event, capped at FailoverAfter, beyond which the age makes no difference.
 func (k *stateHasher) age(w *World, now, then time.Duration) {
 	switch {
 	case w.FailoverAfter == 0:

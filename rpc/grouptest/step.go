@@ -8,38 +8,38 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// op is what a step does.
+// op is the kind of a Step. In the comments below, A, B and N are the step's fields a, b and n.
 type op uint8
 
 const (
-	write      op = iota // node A takes a write of kind N
-	ship                 // primary A sends up to N entries to B; see unheard
-	fsync                // A
-	decide               // primary A asks for what it wants
-	miss                 // primary A finds B silent
-	learn                // A gets the record
-	ask                  // A, as primary, asks for its lease
-	commit               // the N-th request is committed
-	end                  // the metadata leader asks A to promise
-	lost                 // the metadata leader finds A gone
-	choose               // the metadata leader proposes a primary
-	switchover           // the same, planned: A
-	term                 // another metadata leader
-	kill                 // A's process
-	power                // of A fails; N entries of those that aren't fsynced stay
-	blackout             // of all; N has two bits for each, as power has
-	wipe                 // A's disk, if another member has everything
-	start                // A
-	register             // A, which asks again to join
-	pass                 // N ms
-	minimum              // min_insync becomes N, and failover_after A quarters longer
+	write      op = iota // Node A accepts a write of durability N.
+	ship                 // Primary A sends up to N entries to B. See also unheard.
+	fsync                // A fsyncs its log.
+	decide               // Primary A requests its next change of the group's record.
+	miss                 // Primary A notices that B is silent.
+	learn                // A receives the group's current record.
+	ask                  // Primary A requests a lease from the metadata service.
+	commit               // The metadata service commits the N-th pending request.
+	end                  // The metadata leader asks A to fence off the current epoch.
+	lost                 // The metadata leader notices that A is down.
+	choose               // The metadata leader proposes a new primary.
+	switchover           // The metadata leader proposes A as primary in a planned switchover.
+	term                 // The metadata service elects a new Raft leader.
+	kill                 // A's process is killed.
+	power                // A loses power, and N of its unsynced entries survive.
+	blackout             // All nodes lose power. N has two bits per node: its surviving unsynced entries.
+	wipe                 // A loses its disk, provided that another member has all entries.
+	start                // A's process starts.
+	register             // A registers with the metadata service again.
+	pass                 // N milliseconds pass.
+	minimum              // An operator sets min_insync to N and increases failover_after by A quarters.
 	takeOut              // an operator takes A out of the set
 	forget               // an operator removes A from the group, which may join again
-	deliver              // the N-th message of A to B
-	repeat               // the same, which stays on its way
-	drop                 // the N-th message of A to B
-	link                 // between A and B goes down, or up again
-	pause                // A, or has it go on
+	deliver              // The N-th message from A to B is delivered.
+	repeat               // The N-th message from A to B is delivered, and a duplicate stays in flight.
+	drop                 // The N-th message from A to B is lost.
+	link                 // The link between A and B goes down, or comes up again.
+	pause                // A's process is paused or resumed.
 	ops
 )
 
@@ -52,10 +52,11 @@ var opNames = [ops]string{
 	"the link of %c and %c changes", "%c stops, or goes on",
 }
 
-// unheard is added to the entries of a ship whose answer is lost.
+// unheard is a flag in the n of a ship step. It means that the acknowledgement is lost.
 const unheard = 1 << 15
 
-// Step is one event of a schedule. One that can't happen in a world changes nothing there, so that every part of a schedule is a schedule.
+// Step is one event of a schedule. A step that is impossible in the current state has no effect, so every subsequence
+// of a schedule is a valid schedule.
 type Step struct {
 	op   op
 	a, b uint8
@@ -84,7 +85,7 @@ func (s Step) String() string {
 	return fmt.Sprintf(name, a)
 }
 
-// Do takes a step. It reports whether that has changed something.
+// Do executes a step and reports whether it had an effect.
 func (w *World) Do(s Step) bool {
 	switch s.op {
 	case write, ship, fsync, decide, miss, learn, ask:
@@ -101,7 +102,7 @@ func (w *World) Do(s Step) bool {
 	return w.stepNetwork(s)
 }
 
-// pass has time go by, on each clock as it runs.
+// pass advances all clocks by d, each with its own drift.
 func (w *World) pass(d time.Duration) {
 	w.clock += d
 	for i := range w.nodes {
@@ -109,7 +110,7 @@ func (w *World) pass(d time.Duration) {
 	}
 }
 
-// stepNode is what a running node does.
+// stepNode executes a step of a running node.
 func (w *World) stepNode(s Step, n *node) bool {
 	switch s.op {
 	case fsync:
@@ -125,7 +126,7 @@ func (w *World) stepNode(s Step, n *node) bool {
 	if n.lead == nil {
 		return false
 	}
-	if s.op == ship { // a primary that has promised to stop hands on what it has
+	if s.op == ship { // A fenced primary still sends the entries that it has.
 		return s.a != s.b && w.ship(s)
 	}
 	if !n.leads() {
@@ -150,8 +151,8 @@ func (w *World) stepNode(s Step, n *node) bool {
 	return true
 }
 
-// miss has a primary find a node silent, with each boot for which it waits. A search doesn't tell a member that is silent from one that was: there the primary
-// acts on it at once, and forgets it.
+// miss makes a primary notice that a node is silent, in every boot of that node that the primary tracks. In a search,
+// the primary reacts at once and then clears the silent flag, so that the flag doesn't multiply the states.
 func (w *World) miss(n *node, id string) bool {
 	p := *n.lead
 	for _, peer := range n.lead.Peers {
@@ -183,11 +184,12 @@ func (w *World) miss(n *node, id string) bool {
 	return changed
 }
 
-// learn gives a node the record, if the node has anything to do with the change.
+// learn delivers the group's current record to a node, if the change concerns that node.
 func (w *World) learn(i int) bool {
 	n := &w.nodes[i]
 	known := n.view.Revision == w.record.Revision && (n.lead != nil || n.view.Primary != n.Member)
-	concerned := n.lead != nil || n.view.Primary == n.Member || w.record.Primary == n.Member // others do what they are told
+	// Replicas don't act on the record; they only follow a primary.
+	concerned := n.lead != nil || n.view.Primary == n.Member || w.record.Primary == n.Member
 	if known || !concerned || w.cut&w.link(i, w.Nodes) != 0 {
 		return false
 	}
@@ -197,7 +199,7 @@ func (w *World) learn(i int) bool {
 	return true
 }
 
-// applyRecord has a node do what the record that it has stored wants.
+// applyRecord makes a node start, continue or stop leading, according to its stored copy of the group's record.
 func (w *World) applyRecord(n *node) {
 	r := *n.view
 	if n.lead != nil && n.lead.Epoch == r.Epoch {
@@ -218,7 +220,8 @@ func (w *World) applyRecord(n *node) {
 	}
 }
 
-// begin is the first time that a node leads an epoch. In the product that takes an entry.
+// begin runs when a node first leads an epoch. A real primary writes an entry at this point, and so does the simulation
+// if BeginEntries is set.
 func (w *World) begin(n *node) {
 	if last := n.view.Epochs[len(n.view.Epochs)-1]; last.Index != uint64(len(n.log)+1) {
 		w.violate("%s begins its epoch at %d, and the record has %d", n.Node, len(n.log)+1, last.Index)
@@ -234,7 +237,7 @@ func (w *World) begin(n *node) {
 	}
 }
 
-// ship sends the log, of which the member takes what comes next.
+// ship sends the primary's whole log. The receiver appends the next entries that it lacks.
 func (w *World) ship(s Step) bool {
 	n := &w.nodes[s.a]
 	w.send(message{
@@ -244,7 +247,7 @@ func (w *World) ship(s Step) bool {
 	return true
 }
 
-// commitIndex is what a primary tells replicas.
+// commitIndex returns the commit index that a primary sends to its replicas.
 func (w *World) commitIndex(n *node) uint64 {
 	written, synced := n.lead.Held()
 	first := uint64(0)
@@ -256,7 +259,7 @@ func (w *World) commitIndex(n *node) uint64 {
 	return group.Commits(written, synced, first)
 }
 
-// decide has a primary ask for what it wants.
+// decide makes a primary request its next change of the group's record, if there is one.
 func (w *World) decide(n *node) bool {
 	p, c, ok := n.lead.Settle(n.clock).Next()
 	changed := !slices.Equal(p.Asked, n.lead.Asked) || w.FailoverAfter > 0 && p.Settled != n.lead.Settled
@@ -268,7 +271,7 @@ func (w *World) decide(n *node) bool {
 	return true
 }
 
-// pendingMax is how many requests to the metadata service may be on their way. The oldest is lost.
+// pendingMax limits the requests in flight to the metadata service. Beyond it, the oldest request is dropped.
 const pendingMax = 3
 
 // request sends a change to the metadata service.

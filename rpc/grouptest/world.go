@@ -8,43 +8,44 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// durability of a write, as its namespace has it. `local` is `async` to the group.
+// durability is the durability level of a write's namespace. The protocol treats `local` like `async`.
 type durability uint8
 
 const (
 	async durability = iota + 1
 	replicated
 	durable
-	epochBegins // the first entry of an epoch, which no reader can tell from none
+	epochBegins // The first entry of an epoch. It has no effect that a client can see.
 )
 
-// entry of a log. Its index is its place. Two entries are the same if all fields are: a primary that numbered anew after its disk had lost entries
-// would give the same epoch and index with another boot.
+// entry is a log entry, whose index is its position in the log. Two entries are the same only if all fields are equal.
+// The boot field exposes a primary that reuses an epoch and index after losing entries in a power cut.
 type entry struct {
 	epoch uint64
 	boot  uint8
 	kind  durability
 }
 
-// node is a member: its disk, and its process if that runs. Slices and what pointers lead to are replaced, never written, so that worlds share them.
+// node is a simulated member: its disk, and its process if that is running. Its slices and pointed-to values are copied
+// on write, so that Worlds can share them.
 type node struct {
 	group.Member
 	boot   uint8
 	up     bool
-	paused bool          // the process is stopped, or the machine is too busy for it
-	clock  time.Duration // its own
-	drift  time.Duration // added to its clock for each 100 that go by
+	paused bool          // The process is suspended or starved of CPU.
+	clock  time.Duration // The node's local clock.
+	drift  time.Duration // Clock drift, in percent.
 
 	log    []entry
-	synced int // of log, from its beginning
-	rows   int // entries that the rows hold, seen by somebody or not
+	synced int // Number of log entries that are fsynced.
+	rows   int // Number of entries applied to the store, whether or not a client has read them.
 	vote   group.Vote
 	note   group.Note
-	view   *group.Record // the newest that it has stored
+	view   *group.Record // The newest group record that the node has stored.
 
 	given     group.Given
-	lead      *group.Primary // of the process, as is given
-	inherited int            // entries that it had from the primary before it, when it became one
+	lead      *group.Primary // Like given, this is lost when the process ends.
+	inherited int            // Number of entries that came from the previous primary when this node took over.
 }
 
 // World is a group with its metadata service, at one moment.
@@ -53,41 +54,43 @@ type World struct {
 	nodes    []node
 	record   group.Record
 	revision uint64
-	pending  []group.Change // asked for, and not committed; each may be committed any time, and again
+	pending  []group.Change // Uncommitted requests. Each may be committed at any time, even repeatedly.
 	watch    group.Watch
-	clock    time.Duration // of the metadata leader
-	net      []message     // this world's alone
-	cut      uint32        // links that are down, as bits
+	clock    time.Duration // The metadata leader's clock.
+	net      []message     // Messages in flight. The slice is not shared with other Worlds.
+	cut      uint32        // Bit set of the links that are down.
 
-	required  []requiredEntry // by index: what was acknowledged or seen, and may not be undone
-	since     uint64          // the epoch after the last power cut of the whole set; of the epochs before, only `durable` entries are promised
-	violation string          // the first promise that was
+	required []requiredEntry // The entries, by index, that were acknowledged or visible and must not be lost.
+	// The first epoch after the whole in-sync set last lost power. From earlier epochs, only `durable` entries must
+	// survive.
+	since     uint64
+	violation string // Describes the first violated guarantee.
 
-	elections, faults, cuts, wiped, operations, terms int // so far; cuts are of power
+	elections, faults, cuts, wiped, operations, terms int // Event counts so far; cuts are power cuts.
 }
 
-// Setup is what a World begins with, and the bounds of its steps.
+// Setup is the initial configuration of a World, and the limits on its steps.
 type Setup struct {
 	Nodes         int
 	MinInSync     int
-	Outside       int             // nodes that aren't in the in-sync set at first
-	FailoverAfter time.Duration   // 0: nobody relies on leases, and anybody may be suspected at any time
-	Writes        string          // their kinds: "a", "r" and "d"
-	Entries       int             // that a log may have
-	Epochs        int             // that the group may have
-	Faults        int             // kills, power cuts
-	Operations    int             // changes by an operator
-	LeasesOnly    bool            // Search: nobody asks for a change of the in-sync set, and no power is cut
-	Unheard       bool            // Search: members hear a primary that doesn't hear them
-	BeginEntries  bool            // each epoch begins with an entry, as in the product
-	Drift         []time.Duration // added to each node's clock for each 100 that go by
+	Outside       int             // Number of nodes that start outside the in-sync set.
+	FailoverAfter time.Duration   // 0 disables leases, and the primary may be suspected at any time.
+	Writes        string          // Durability levels to use: "a" (async), "r" (replicated), "d" (durable).
+	Entries       int             // Maximum length of a log.
+	Epochs        int             // Maximum number of epochs.
+	Faults        int             // Maximum number of kills, power cuts and disk losses.
+	Operations    int             // Maximum number of changes by an operator.
+	LeasesOnly    bool            // Search leaves out power cuts and requests to change the in-sync set.
+	Unheard       bool            // Search includes lost acknowledgements.
+	BeginEntries  bool            // Each epoch begins with an entry, as in the real system.
+	Drift         []time.Duration // Clock drift of each node, in percent.
 
 	instant bool // each message arrives at once or never
-	search  bool // leave out what makes no difference but more states
+	search  bool // Skip steps that add states without affecting the outcome.
 	healing bool // the metadata service knows which nodes are silent, and adds none of them
 }
 
-// ids are the names of members: strings that are made once.
+// ids are the members' names, predefined to avoid allocations.
 var ids = [...]string{"A", "B", "C", "D", "E"}
 
 // numbers are the names of incarnations and boots.
@@ -95,7 +98,7 @@ var numbers = [...]string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10"
 
 const history = "h"
 
-// New returns a group whose first node leads, with all in its in-sync set.
+// New returns a group whose first node is the primary. All nodes but the last s.Outside are in the in-sync set.
 func New(s *Setup) *World {
 	w := &World{Setup: s, revision: 1, nodes: make([]node, s.Nodes), clock: 1}
 	r := group.Record{
@@ -123,14 +126,14 @@ func New(s *Setup) *World {
 	return w
 }
 
-// clone returns a copy that can take other steps.
+// clone returns a copy that can take steps independently of w.
 func (w *World) clone() *World {
 	c := *w
 	c.nodes, c.net = slices.Clone(w.nodes), slices.Clone(w.net)
 	return &c
 }
 
-// copy makes w another copy, in the memory that it has.
+// copy overwrites w with a copy of from, reusing w's memory.
 func (w *World) copy(from *World) {
 	nodes := w.nodes
 	copy(nodes, from.nodes)
@@ -138,14 +141,14 @@ func (w *World) copy(from *World) {
 	w.nodes = nodes
 }
 
-// commit makes r the record.
+// commit makes r the group's current record.
 func (w *World) commit(r group.Record) {
 	if r.Epoch != w.record.Epoch {
 		w.watch = r.Watch(w.clock)
 	}
 	w.record = r
 	w.revision = max(w.revision, r.Revision)
-	// What is refused for its revision is refused for ever.
+	// Drop the requests whose revision is stale: they can never succeed.
 	w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool {
 		_, err := r.Apply(c, w.revision+1)
 		return errors.Is(err, group.ErrRevision)
@@ -154,7 +157,7 @@ func (w *World) commit(r group.Record) {
 
 func (n *node) summary() group.Log { return summary(n.log) }
 
-// summary says which epochs a log is of.
+// summary returns the length of a log and the index at which each of its epochs begins.
 func summary(log []entry) group.Log {
 	l := group.Log{History: history, Last: uint64(len(log)), Epochs: []group.EpochStart{{Epoch: 1, Index: 1}}}
 	for i, e := range log {
@@ -173,7 +176,7 @@ func (n *node) leads() bool {
 // append adds entries to a copy of the log.
 func (n *node) append(e ...entry) { n.log = append(slices.Clip(n.log), e...) }
 
-// wrote tells the node's own decisions how far its log goes.
+// wrote passes the log's written and synced length to the node's leader state, if it has one.
 func (n *node) wrote() {
 	if n.lead != nil {
 		p := n.lead.Wrote(uint64(len(n.log)), uint64(n.synced))

@@ -1,4 +1,4 @@
-// Package guess slows down who guesses tokens, of Redis clients as of the admin API.
+// Package guess slows down brute-force guessing of tokens, both on Redis connections and in the admin API.
 package guess
 
 import (
@@ -9,45 +9,45 @@ import (
 )
 
 const (
-	// failuresFree is how many failed authentications of one source, or for one name, cost nothing at once;
-	// one more is forgiven every failureEvery.
+	// failuresFree is the burst of failed authentications, per source or per name, that is not delayed. The allowance
+	// refills by one every failureEvery.
 	failuresFree = 20
 	failureEvery = 500 * time.Millisecond
 	// failureWaitMax is the longest that the reply to a failed authentication waits.
 	failureWaitMax = 5 * time.Second
-	// failuresWaiting bounds the connections that wait at once, failuresShare those of one source.
+	// failuresWaiting limits the connections that are being delayed at once, and failuresShare limits them per source.
 	failuresWaiting = 1000
 	failuresShare   = 16
-	// guardSlots is how many sources, and how many names, are told apart. Those of one slot share their
-	// delays, so a full table takes no more memory and forgets nobody.
+	// guardSlots is the size of the hash tables of sources and names. Colliding entries share their delay, so the
+	// tables never grow and never evict.
 	guardSlots = 16384
 )
 
-// Guard slows guessing down: it says how long the reply to a failed authentication has to wait. It is asked
-// after the token was looked at, and only if that is wrong: whatever others do, a right one is neither
-// refused nor delayed, so nobody can lock a tenant out. Every method may be called at any time.
+// Guard computes how long to delay the reply to a failed authentication. It is consulted only after a token was found
+// to be wrong. A correct token is never refused or delayed, so an attacker can't lock a tenant out. It is safe for
+// concurrent use.
 type Guard struct {
-	seed maphash.Seed // outsiders can't choose whose slot they share
+	seed maphash.Seed // Random, so that an attacker can't choose which slot to collide with.
 
 	mu             sync.Mutex
-	sources, names [guardSlots]int64 // Unix nanoseconds at which every failure so far is forgiven
+	sources, names [guardSlots]int64 // Per slot, the Unix time in nanoseconds at which the allowance is full again.
 	waiting        int
-	share          [guardSlots]uint8 // of the waiting, each source's
+	share          [guardSlots]uint8 // Number of delayed connections per source slot.
 }
 
 // NewGuard returns a guard that has seen no failure.
 func NewGuard() *Guard { return &Guard{seed: maphash.MakeSeed()} }
 
-// Failed counts a failed authentication from a peer's address, for a name, and says what becomes of the
-// reply: if wait isn't 0 it waits, and the caller calls Waited afterwards. With cut the connection then ends;
-// where too many wait already, that is at once, and without a reply.
+// Failed records a failed authentication from the address remote for a name. If wait is not 0, the caller must delay
+// the reply that long and then call Waited. If cut is true, the caller must then close the connection. When too many
+// connections are already delayed, wait is 0 and cut is true: the caller closes the connection without a reply.
 func (g *Guard) Failed(remote, name string, now time.Time) (wait time.Duration, cut bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	source := g.slot(Source(remote))
 	wait, cut = owed(&g.sources[source], now)
-	if name != "" && name != "default" { // whether there is such a namespace makes no difference
-		// Others' failures slow this one down, but don't end its connection.
+	if name != "" && name != "default" { // It doesn't matter whether the namespace exists.
+		// Failures of other sources for the same name delay this connection, but don't close it.
 		byName, _ := owed(&g.names[g.slot(name)], now)
 		wait = max(wait, byName)
 	}
@@ -62,7 +62,7 @@ func (g *Guard) Failed(remote, name string, now time.Time) (wait time.Duration, 
 	return wait, cut
 }
 
-// Waited says that a wait which Failed ordered for a failure from remote is over.
+// Waited reports the end of a delay that Failed returned for the address remote.
 func (g *Guard) Waited(remote string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -72,8 +72,8 @@ func (g *Guard) Waited(remote string) {
 
 func (g *Guard) slot(s string) uint64 { return maphash.String(g.seed, s) % guardSlots }
 
-// owed counts a failure in a slot, and returns how long it has to wait for those before it; over says that it
-// would be longer than the longest wait, which it is then; that failure is not counted.
+// owed records a failure in a slot and returns its delay. If the delay would exceed failureWaitMax, owed returns that
+// maximum with over set, and doesn't record the failure.
 func owed(forgiven *int64, now time.Time) (wait time.Duration, over bool) {
 	next := max(*forgiven, now.UnixNano()) + int64(failureEvery)
 	wait = time.Duration(next-now.UnixNano()) - failuresFree*failureEvery
@@ -84,8 +84,8 @@ func owed(forgiven *int64, now time.Time) (wait time.Duration, over bool) {
 	return max(wait, 0), false
 }
 
-// Source is whose failures those from an address are: of an IPv6 address its first 64 bits, since one host has
-// all that follow; a socket's path as it is.
+// Source returns the key under which failures from an address are counted: an IPv4 address without its port, the /64
+// prefix of an IPv6 address (a single host controls the whole prefix), or a Unix socket's path unchanged.
 func Source(remote string) string {
 	addr, err := netip.ParseAddrPort(remote)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package ident holds the rule of ids: of nodes, which operators choose, and of what nodes make themselves.
-// The configuration checks it before anything is written, and the state machine before anything is kept.
+// Package ident validates IDs: the node IDs that operators choose, and the IDs that nodes generate. Both the
+// configuration and the metadata state machine check an ID before they store anything.
 package ident
 
 import (
@@ -10,8 +10,8 @@ import (
 // BytesMax bounds an id.
 const BytesMax = 64
 
-// Check returns what is wrong with an id, as the end of a sentence that begins with its field: an id takes
-// 1 to BytesMax of [A-Za-z0-9._-], and is not "." or "..", which an HTTP path can't hold.
+// Check validates an ID: it must have 1 to BytesMax characters of [A-Za-z0-9._-], and must not be "." or "..", which
+// can't be segments of an HTTP path. The error text is meant to follow the name of the field.
 func Check(id string) error {
 	if id == "" || len(id) > BytesMax {
 		return fmt.Errorf("is %d bytes long: it takes 1 to %d bytes", len(id), BytesMax)

@@ -1,5 +1,5 @@
-// Package keyevent holds the classes of events of keys, as Redis' notify-keyspace-events names them. The admin API, the state
-// machine and data nodes read them alike.
+// Package keyevent defines the classes of keyspace notifications, as in Redis' notify-keyspace-events. It is shared by
+// the admin API, the metadata state machine and the data nodes.
 package keyevent
 
 import (
@@ -7,24 +7,24 @@ import (
 	"strings"
 )
 
-// Classes are a set of classes of events, and of the ways in which they are told.
+// Classes is a bit set of event classes and of the channel types on which the events are published.
 type Classes uint16
 
-// The classes. Nothing is told without one of the first two.
+// The classes. Nothing is published unless Keyspace or Keyevent is set.
 const (
-	Keyspace Classes = 1 << iota // by __keyspace@<db>__:<key>
-	Keyevent                     // by __keyevent@<db>__:<event>
+	Keyspace Classes = 1 << iota // publish on __keyspace@<db>__:<key>
+	Keyevent                     // publish on __keyevent@<db>__:<event>
 	Generic                      // DEL, EXPIRE, RENAME and the like
 	String
 	List
 	Set
 	Hash
 	ZSet
-	Expired // a key whose time has run out was deleted
-	Evicted // never comes: nothing is evicted
+	Expired // an expired key was deleted
+	Evicted // never published, because Atoll doesn't evict keys
 	Stream
-	Module // never comes: there are no modules
-	Missed // a key was looked up, and not there
+	Module // never published, because Atoll has no modules
+	Missed // a lookup found no key
 	New    // a key was added
 
 	ways = Keyspace | Keyevent
@@ -32,7 +32,7 @@ const (
 	usual = Generic | String | List | Set | Hash | ZSet | Expired | Evicted | Stream | Module
 )
 
-// letters are the classes' in the order in which Redis 7.2 shows them.
+// letters maps letters to classes, in the order in which Redis 7.2 prints them.
 var letters = [...]struct {
 	letter  byte
 	classes Classes
@@ -57,7 +57,7 @@ letters:
 	return c, nil
 }
 
-// String returns the classes' letters, each once. Parse reads them.
+// String returns the classes' letters in the format that Parse reads.
 func (c Classes) String() string {
 	var b strings.Builder
 	for _, l := range letters {
@@ -69,7 +69,8 @@ func (c Classes) String() string {
 	return b.String()
 }
 
-// Told returns the classes of which anything is told: none, if there is no way to.
+// Told returns c if it enables any notification, which takes both a channel type and an event class. Otherwise it
+// returns 0.
 func (c Classes) Told() Classes {
 	if c&ways == 0 || c&^ways == 0 {
 		return 0
@@ -77,10 +78,10 @@ func (c Classes) Told() Classes {
 	return c
 }
 
-// Tells reports whether an event is of one of the classes.
+// Tells reports whether the named event belongs to one of the classes in c.
 func (c Classes) Tells(event string) bool { return c&classOf(event) != 0 }
 
-// classOf returns the class of an event; 0 for a name that is none.
+// classOf returns the class of an event, or 0 for an unknown event name.
 func classOf(event string) Classes {
 	switch event {
 	case "del", "expire", "persist", "rename_from", "rename_to", "move_from", "move_to", "copy_to", "restore":

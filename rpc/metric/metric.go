@@ -1,6 +1,6 @@
-// Package metric makes Prometheus collectors from tables: a metric is one row, and reads what the process keeps anyway
-// when it is scraped. Names are atoll_<part>_<what>_<unit>; a counter's ends in _total, a histogram's in
-// _duration_seconds.
+// Package metric builds Prometheus collectors from tables with one row per metric. At scrape time, each row reads state
+// that the process maintains anyway. Names have the form atoll_<component>_<quantity>_<unit>. Counter names end in
+// _total, and histogram names in _duration_seconds.
 package metric
 
 import (
@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Row is one metric of a part whose state is a T.
+// Row is one metric of a component whose state has the type T.
 type Row[T any] struct {
 	name, help string
 	value      func(T) float64
@@ -21,14 +21,14 @@ func Of[T any](name, help string, value func(T) float64) Row[T] {
 	return Row[T]{name: name, help: help, value: value}
 }
 
-// Table is the metrics of one part. It is a prometheus.Collector.
+// Table holds the metrics of one component. It implements prometheus.Collector.
 type Table[T any] struct {
 	rows []Row[T]
 	read func(emit func(state T, labels ...string))
 }
 
-// New returns the table of rows with these labels. At each scrape read calls emit with the part's state, once for each
-// combination of labels; it doesn't where there is nothing to tell.
+// New returns a table whose rows have the given label names. On each scrape, read calls emit with the component's state
+// once per combination of label values, or not at all if there is nothing to report.
 func New[T any](labels []string, read func(emit func(state T, labels ...string)), rows ...Row[T]) *Table[T] {
 	for i := range rows {
 		rows[i].desc = prometheus.NewDesc(rows[i].name, rows[i].help, labels, nil)
@@ -36,14 +36,14 @@ func New[T any](labels []string, read func(emit func(state T, labels ...string))
 	return &Table[T]{rows, read}
 }
 
-// Describe is prometheus.Collector.
+// Describe implements prometheus.Collector.
 func (t *Table[T]) Describe(c chan<- *prometheus.Desc) {
 	for i := range t.rows {
 		c <- t.rows[i].desc
 	}
 }
 
-// Collect is prometheus.Collector.
+// Collect implements prometheus.Collector.
 func (t *Table[T]) Collect(c chan<- prometheus.Metric) {
 	t.read(func(state T, labels ...string) {
 		for i := range t.rows {
@@ -63,7 +63,7 @@ func IsCounter(name string) bool { return strings.HasSuffix(name, "_total") }
 // IsHistogram says whether a metric of that name is a histogram.
 func IsHistogram(name string) bool { return strings.HasSuffix(name, "_duration_seconds") }
 
-// Bool is 1 for true.
+// Bool returns 1 for true and 0 for false.
 func Bool(v bool) float64 {
 	if v {
 		return 1

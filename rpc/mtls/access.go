@@ -16,14 +16,15 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// mayCall is the table from a method to the roles that may call it. A method that it doesn't know is nobody's; the
-// one of nobody's role is open to who has no certificate.
+// mayCall returns the roles that may call a gRPC method. open means that the method needs no certificate. ok is false
+// for an unknown method, which no role may call.
 func mayCall(method string) (roles []Role, open, ok bool) {
 	switch method {
 	case atollpb.Enrolment_Enroll_FullMethodName:
 		return nil, true, true
 	case atollpb.Metadata_Report_FullMethodName, atollpb.Metadata_Lease_FullMethodName,
-		atollpb.Metadata_ChangeGroup_FullMethodName, atollpb.Metadata_HandOver_FullMethodName: // metadata nodes pass them on
+		// Metadata nodes forward these calls.
+		atollpb.Metadata_ChangeGroup_FullMethodName, atollpb.Metadata_HandOver_FullMethodName:
 		return []Role{Data, Meta}, false, true
 	case atollpb.Enrolment_Renew_FullMethodName,
 		atollpb.Metadata_Join_FullMethodName, atollpb.Metadata_Watch_FullMethodName,
@@ -42,7 +43,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 	return nil, false, false
 }
 
-// servedBy returns the role that a service's servers have.
+// servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
 	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") {
 		return Data
@@ -50,15 +51,15 @@ func servedBy(method string) Role {
 	return Meta
 }
 
-// Access decides on the calls that a server gets.
+// Access authorizes the gRPC calls that a server receives.
 type Access struct {
-	// Enrolled says whether a data node's key is still the one that the cluster knows the node by: it is how a
-	// removed node is shut out before its certificate ends. Metadata nodes aren't asked about, since they hold the
-	// authority's key. An error is a gRPC status.
+	// Enrolled returns a gRPC status error unless a data node's key is still the key registered for that node. This
+	// locks out a removed node before its certificate expires. Metadata nodes are not checked, because they hold the
+	// CA's private key anyway.
 	Enrolled func(context.Context, Peer) error
-	// Shown hears of the callers that may call, with the authority of their certificates; nil: nobody does.
+	// Shown, if not nil, is called for each authorized caller. The Peer tells which CA signed the caller's certificate.
 	Shown func(Peer)
-	// Refused hears of calls that were turned away.
+	// Refused is called for each rejected call.
 	Refused func(ctx context.Context, p Peer, method string, err error)
 }
 
@@ -91,10 +92,10 @@ func (a Access) stream(server any, stream grpc.ServerStream, info *grpc.StreamSe
 	return handler(server, checked)
 }
 
-// recheckEvery is how often the messages of an open stream find out whether its caller is still let in.
+// recheckEvery is how often an active stream checks that its caller is still authorized.
 const recheckEvery = time.Second
 
-// checkedStream compares what the messages of a stream claim, and ends with its caller's enrolment.
+// checkedStream checks the node ID that each received message claims, and fails once the caller is no longer enrolled.
 type checkedStream struct {
 	grpc.ServerStream
 	access Access
@@ -126,7 +127,7 @@ func (s *checkedStream) SendMsg(m any) error {
 	return s.ServerStream.SendMsg(m)
 }
 
-// recheck is for each message; one at a time asks, and only every so often.
+// recheck is called for every message, and repeats the authorization check at most once per recheckEvery.
 func (s *checkedStream) recheck() error {
 	now, next := time.Now(), s.next.Load()
 	if now.UnixNano() < next || !s.next.CompareAndSwap(next, now.Add(recheckEvery).UnixNano()) {
@@ -134,13 +135,13 @@ func (s *checkedStream) recheck() error {
 	}
 	err := s.access.check(s.Context(), s.peer, s.method)
 	if err != nil {
-		s.next.Store(0) // what the other direction carries ends too
+		s.next.Store(0) // Make the stream's other direction check, and fail, too.
 		s.access.Refused(s.Context(), s.peer, s.method, err)
 	}
 	return err
 }
 
-// check looks at the caller's role, and whether it is still enrolled.
+// check verifies that the caller's role may call the method and that the caller is still enrolled.
 func (a Access) check(ctx context.Context, p Peer, method string) error {
 	roles, open, ok := mayCall(method)
 	switch {
@@ -176,8 +177,8 @@ func words(roles []Role) string {
 	return strings.Join(list, " and ")
 }
 
-// checkClaim compares the node that a message claims to be of with the certificate's. Metadata nodes pass on what
-// others have sent.
+// checkClaim verifies that the sender's node ID in a message matches the caller's certificate. Messages that a metadata
+// node forwards for other nodes are exempt.
 func checkClaim(p Peer, message any) error {
 	if f, ok := message.(interface{ GetForwarded() bool }); ok && f.GetForwarded() && p.Has(Meta) {
 		return nil
@@ -207,7 +208,7 @@ func checkClaim(p Peer, message any) error {
 	return nil
 }
 
-// PeerOf returns who has made a call; the zero Peer when it has shown no certificate.
+// PeerOf returns the caller of a gRPC call, or the zero Peer if the caller presented no certificate.
 func PeerOf(ctx context.Context) Peer {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -220,15 +221,15 @@ func PeerOf(ctx context.Context) Peer {
 	return info.peer
 }
 
-// DialOptions returns what a client of the cluster's processes needs: for rpc.Dial.
+// DialOptions returns the options that rpc.Dial needs to connect to another node of the cluster.
 func (i *Identity) DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithTransportCredentials(i.ClientCredentials()), grpc.WithPerRPCCredentials(serverRole{}), grpc.WithResolvers(&i.redialers),
 	}
 }
 
-// serverRole stops a call before it is sent to a node of the wrong role: a data node must not be taken for a
-// metadata node because it has come by its address.
+// serverRole fails a call before it is sent if the server has the wrong role. A data node that has taken over a
+// metadata node's address must not be mistaken for that node.
 type serverRole struct{}
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.

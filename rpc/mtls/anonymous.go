@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// What a connection without a certificate may do: Enroll takes a few messages of a few hundred bytes. Whatever else it
-// sends is read into memory before anybody looks at it, so it has to be little.
+// Limits on connections without a client certificate. They only need to call Enroll, which takes a few messages of a
+// few hundred bytes. Their data is read into memory before any check, so the limits are low.
 const (
-	anonymousConnsMax = 64       // at once
-	anonymousBytesMax = 64 << 10 // that one may send
+	anonymousConnsMax = 64       // open at the same time
+	anonymousBytesMax = 64 << 10 // received per connection
 	anonymousTimeout  = 30 * time.Second
 )
 
@@ -23,7 +23,8 @@ type anonymousConns struct {
 	open int
 }
 
-// admit bounds a connection without a certificate, in bytes and in time; it is an error when there are too many.
+// admit wraps a connection without a certificate to limit its bytes and its lifetime. It fails if too many such
+// connections are open.
 func (g *anonymousConns) admit(conn net.Conn) (net.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -44,7 +45,7 @@ func (g *anonymousConns) admit(conn net.Conn) (net.Conn, error) {
 // anonymousConn is a connection without a certificate.
 type anonymousConn struct {
 	net.Conn
-	left  int // bytes; of the reader alone
+	left  int // Bytes that may still be read. Only the reading goroutine uses it.
 	leave func()
 	timer *time.Timer
 }

@@ -15,28 +15,28 @@ import (
 	"time"
 )
 
-// How long certificates are good. They begin an hour back, so that clocks may be off by as much.
+// The lifetimes of certificates. They are backdated by clockSlop to tolerate that much clock skew.
 const (
 	certLife  = 90 * 24 * time.Hour
 	caLife    = 10 * 365 * 24 * time.Hour
 	clockSlop = time.Hour
 )
 
-// Authority signs the certificates of one cluster.
+// Authority is a cluster's certificate authority (CA), which signs the nodes' certificates.
 type Authority struct {
 	CA  *x509.Certificate
 	key *ecdsa.PrivateKey
 
-	endorsement *x509.Certificate   // by the authority before it; nil: there was none
-	trusted     []*x509.Certificate // other authorities, while one takes the other's place
+	endorsement *x509.Certificate   // The previous CA's endorsement of this CA; nil for the first CA.
+	trusted     []*x509.Certificate // Other CAs that are trusted during a CA rotation.
 }
 
-// Credential is what a process shows, and whom it trusts; in DER.
+// Credential holds the certificates that a node presents and the CAs that it trusts, all in DER.
 type Credential struct {
-	Cert        []byte   // the process's own
-	CA          []byte   // of the authority that has signed it
-	Endorsement []byte   // of CA, by the authority before it; empty: there was none
-	Trusted     [][]byte // other authorities that are trusted, while one takes the other's place
+	Cert        []byte   // The node's certificate.
+	CA          []byte   // The certificate of the CA that signed Cert.
+	Endorsement []byte   // The previous CA's endorsement of CA; empty for the first CA.
+	Trusted     [][]byte // Other CAs that are trusted during a CA rotation.
 }
 
 // NewAuthority makes the authority of a cluster: its certificate in DER and its key in PKCS #8.
@@ -61,7 +61,7 @@ func NewAuthority(clusterID string, now time.Time) (cert, key []byte, err error)
 	return cert, key, nil
 }
 
-// ReadAuthority reads what NewAuthority made.
+// ReadAuthority parses a certificate and key as returned by NewAuthority.
 func ReadAuthority(cert, key []byte) (*Authority, error) {
 	ca, err := x509.ParseCertificate(cert)
 	if err != nil {
@@ -78,7 +78,7 @@ func ReadAuthority(cert, key []byte) (*Authority, error) {
 	return &Authority{CA: ca, key: ec}, nil
 }
 
-// Follow says what came before the authority: who has endorsed it, and which others are trusted still; in DER.
+// Follow sets the previous CA's endorsement of this CA, and the other CAs that are still trusted, all in DER.
 func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
 	a.endorsement, a.trusted = nil, nil
 	if len(endorsement) > 0 {
@@ -98,7 +98,7 @@ func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
 	return nil
 }
 
-// Issue signs a certificate for a node's public key, and returns it with what the node needs beside it.
+// Issue signs a certificate for a node's public key, and returns it with the CA certificates that the node needs.
 func (a *Authority) Issue(public any, name Name, now time.Time) (Credential, error) {
 	cert, err := a.Sign(public, name, now)
 	if err != nil {
@@ -114,7 +114,7 @@ func (a *Authority) Issue(public any, name Name, now time.Time) (Credential, err
 	return c, nil
 }
 
-// Succeeds reports whether the authority is the one of a certificate, or has taken its place.
+// Succeeds reports whether this CA has the certificate ca, or is a successor of that CA.
 func (a *Authority) Succeeds(ca []byte) bool {
 	return bytes.Equal(a.CA.Raw, ca) || slices.Contains(formerOf(a.endorsement), sha256.Sum256(ca))
 }
@@ -150,7 +150,7 @@ func ReadRequest(der []byte) (public *ecdsa.PublicKey, sum [sha256.Size]byte, er
 	return public, sha256.Sum256(r.RawSubjectPublicKeyInfo), nil
 }
 
-// serial returns a random number for a certificate.
+// serial returns a random serial number for a certificate.
 func serial() *big.Int {
 	b := make([]byte, 16)
 	_, _ = rand.Read(b) // never fails

@@ -16,17 +16,18 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// The protocols that a connection may be for.
+// The ALPN protocol names of the cluster port.
 const (
 	protoGRPC = "h2"
 	protoRaft = "atoll-raft"
 
-	// identityWait bounds how long a handshake waits for the process's first certificate: a cluster that begins
-	// makes it within a second.
+	// identityWait limits how long a handshake waits for this process to get its first certificate. A new cluster
+	// issues it within a second.
 	identityWait = 4 * time.Second
 )
 
-// verify checks a chain against an authority, and returns who it is of. Times are those of this machine's clock.
+// verify checks a certificate chain against the CAs in pool at the local time now, and returns the peer that it
+// identifies.
 func verify(certs []*x509.Certificate, pool *x509.CertPool, now time.Time) (Peer, error) {
 	if len(certs) == 0 {
 		return Peer{}, fmt.Errorf("%w: it has shown no certificate", ErrForeign)
@@ -54,8 +55,8 @@ func (i *Identity) check(certs []*x509.Certificate) (Peer, error) {
 	return m.check(certs, i.now())
 }
 
-// serverConfig is made for each connection, so that a renewed certificate is in the next one. A client may come
-// without a certificate, to enrol; what it shows has to be good.
+// serverConfig builds the TLS configuration per connection, so that a renewed certificate is used at once. A client may
+// connect without a certificate in order to enroll, but a certificate that it presents must be valid.
 func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	ctx, cancel := context.WithTimeout(hello.Context(), identityWait)
 	defer cancel()
@@ -76,8 +77,8 @@ func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error)
 	}, nil
 }
 
-// clientConfig is made for each connection. Host names don't count: the peer has to show a certificate of the
-// cluster.
+// clientConfig builds the TLS configuration per connection. Host names are not verified; the peer must present a
+// certificate of this cluster instead.
 func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer) error) (*tls.Config, error) {
 	m, err := i.await(ctx)
 	if err != nil {
@@ -85,7 +86,7 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 	}
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{proto}, Certificates: []tls.Certificate{m.tls},
-		InsecureSkipVerify: true, // VerifyConnection does it, without host names
+		InsecureSkipVerify: true, // VerifyConnection verifies the peer, ignoring host names.
 		VerifyConnection: func(s tls.ConnectionState) error {
 			p, err := i.check(s.PeerCertificates)
 			if err == nil && ok != nil {
@@ -96,8 +97,9 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 	}, nil
 }
 
-// Accept is for rpc.SplitBy: it makes the handshake with a client, whose protocol tells the part. Raft is for
-// metadata nodes alone. refused hears of clients that were turned away because of what they are.
+// Accept returns a function for rpc.SplitBy that performs the TLS handshake and routes the connection to gRPC or Raft
+// by its ALPN protocol. Only metadata nodes may use Raft. refused is called for each failed connection, unless the
+// cause is that this process has no certificate yet.
 func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: i.serverConfig}
 	return func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
@@ -117,10 +119,11 @@ func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context
 	}
 }
 
-// Declined reports whether a handshake failed because the client has turned this process's certificate down.
+// Declined reports whether a handshake failed because the client rejected this process's certificate.
 func Declined(err error) bool {
 	alert, ok := errors.AsType[*net.OpError](err)
-	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate") // crypto/tls has no type for it
+	// crypto/tls exports no type for this alert.
+	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
 func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
@@ -158,7 +161,7 @@ func (i *Identity) DialRaft(ctx context.Context, addr string) (net.Conn, error) 
 	return i.keep(conn, peer), nil
 }
 
-// authInfo is what gRPC keeps of a connection.
+// authInfo attaches the peer's identity to a gRPC connection.
 type authInfo struct {
 	credentials.CommonAuthInfo
 	peer Peer
@@ -171,7 +174,7 @@ func infoOf(p Peer) authInfo {
 	return authInfo{credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}, p}
 }
 
-// serverCredentials take connections that Accept has made.
+// serverCredentials are gRPC credentials for connections whose TLS handshake Accept has already done.
 type serverCredentials struct {
 	i      *Identity
 	guests *anonymousConns
@@ -210,7 +213,7 @@ func (serverCredentials) Info() credentials.ProtocolInfo {
 // Clone implements credentials.TransportCredentials.
 func (c serverCredentials) Clone() credentials.TransportCredentials { return c }
 
-// OverrideServerName implements credentials.TransportCredentials; names of hosts don't count.
+// OverrideServerName implements credentials.TransportCredentials. It does nothing, because host names are not verified.
 func (serverCredentials) OverrideServerName(string) error { return nil }
 
 // clientCredentials make gRPC's connections to other processes.
@@ -250,15 +253,15 @@ func (i *Identity) ClientCredentials() credentials.TransportCredentials {
 	}}
 }
 
-// pinnedCredentials are gRPC's credentials for a process that has nothing but a join token: it shows no
-// certificate, and takes a metadata node of the authority that the token names. refused hears why it takes another
-// not: gRPC says no more than that there is no connection.
+// pinnedCredentials returns gRPC credentials for a process that has only a join token. They present no certificate, and
+// accept only a metadata node of the CA that the token pins. refused receives the reason for rejecting a server,
+// because gRPC itself only reports a failed connection.
 func (i *Identity) pinnedCredentials(in Invitation, refused func(error)) credentials.TransportCredentials {
 	who := func(certs []*x509.Certificate) (Peer, error) { return in.checkPinned(certs, i.now()) }
 	return clientCredentials{keep: i.keep, who: who, config: func(context.Context) (*tls.Config, error) {
 		return &tls.Config{
 			MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC},
-			InsecureSkipVerify: true, // VerifyConnection does it, by the pinned authority
+			InsecureSkipVerify: true, // VerifyConnection verifies the peer against the pinned CA.
 			VerifyConnection: func(s tls.ConnectionState) error {
 				_, err := who(s.PeerCertificates)
 				if err != nil {

@@ -11,13 +11,13 @@ import (
 
 var errEnded = errors.New("the peer's certificate has ended")
 
-// CutWait is how long a connection stays open, at most, once the authority of its peer's certificate isn't trusted any
-// more: long enough for calls that are under way to end, whose next ones take a connection by the renewed certificate.
+// CutWait is the longest that a connection stays open after the CA of its peer's certificate stops being trusted. It
+// lets running calls finish, while new calls use a new connection with the renewed certificate.
 const CutWait = 2 * time.Second
 
-// certConn is a connection that is closed once its peer's certificate has ended, or its authority was replaced: a
-// certificate is looked at in the handshake alone, and connections stay for months. The next one is made with the renewed
-// certificate. It notices an end when it is read, which keepalives and heartbeats see to.
+// certConn is a connection that is closed when its peer's certificate expires or that certificate's CA is replaced. TLS
+// checks certificates only in the handshake, and connections last for months. The peers then reconnect with renewed
+// certificates. Expiry is detected in Read, which keepalives and heartbeats trigger regularly.
 type certConn struct {
 	net.Conn
 	peer  Peer
@@ -48,7 +48,8 @@ type conns struct {
 	open map[*certConn]struct{}
 }
 
-// keep makes a connection one that ends with its peer's certificate.
+// keep wraps a connection in a certConn and tracks it, so that it is closed when the peer's certificate becomes
+// invalid.
 func (i *Identity) keep(conn net.Conn, p Peer) net.Conn {
 	c := &certConn{conn, p, i.now, &i.conns}
 	i.conns.mu.Lock()
@@ -60,7 +61,7 @@ func (i *Identity) keep(conn net.Conn, p Peer) net.Conn {
 	return c
 }
 
-// cut closes the connections whose peers have shown a certificate of one of the authorities.
+// cut closes the connections whose peer certificate was signed by one of the given CAs.
 func (c *conns) cut(authorities [][sha256.Size]byte) {
 	var gone []*certConn
 	c.mu.Lock()
@@ -71,6 +72,6 @@ func (c *conns) cut(authorities [][sha256.Size]byte) {
 	}
 	c.mu.Unlock()
 	for _, conn := range gone {
-		_ = conn.Close() // its owner hears of it
+		_ = conn.Close() // The connection's user gets an error from its next read or write.
 	}
 }

@@ -21,32 +21,34 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The errors of Enroll that no retry mends.
+// The errors of Enroll that are not worth retrying.
 var (
 	// ErrRefused means that the cluster has refused the join token or the node.
 	ErrRefused = errors.New("the cluster refuses this node")
 	// ErrClock means that this machine's clock and the cluster's differ by more than an hour.
 	ErrClock = errors.New("this machine's clock differs from the cluster's")
-	// ErrOtherCluster means that the join token is not of the cluster that the process belongs to.
+	// ErrOtherCluster means that the join token is for a different cluster than the one this process already belongs
+	// to.
 	ErrOtherCluster = errors.New("another cluster")
 )
 
 const (
-	enrollWait  = 5 * time.Second // of one attempt
-	enrollPause = time.Second     // between two, at most
+	enrollWait  = 5 * time.Second // timeout of one attempt
+	enrollPause = time.Second     // longest backoff between attempts
 )
 
-// Invitation is what a process knows of the cluster that it is invited to.
+// Invitation holds what a node needs in order to enroll in a cluster.
 type Invitation struct {
 	Token  JoinToken
 	Addrs  []string // cluster addresses of metadata nodes
 	NodeID string
 	Roles  []Role
-	// ClusterID is that of the cluster which the process belongs to already; empty: any.
+	// ClusterID is the cluster that the process already belongs to. If it is empty, any cluster is accepted.
 	ClusterID string
 }
 
-// checkPinned takes a metadata node of the authority that the token names, or of one that this has endorsed.
+// checkPinned verifies that the peer is a metadata node whose certificate was signed by the CA that the join token
+// pins, or by a successor that this CA has endorsed.
 func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer, error) {
 	certs = certs[:min(len(certs), shownMax)]
 	at := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sha256.Sum256(c.Raw) == in.Token.CA })
@@ -74,7 +76,8 @@ func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer
 	return p, err
 }
 
-// pins reports whether an answer's authority is that of the token, or one that it has endorsed.
+// pins reports whether the CA in a response is the CA that the join token pins, or a successor that this CA has
+// endorsed.
 func (in Invitation) pins(r *atollpb.EnrollResponse, clusterID string, now time.Time) bool {
 	if sha256.Sum256(r.GetCa()) == in.Token.CA {
 		return true
@@ -128,7 +131,7 @@ func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) 
 	}
 }
 
-// enrollOnce asks one metadata node after another.
+// enrollOnce tries each metadata node in turn.
 func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.EnrollRequest) error {
 	var errs []error
 	for _, addr := range in.Addrs {
@@ -144,7 +147,7 @@ func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.Enr
 	return errors.Join(errs...)
 }
 
-// accept installs the certificate of an answer.
+// accept validates and installs the certificate in an enrollment response.
 func (i *Identity) accept(in Invitation, response *atollpb.EnrollResponse) error {
 	cert, err := x509.ParseCertificate(response.GetCert())
 	if err != nil {
@@ -190,8 +193,8 @@ func (i *Identity) ask(ctx context.Context, addr string, in Invitation, r *atoll
 	return nil, errors.New(strings.TrimSpace(status.Convert(err).Message()))
 }
 
-// CheckClock says, for a metadata node, that the clock of a process that enrols is more than an hour off. A time of 0 is
-// one that the process hasn't told.
+// CheckClock returns an error if the clock of an enrolling node differs from now by more than an hour. Metadata nodes
+// call it. A timeMs of 0 means that the node sent no time.
 func CheckClock(timeMs int64, now time.Time) error {
 	off := time.UnixMilli(timeMs).Sub(now)
 	switch {

@@ -25,12 +25,12 @@ import (
 
 const (
 	keyFile  = "node.key"      // PKCS #8
-	certFile = "node.crt"      // of the node, then of the authority, its endorsement, and of others that are trusted
-	authFile = "authority.pem" // of a metadata node: the authority's certificate and key, then as in certFile
+	certFile = "node.crt"      // The node's certificate, its CA, the CA's endorsement, and other trusted CAs.
+	authFile = "authority.pem" // Metadata nodes only: the CA's certificate and key, its endorsement, and other trusted CAs.
 )
 
-// Identity is a process's key and certificate, kept in files of a directory. Its methods may be called from any
-// goroutine; what they change holds for the next connection, without a restart.
+// Identity is a node's private key and certificate, stored as files in a directory. It is safe for concurrent use.
+// Changes apply to new connections without a restart.
 type Identity struct {
 	dir string
 	key *ecdsa.PrivateKey
@@ -45,7 +45,7 @@ type Identity struct {
 	now     func() time.Time
 }
 
-// material is a certificate with what follows from it.
+// material is the parsed content of the certificate file.
 type material struct {
 	pem  []byte
 	tls  tls.Certificate
@@ -54,8 +54,8 @@ type material struct {
 	pool *x509.CertPool
 	peer Peer // this process
 
-	endorsement *x509.Certificate   // of ca; nil: it is the cluster's first
-	trusted     []*x509.Certificate // ca, and others while one takes the other's place
+	endorsement *x509.Certificate   // The previous CA's endorsement of ca; nil for the first CA.
+	trusted     []*x509.Certificate // ca, followed by other CAs that are trusted during a CA rotation.
 }
 
 func (m *material) credential() Credential {
@@ -72,8 +72,8 @@ func newIdentity(dir string) *Identity {
 	return i
 }
 
-// OpenIdentity reads the identity of a directory, which exists and is this user's alone. A new one gets a key; its
-// certificate comes by Install. It fails with ErrDamage when a file can't be used.
+// OpenIdentity loads the identity from a directory, which must exist and be private to this user. If there is no key
+// yet, it generates one; the certificate is added later by Install. It fails with ErrDamage if a file is unusable.
 func OpenIdentity(dir string) (*Identity, error) {
 	i := newIdentity(dir)
 	data, err := os.ReadFile(filepath.Join(dir, keyFile))
@@ -123,7 +123,7 @@ func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
 	return ec, nil
 }
 
-// Reload reads the certificate's file again, and reports whether it is another one. Without a file the identity
+// Reload reads the certificate file again and reports whether it has changed. If the file is missing, the identity
 // stays as it is.
 func (i *Identity) Reload() (changed bool, err error) {
 	i.mu.Lock()
@@ -155,7 +155,7 @@ func (i *Identity) reload() (changed bool, err error) {
 	return true, nil
 }
 
-// Install takes a new certificate with what belongs to it, and keeps them. Connections are made anew by it.
+// Install stores a new certificate with its CA certificates, and makes gRPC clients reconnect with it.
 func (i *Identity) Install(c Credential) error {
 	i.mu.Lock()
 	err := i.install(c)
@@ -190,7 +190,7 @@ func appendCerts(data []byte, certs ...[]byte) []byte {
 	return data
 }
 
-// use makes new material the process's. What is open of authorities that it doesn't trust any more is cut after a while.
+// use makes m the current certificate. Connections to peers whose CA is no longer trusted are closed after CutWait.
 func (i *Identity) use(m *material) {
 	old := i.current.Swap(m)
 	i.once.Do(func() { close(i.ready) })
@@ -218,8 +218,8 @@ func (i *Identity) await(ctx context.Context) (*material, error) {
 	}
 }
 
-// parse reads a certificate's file, whose two certificates have to fit each other and the key. Their times don't
-// count: an expired certificate is still an identity.
+// parse parses a certificate file. The node's certificate must match the private key and be signed by the CA that
+// follows it. Validity periods are not checked, because an expired certificate still identifies the node.
 func (i *Identity) parse(data []byte) (*material, error) {
 	m := &material{pem: data}
 	certs, err := parseCerts(data)
@@ -249,7 +249,7 @@ func (i *Identity) parse(data []byte) (*material, error) {
 	}
 	for at, ca := range m.trusted {
 		m.pool.AddCert(ca)
-		if at > 0 { // peers that know nothing newer find their authority among what is shown
+		if at > 0 { // Present the older CAs too, for peers that don't know the new CA yet.
 			m.tls.Certificate = append(m.tls.Certificate, ca.Raw)
 		}
 	}
@@ -271,7 +271,7 @@ func parseCerts(data []byte) (certs []*x509.Certificate, err error) {
 	}
 }
 
-// sortCerts tells an endorsement from authorities.
+// sortCerts separates the endorsement from the CA certificates.
 func sortCerts(certs []*x509.Certificate) (endorsement *x509.Certificate, authorities []*x509.Certificate) {
 	for _, c := range certs {
 		if c.IsCA {
@@ -283,7 +283,7 @@ func sortCerts(certs []*x509.Certificate) (endorsement *x509.Certificate, author
 	return endorsement, authorities
 }
 
-// Own returns what this process's certificate says of it; false as long as there is none.
+// Own returns the identity in this process's certificate, or false if there is no certificate yet.
 func (i *Identity) Own() (Peer, bool) {
 	m := i.current.Load()
 	if m == nil {
@@ -310,11 +310,11 @@ func (i *Identity) Authority() []byte {
 	return m.ca.Raw
 }
 
-// PublicKey returns the key that certificates of this process have, with the SHA-256 of its PKIX form.
+// PublicKey returns this process's public key, and the SHA-256 of its PKIX encoding.
 func (i *Identity) PublicKey() (public *ecdsa.PublicKey, sum [sha256.Size]byte) {
 	der, err := x509.MarshalPKIXPublicKey(&i.key.PublicKey)
 	if err != nil {
-		panic(err) // the key is one of P-256
+		panic(err) // A P-256 key can always be encoded.
 	}
 	return &i.key.PublicKey, sha256.Sum256(der)
 }
@@ -338,7 +338,7 @@ func (i *Identity) Due() bool {
 	return i.now().After(m.leaf.NotBefore.Add(life * 2 / 3))
 }
 
-// NotAfter returns when the certificate ends; the zero time as long as there is none.
+// NotAfter returns when the certificate expires, or the zero time if there is no certificate yet.
 func (i *Identity) NotAfter() time.Time {
 	m := i.current.Load()
 	if m == nil {
@@ -347,8 +347,9 @@ func (i *Identity) NotAfter() time.Time {
 	return m.leaf.NotAfter
 }
 
-// KeepAuthority keeps the cluster's authority, of a metadata node: its state has it only once a leader is there, and
-// metadata nodes whose certificates have ended while all were down find none without.
+// KeepAuthority stores the cluster's CA, with its key, in a metadata node's directory. The copy in the Raft state is
+// available only once there is a leader. If all metadata nodes' certificates expired while they were down, they need
+// the local copy to renew them and elect a leader.
 func (i *Identity) KeepAuthority(a *Authority) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -373,7 +374,7 @@ func (i *Identity) KeepAuthority(a *Authority) error {
 	return nil
 }
 
-// KeptAuthority returns what KeepAuthority has kept; nil if nothing.
+// KeptAuthority returns the CA that KeepAuthority has stored, or nil if there is none.
 func (i *Identity) KeptAuthority() (*Authority, error) {
 	path := filepath.Join(i.dir, authFile)
 	data, err := os.ReadFile(path)

@@ -1,8 +1,9 @@
-// Package mtls is how the processes of a cluster know each other: certificates of the cluster's own authority, the
-// tokens that let new nodes get one, TLS 1.3 with both sides authenticated, and who may call what.
+// Package mtls authenticates the nodes of a cluster to each other. It provides the cluster's own certificate authority
+// (CA), the join tokens with which new nodes get a certificate, mutual TLS 1.3, and the authorization of gRPC methods
+// by role.
 //
-// A certificate names a node, its cluster and its roles as URIs: atoll://<cluster id>/<role>/<node id>. Host
-// names count for nothing, since a node may move.
+// A certificate names a node, its cluster and its roles in URIs: atoll://<cluster id>/<role>/<node id>. Host names are
+// ignored, because a node may move.
 package mtls
 
 import (
@@ -31,7 +32,7 @@ var (
 	ErrDamage = errors.New("the node's certificate is damaged")
 )
 
-// Role is what a node may be.
+// Role is a node's role: metadata node or data node.
 type Role = atollpb.NodeRole
 
 // The roles.
@@ -40,7 +41,7 @@ const (
 	Data = atollpb.NodeRole_NODE_ROLE_DATA
 )
 
-// RoleWord returns a role's word, as in certificates and messages.
+// RoleWord returns a role's name as it appears in certificates and messages.
 func RoleWord(r Role) string {
 	switch r {
 	case Meta:
@@ -51,7 +52,7 @@ func RoleWord(r Role) string {
 	return "unknown"
 }
 
-// Name is what a certificate says of its node.
+// Name is the identity of a node, as stated in its certificate.
 type Name struct {
 	ClusterID string
 	NodeID    string
@@ -61,7 +62,7 @@ type Name struct {
 // Has reports whether the node has a role.
 func (n Name) Has(r Role) bool { return slices.Contains(n.Roles, r) }
 
-// uris returns the name as a certificate has it.
+// uris encodes the name as certificate URIs, one per role.
 func (n Name) uris() []*url.URL {
 	var list []*url.URL
 	for _, r := range n.Roles {
@@ -98,13 +99,13 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 	return n, nil
 }
 
-// Peer is who is at the other end of a connection. The zero one has shown no certificate.
+// Peer is the authenticated other end of a connection. The zero value is a peer that presented no certificate.
 type Peer struct {
 	Name
-	KeySHA256 [sha256.Size]byte // of the public key's PKIX form
+	KeySHA256 [sha256.Size]byte // SHA-256 of the public key's PKIX encoding.
 	PublicKey any
-	NotAfter  time.Time         // when its certificate ends
-	Authority [sha256.Size]byte // SHA-256 of the authority's certificate, in DER, that has signed it
+	NotAfter  time.Time         // When the peer's certificate expires.
+	Authority [sha256.Size]byte // SHA-256 of the DER certificate of the CA that signed the peer's certificate.
 }
 
 // Known reports whether the peer has shown a certificate.

@@ -8,9 +8,9 @@ import (
 	"google.golang.org/grpc/resolver"
 )
 
-// redialers make gRPC's connections anew when this process's certificate, or whom it trusts, is another: new calls take a
-// new connection, and those under way end on the old one. So nothing new is on a connection that is cut for the
-// authority that its server has shown. To gRPC it is as if a name stood for another address.
+// redialers is a gRPC resolver builder that makes clients reconnect when this process's certificate or trusted CAs
+// change. To gRPC, the change looks like a new address: new calls use a new connection, and running calls finish on the
+// old one. So no new call runs on a connection that is about to be closed because the server's CA was replaced.
 type redialers struct {
 	i *Identity
 
@@ -18,7 +18,7 @@ type redialers struct {
 	list map[*redialer]struct{}
 }
 
-// Scheme implements resolver.Builder: targets are addresses, as gRPC's own resolver of this scheme takes them.
+// Scheme implements resolver.Builder. As with gRPC's own passthrough resolver, a target is a plain address.
 func (*redialers) Scheme() string { return "passthrough" }
 
 // Build implements resolver.Builder.
@@ -34,7 +34,7 @@ func (r *redialers) Build(target resolver.Target, cc resolver.ClientConn, _ reso
 	return d, nil
 }
 
-// tell has every connection made anew.
+// tell makes every client reconnect.
 func (r *redialers) tell() {
 	r.mu.Lock()
 	var all []*redialer
@@ -47,14 +47,15 @@ func (r *redialers) tell() {
 	}
 }
 
-// redialer is one client's.
+// redialer is the resolver of one gRPC client.
 type redialer struct {
 	of   *redialers
 	addr string
 	cc   resolver.ClientConn
 }
 
-// certKey is of the attribute that tells an address from the same one before the change.
+// certKey is the key of an address attribute that holds the hash of the certificate file. A new hash makes gRPC treat
+// the address as new.
 type certKey struct{}
 
 func (d *redialer) tell() {
@@ -62,7 +63,7 @@ func (d *redialer) tell() {
 	if m := d.of.i.current.Load(); m != nil {
 		by = sha256.Sum256(m.pem)
 	}
-	// It fails when gRPC can't use the state, which is one address, or the client is closed.
+	// UpdateState fails only if the client is closed or gRPC can't use the state, which is a single address.
 	_ = d.cc.UpdateState(resolver.State{Addresses: []resolver.Address{{Addr: d.addr, Attributes: attributes.New(certKey{}, by)}}})
 }
 

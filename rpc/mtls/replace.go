@@ -15,22 +15,22 @@ import (
 	"time"
 )
 
-// ErrReplaced means that the cluster has replaced its authority while this process was away: nobody takes its
+// ErrReplaced means that the cluster replaced its CA while this process was away, so no node accepts this process's
 // certificate any more.
 var ErrReplaced = errors.New("the cluster has replaced its certificate authority and no longer takes this node's certificate: invite it again (atoll node invite --for its id), and give it the token as --join-token")
 
 // The kinds of an endorsement's URIs, atoll://<cluster id>/<kind>/<SHA-256 of an authority's certificate in hex>.
 const (
 	uriEndorsed = "authority" // the authority that is endorsed
-	uriReplaced = "replaces"  // one that was there before it
+	uriReplaced = "replaces"  // an earlier CA that it replaces
 )
 
-// formerMax bounds how many authorities an endorsement names that were there before: the newest.
+// formerMax limits how many earlier CAs an endorsement lists. The newest ones are listed.
 const formerMax = 64
 
-// Endorse returns a certificate, in DER, by which this authority says that another one takes its place, so that who
-// trusts this one may trust that one. It is a node's by its form, since this authority's own certificate allows none
-// below it that sign; no node has such a name.
+// Endorse returns an endorsement in DER: a certificate by which this CA names next as its successor, so that a node
+// that trusts this CA can trust next. It has the form of a leaf certificate, because this CA's path length constraint
+// allows no intermediate CAs. Its URIs are not a valid node name.
 func (a *Authority) Endorse(next *x509.Certificate, clusterID string, now time.Time) ([]byte, error) {
 	uri := func(kind string, sum [sha256.Size]byte) *url.URL {
 		return &url.URL{Scheme: "atoll", Host: clusterID, Path: "/" + kind + "/" + hex.EncodeToString(sum[:])}
@@ -51,7 +51,7 @@ func (a *Authority) Endorse(next *x509.Certificate, clusterID string, now time.T
 	return cert, nil
 }
 
-// sumsOf returns what a certificate's URIs of a kind name.
+// sumsOf returns the CA hashes in a certificate's URIs of the given kind.
 func sumsOf(cert *x509.Certificate, kind string) (sums [][sha256.Size]byte) {
 	if cert == nil {
 		return nil
@@ -66,13 +66,13 @@ func sumsOf(cert *x509.Certificate, kind string) (sums [][sha256.Size]byte) {
 	return sums
 }
 
-// formerOf returns the authorities that an endorsement says were there before, the newest first.
+// formerOf returns the hashes of the earlier CAs that an endorsement lists, newest first.
 func formerOf(endorsement *x509.Certificate) [][sha256.Size]byte {
 	return sumsOf(endorsement, uriReplaced)
 }
 
-// endorses reports whether an endorsement is one of an authority by another, for a cluster. Whose it is by the name, it
-// has to be by the signature, too.
+// endorses reports whether endorsement is a valid statement, signed by the CA "by", that the CA "of" is its successor
+// in the given cluster.
 func endorses(endorsement, by, of *x509.Certificate, clusterID string, now time.Time) bool {
 	if endorsement == nil || endorsement.IsCA || now.After(by.NotAfter) {
 		return false
@@ -81,8 +81,8 @@ func endorses(endorsement, by, of *x509.Certificate, clusterID string, now time.
 	return len(sums) == 1 && sums[0] == sha256.Sum256(of.Raw) && endorsement.URIs[0].Host == clusterID && endorsement.CheckSignatureFrom(by) == nil
 }
 
-// endorsedAmong returns the authority among the certificates of a peer that one of the trusted ones has endorsed, and
-// by which; nil if there is none.
+// endorsedAmong searches a peer's certificates for a CA that one of the trusted CAs has endorsed. It returns that CA
+// and the endorsing CA, or nil if there is none.
 func endorsedAmong(certs, trusted []*x509.Certificate, clusterID string, now time.Time) (next, by *x509.Certificate) {
 	for _, endorsement := range certs[min(1, len(certs)):] {
 		for _, of := range certs[1:] {
@@ -96,8 +96,8 @@ func endorsedAmong(certs, trusted []*x509.Certificate, clusterID string, now tim
 	return nil, nil
 }
 
-// shownMax bounds the certificates that are looked at: the node's, its authority's, an endorsement, and the authority
-// that is being replaced.
+// shownMax limits how many of a peer's certificates are examined: the node's, its CA's, an endorsement, and that of the
+// CA being replaced.
 const shownMax = 4
 
 // check verifies a peer of the same cluster.
@@ -113,7 +113,8 @@ func (m *material) check(certs []*x509.Certificate, now time.Time) (Peer, error)
 	return p, err
 }
 
-// checkReplaced is for a peer whose authority isn't known: it may be the next one, or one that was replaced.
+// checkReplaced verifies a peer whose CA is not trusted. That CA may be the successor of this process's CA, or a
+// predecessor that was replaced.
 func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unknown error) (Peer, error) {
 	next, by := endorsedAmong(certs, m.trusted, m.peer.ClusterID, now)
 	if next == nil {
@@ -128,7 +129,7 @@ func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unkno
 	pool.AddCert(next)
 	p, err := verify(certs, pool, now)
 	if err == nil && by.Equal(m.ca) && !shows(certs, m.ca) {
-		return Peer{}, ErrReplaced // the peer trusts nobody of this process's authority
+		return Peer{}, ErrReplaced // The peer no longer trusts this process's CA.
 	}
 	return p, err
 }
@@ -137,20 +138,20 @@ func shows(certs []*x509.Certificate, ca *x509.Certificate) bool {
 	return slices.ContainsFunc(certs[1:], ca.Equal)
 }
 
-// replaced reports whether an authority is one that the process's own has replaced, also if both are still trusted.
+// replaced reports whether the given CA is a predecessor of this process's CA, even if both are still trusted.
 func (m *material) replaced(authority [sha256.Size]byte) bool {
 	return slices.Contains(formerOf(m.endorsement), authority)
 }
 
-// Replaced reports whether an authority, by the SHA-256 of its certificate, is one that this process's own has replaced.
+// Replaced reports whether a CA, given by the SHA-256 of its certificate, is a predecessor of this process's CA.
 func (i *Identity) Replaced(authority [sha256.Size]byte) bool {
 	m := i.current.Load()
 	return m != nil && m.replaced(authority)
 }
 
-// Trust takes the trust from the authorities that aren't among those that the cluster names, in DER. It adds none:
-// what a process is told may be older than its certificate, which is why nothing happens either if its own authority isn't among
-// them. What is open of a peer that isn't trusted any more is cut within CutWait.
+// Trust stops trusting every CA that is not in authorities, the cluster's list of CA certificates in DER. The list may
+// be older than this process's certificate, so Trust never adds a CA, and does nothing if the list lacks this process's
+// own CA. Connections to peers that are no longer trusted are closed within CutWait.
 func (i *Identity) Trust(authorities [][]byte) error {
 	m := i.current.Load()
 	if m == nil || len(m.trusted) == 1 || !contains(authorities, m.ca.Raw) {

@@ -17,14 +17,14 @@ const (
 	InviteSecretBytes = 24
 )
 
-// JoinToken is what an invited process gets: which invitation to use, and which authority to trust.
+// JoinToken is the secret with which a new node enrolls. It identifies an invitation and pins the CA to trust.
 type JoinToken struct {
 	InviteID string // 16 hex digits
 	Secret   [InviteSecretBytes]byte
 	CA       [sha256.Size]byte // SHA-256 of the authority's certificate in DER
 }
 
-// InviteID returns the id of the invitation that 8 bytes stand for.
+// InviteID formats 8 bytes as an invitation ID.
 func InviteID(b [inviteIDBytes]byte) string { return hex.EncodeToString(b[:]) }
 
 // String returns the token's text: "atollj_" and 87 characters.
@@ -38,7 +38,7 @@ func (t JoinToken) String() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(append(b, t.CA[:]...))
 }
 
-// ParseJoinToken reads what String returned; an error is ErrToken, and doesn't show the text.
+// ParseJoinToken parses the output of String. Errors wrap ErrToken and never quote the token.
 func ParseJoinToken(s string) (JoinToken, error) {
 	var t JoinToken
 	text, ok := strings.CutPrefix(s, tokenPrefix)

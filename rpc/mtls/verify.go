@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// Verify checks the directory of a stopped process's identity, and changes nothing. What is wrong is handed to say with
-// its file. An error is one of the check itself.
+// Verify checks the identity directory of a stopped node without modifying it. It calls say with the file and a
+// description of each problem. An error means that the check itself could not run.
 func Verify(dir, nodeID string, say func(file, what string)) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

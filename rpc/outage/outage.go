@@ -1,4 +1,4 @@
-// Package outage keeps the log short while something goes on failing.
+// Package outage rate-limits log messages about an operation that keeps failing.
 package outage
 
 import (
@@ -10,20 +10,22 @@ const (
 	pauseMin = 5 * time.Second
 	pauseMax = 10 * time.Minute
 	kindsMax = 8
-	restful  = time.Minute // without a failure: the next one begins an outage of its own
+	restful  = time.Minute // A failure after at least this long without one starts a new outage.
 )
 
-// Teller decides which failures of one thing are worth a line. The first one of an outage is, then one after 5 s, 10 s and so on, up to one
-// in 10 minutes; and the first of each other kind, up to 8 of them. The zero value is ready. It is for one goroutine.
+// Teller decides which failures of one operation are logged: the first of an outage, then one after 5 s, 10 s and so
+// on, up to an interval of 10 minutes. The first failure of each new kind is logged too, for up to 8 kinds. The zero
+// value is ready to use. It is not safe for concurrent use.
 type Teller struct {
-	last   time.Time // failure
+	last   time.Time // time of the last failure
 	told   time.Time
 	pause  time.Duration
 	untold int
 	kinds  []string
 }
 
-// Failed takes a failure of a kind, such as an error's text. If it is to be told, times is how many there were since the last one that was.
+// Failed records a failure of the given kind, such as an error's text, and reports whether to log it. If so, times is
+// the number of failures since the last logged one, including this failure.
 func (t *Teller) Failed(now time.Time, kind string) (tell bool, times int) {
 	if now.Sub(t.last) > max(restful, 2*t.pause) {
 		*t = Teller{}

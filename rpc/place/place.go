@@ -1,4 +1,5 @@
-// Package place reads the names of places where backups go. Both planes do: the admin API refuses a wrong one, and data nodes open it.
+// Package place parses backup destinations. The admin API uses it to validate a destination, and data nodes to open
+// one.
 package place
 
 import (
@@ -8,21 +9,21 @@ import (
 	"strings"
 )
 
-// ErrInvalid is returned for what names no place.
+// ErrInvalid is returned for a string that is not a valid backup destination.
 var ErrInvalid = errors.New("not a place for backups")
 
-// Place is a directory or a bucket.
+// Place is a backup destination: a directory or an S3 bucket.
 type Place struct {
-	Dir    string // absolute; empty: it is a bucket
-	Host   string // of the S3-compatible server, with its port if that is given
+	Dir    string // An absolute path, or empty for a bucket.
+	Host   string // The S3-compatible server, with an optional port.
 	TLS    bool
 	Region string // empty: the server's default
 	Bucket string
-	Prefix string // of objects' names: empty, or with a slash at the end
+	Prefix string // The prefix of object names. It is empty or ends with a slash.
 }
 
-// Parse reads an absolute path, s3://HOST[:PORT]/BUCKET[/PREFIX], or the same with s3+http for a server without TLS. The query may have region=NAME.
-// An error is ErrInvalid, and never has a part of the text that may be a secret.
+// Parse reads an absolute path, s3://HOST[:PORT]/BUCKET[/PREFIX], or the same with s3+http for a server without TLS.
+// The query may have region=NAME. Errors wrap ErrInvalid, and never quote a part of the text that may be secret.
 func Parse(text string) (p Place, err error) {
 	if strings.HasPrefix(text, "/") {
 		return Place{Dir: text}, nil

@@ -1,5 +1,5 @@
-// Package porttest gives tests TCP ports that nobody takes from them, neither while the process that is to listen
-// starts nor while it is down.
+// Package porttest reserves TCP ports for tests. A port stays reserved while the server that will listen on it is
+// starting or is down.
 package porttest
 
 import (
@@ -12,12 +12,12 @@ import (
 	"testing"
 )
 
-// Below the ports that kernels give to connections, and to those who ask for any: from 32768 on Linux, from 49152
-// elsewhere. A port of theirs can be gone at any moment when nobody listens.
+// The range lies below the kernel's ephemeral ports, which start at 32768 on Linux and at 49152 elsewhere. The kernel
+// may assign an ephemeral port to another socket whenever no server listens on it.
 const portMin, portMax = 16384, 32767
 
-// Addr returns a loopback address on which nobody listens. No other call returns it before t has ended, in any process:
-// the socket of that number under UDP, which nothing here speaks, is held until then.
+// Addr returns a free loopback address. No other call, in any process, returns the same address until t has ended. The
+// reservation is a UDP socket with the same port number, which works because Atoll doesn't use UDP.
 func Addr(t testing.TB) string {
 	t.Helper()
 	for {
@@ -29,7 +29,7 @@ func Addr(t testing.TB) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !free(addr) { // it is another program's
+		if !free(addr) { // Another program uses the TCP port.
 			_ = held.Close()
 			continue
 		}
@@ -38,8 +38,8 @@ func Addr(t testing.TB) string {
 	}
 }
 
-// free tries to listen on an address. A child process that was forked meanwhile would keep the socket until its exec, so on Linux forks wait. Elsewhere
-// net.Listen may take the same lock.
+// free reports whether it can listen on an address. A child process forked during the probe would hold the socket until
+// its exec, so on Linux the probe blocks forks. On other systems it can't, because net.Listen may take the same lock.
 func free(addr string) bool {
 	if runtime.GOOS == "linux" {
 		syscall.ForkLock.RLock()

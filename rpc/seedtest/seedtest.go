@@ -1,4 +1,4 @@
-// Package seedtest gives tests the seed of their random numbers, so that one variable repeats any of them.
+// Package seedtest provides random seeds for tests, so that one environment variable can reproduce any test run.
 package seedtest
 
 import (
@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// variable is the one that the library rapid reads, too.
+// variable is the environment variable for the seed. The rapid library reads the same variable.
 const variable = "RAPID_SEED"
 
 // Seed returns the number in RAPID_SEED, or a random one if the variable isn't set. It logs the number.

@@ -1,4 +1,4 @@
-// Package tlsfiles makes a server's TLS configuration out of PEM files, and makes it anew when they change.
+// Package tlsfiles builds a server's TLS configuration from PEM files, and reloads it when they change.
 package tlsfiles
 
 import (
@@ -16,29 +16,29 @@ import (
 	"time"
 )
 
-// reloadEvery is how often the files are looked at.
+// reloadEvery is how often the files are checked for changes.
 const reloadEvery = time.Second
 
-// Files names what TLS is made of: PEM files, which may be replaced while the server runs.
+// Files names the PEM files of a TLS server. They may be replaced while the server runs.
 type Files struct {
-	Cert string // the server's certificate and those between it and its root
+	Cert string // The server's certificate, followed by any intermediate certificates.
 	Key  string
 	// ClientCA signs the certificates of clients; it is needed unless Clients is tls.NoClientCert.
 	ClientCA string
 	Clients  tls.ClientAuthType
 }
 
-// Certificates is the TLS configuration that the files give. It is read again when their content changes:
-// nobody has to be able to signal the process, which containers and mounted secrets make hard.
+// Certificates is the TLS configuration loaded from Files. It is reloaded when the files' content changes, so no signal
+// is needed, which would be hard to arrange with containers and mounted secrets.
 type Certificates struct {
 	files   Files
 	current atomic.Pointer[tls.Config]
 
 	mu    sync.Mutex
-	tried [3][]byte // what the files held when they were last looked at
+	tried [3][]byte // The files' contents at the last reload attempt.
 }
 
-// Open reads the files, which must be whole. Watch looks for changes of them.
+// Open loads the files, which must be valid. Run Watch to pick up later changes.
 func Open(files Files) (*Certificates, error) {
 	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
 		return nil, errors.New("client certificates need a CA, and a CA the demand for them")
@@ -60,7 +60,8 @@ func (c *Certificates) Reload() (changed bool, err error) {
 		}
 		b, readErr := os.ReadFile(name)
 		if readErr != nil {
-			b, err = []byte(readErr.Error()), errors.Join(err, readErr) // told once, as a bad content is
+			// Treat the error as the content, so that it is reported only once.
+			b, err = []byte(readErr.Error()), errors.Join(err, readErr)
 		}
 		held[i] = b
 	}
@@ -90,7 +91,7 @@ func (c *Certificates) parse(held [3][]byte) (*tls.Config, error) {
 		if !config.ClientCAs.AppendCertsFromPEM(held[2]) {
 			return nil, fmt.Errorf("client CA %s: it holds no certificate", c.files.ClientCA)
 		}
-		// A ticket would let a client in whose CA was replaced since.
+		// A session ticket would admit a client whose CA has since been replaced.
 		config.SessionTicketsDisabled = true
 	}
 	return config, nil
@@ -115,10 +116,10 @@ func (c *Certificates) Watch(ctx context.Context, log *slog.Logger) {
 	}
 }
 
-// Current returns the configuration of the files as they were last good. It must not be changed.
+// Current returns the last configuration that loaded successfully. The caller must not modify it.
 func (c *Certificates) Current() *tls.Config { return c.current.Load() }
 
-// Listen makes a listener of connections that speak TLS with the files as they are when each comes.
+// Listen wraps l in a TLS listener that uses the current configuration for each new connection.
 func (c *Certificates) Listen(l net.Listener) net.Listener {
 	return tls.NewListener(l, &tls.Config{
 		MinVersion:         tls.VersionTLS12,

@@ -1,5 +1,5 @@
-// Package viewframe cuts a change of the metadata view into frames: those of a stream from the metadata service, and those that
-// data nodes store and hand on.
+// Package viewframe splits a change of the metadata view (a data node's copy of the metadata) into frames of limited
+// size. The metadata service streams such frames, and data nodes store and relay them.
 package viewframe
 
 import (
@@ -11,12 +11,12 @@ import (
 // Cutter puts the records of one change into frames, and sends a frame when the next record doesn't fit. After an error of Send
 // the cutter does nothing more, and End returns that error.
 type Cutter struct {
-	Full         bool // the first frame begins a whole view
+	Full         bool // The frames hold a complete view, not an incremental change.
 	FromRevision uint64
 	Revision     uint64
 
-	BytesMax    int // of a frame's records; a larger record has a frame of its own
-	RecordBytes int // what a record takes beside its own bytes
+	BytesMax    int // Size limit of a frame's records. A larger record gets a frame of its own.
+	RecordBytes int // Encoding overhead per record, in bytes.
 	Send        func(*atollpb.ViewFrame) error
 
 	frame *atollpb.ViewFrame
@@ -25,7 +25,7 @@ type Cutter struct {
 	err   error
 }
 
-// Put changes the frame that is being filled, without counting what that takes.
+// Put calls put on the current frame, without counting the added bytes against BytesMax.
 func (c *Cutter) Put(put func(*atollpb.ViewFrame)) {
 	if c.frame == nil {
 		c.frame = &atollpb.ViewFrame{Full: c.Full && !c.begun, FromRevision: c.FromRevision, Revision: c.Revision}
@@ -34,7 +34,7 @@ func (c *Cutter) Put(put func(*atollpb.ViewFrame)) {
 	put(c.frame)
 }
 
-// Add puts a record of so many bytes into this frame or the next one.
+// Add adds a record of the given size. It first sends the current frame if the record doesn't fit.
 func (c *Cutter) Add(bytes int, put func(*atollpb.ViewFrame)) {
 	if c.bytes > 0 && c.bytes+bytes > c.BytesMax {
 		c.flush()
@@ -80,7 +80,7 @@ func (c *Cutter) RemovedNode(id string) {
 	c.Add(len(id), func(f *atollpb.ViewFrame) { f.RemovedNodes = append(f.RemovedNodes, id) })
 }
 
-// End sends the last frame, which says that it is the last, also where nothing was added.
+// End sends the final frame with Last set, even if nothing was added.
 func (c *Cutter) End() error {
 	if c.err == nil {
 		c.Put(func(f *atollpb.ViewFrame) { f.Last = true })
