@@ -17,17 +17,17 @@ import (
 // conn is one connection, with a socket that never blocks.
 type conn struct {
 	fd      int
-	number  int32  // by which epoll names it
-	out     []byte // of the pipeline; from written on, not yet sent
+	number  int32  // Identifies the connection in epoll events.
+	out     []byte // The encoded pipeline; out[written:] is not sent yet.
 	written int
 	in      []byte // received and not parsed
 	waiting int    // replies that are still to come
-	batch   int    // commands of the pipeline
+	batch   int    // number of commands in the pipeline
 	sent    time.Duration
-	blocked bool // the socket took no more
+	blocked bool // the socket's send buffer is full
 }
 
-// patience is how long a server may take to accept a connection and to answer what comes before the load.
+// patience is the timeout for connecting, and for each setup command before the load starts.
 const patience = 10 * time.Second
 
 // open connects and authenticates.
@@ -57,7 +57,7 @@ func dial(ctx context.Context, l *Load) (*conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer nc.Close() // the duplicate lives on
+	defer nc.Close() // The duplicated descriptor stays open.
 	file, err := nc.(interface{ File() (*os.File, error) }).File()
 	if err != nil {
 		return nil, fmt.Errorf("take the socket: %w", err)
@@ -70,7 +70,7 @@ func dial(ctx context.Context, l *Load) (*conn, error) {
 	return &conn{fd: fd, in: make([]byte, 0, 16<<10)}, unix.SetNonblock(fd, true)
 }
 
-// call sends one command and waits for its reply, as long as the context and patience last.
+// call sends one command and waits for its reply, until the context ends or the patience timeout expires.
 func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 	defer context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })()
 	if err := nc.SetDeadline(time.Now().Add(patience)); err != nil {
@@ -97,7 +97,7 @@ func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 	}
 }
 
-// flush says whether everything is written.
+// flush writes as much pending output as the socket accepts, and reports whether all of it is written.
 func (c *conn) flush() (bool, error) {
 	for c.written < len(c.out) {
 		n, err := unix.Write(c.fd, c.out[c.written:])

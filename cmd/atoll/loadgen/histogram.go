@@ -39,7 +39,7 @@ func (h *Histogram) Add(d time.Duration, n int64) {
 // Max is the longest duration.
 func (h *Histogram) Max() time.Duration { return h.max }
 
-// Quantile returns the duration that a share q (0 to 1) of all didn't exceed.
+// Quantile returns the q-quantile of the durations, for q from 0 to 1.
 func (h *Histogram) Quantile(q float64) time.Duration {
 	left := int64(q * float64(h.total))
 	for i, n := range h.counts {

@@ -1,6 +1,6 @@
-// Package loadgen puts a bounded load of Redis commands on a server and measures what it answers. One
-// thread serves all connections by epoll, as redis-benchmark does: a generator that costs more than the
-// server would measure itself.
+// Package loadgen sends a bounded load of Redis commands to a server and measures throughput and latency. Like
+// redis-benchmark, it serves all connections from one thread with epoll, because a generator that needs more CPU than
+// the server would only measure itself.
 package loadgen
 
 import (
@@ -14,9 +14,9 @@ import (
 type Load struct {
 	Addr     string // host:port, or the path of a unix socket
 	Token    string // for AUTH; empty: none
-	Conns    int    // at once, 1 to 10,000
+	Conns    int    // concurrent connections, 1 to 10,000
 	Pipeline int    // commands that a connection sends before it waits for their replies, 1 to 1,024
-	Requests int64  // commands of the run; 0: until Duration ends it
+	Requests int64  // total number of commands; 0 runs until Duration has passed
 	Duration time.Duration
 	Workload Workload
 	Seed     uint64
@@ -28,15 +28,15 @@ const (
 	PipelineMax = 1_024
 )
 
-// Result is what a run has shown.
+// Result holds the measurements of a run.
 type Result struct {
 	Requests int64
 	Took     time.Duration
-	Latency  Histogram     // from the write of a pipeline to the last reply of it
+	Latency  Histogram     // from writing a pipeline to its last reply
 	Gap      time.Duration // the longest time in which no reply came
-	CPU      time.Duration // that the server's process used; 0 where it isn't known
+	CPU      time.Duration // CPU time of the server's process; 0 if unknown
 	Errors   int64         // error replies
-	Error    string        // the first of them
+	Error    string        // the first error reply
 }
 
 // Rate is commands per second.
@@ -45,7 +45,7 @@ func (r *Result) Rate() float64 { return float64(r.Requests) / r.Took.Seconds() 
 // ErrClosed says that the server ended a connection.
 var ErrClosed = errors.New("the server closed a connection")
 
-// Run connects, puts the load on, and closes. It ends early with the context's error.
+// Run connects, sends the load and disconnects. If the context ends first, Run returns its error.
 func (l *Load) Run(ctx context.Context) (*Result, error) {
 	switch {
 	case l.Conns < 1 || l.Conns > ConnsMax:

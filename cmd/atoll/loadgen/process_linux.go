@@ -11,13 +11,14 @@ import (
 	"time"
 )
 
-// sameHost says whether the server runs on this machine, so that its process can be looked at.
+// sameHost reports whether the server runs on this machine, so that its CPU time can be read from /proc.
 func (l *Load) sameHost() bool {
 	host, _, err := net.SplitHostPort(l.Addr)
 	return err != nil || host == "localhost" || net.ParseIP(host).IsLoopback()
 }
 
-// serverPID asks the server for its process; 0 if it doesn't say, or speaks of the first one of a container.
+// serverPID asks the server for its process ID. It returns 0 if the ID is unknown, or if it is 1, which means that the
+// server runs in a container.
 func (l *Load) serverPID(ctx context.Context) int {
 	if !l.sameHost() {
 		return 0
@@ -49,7 +50,7 @@ func processCPU(pid int) (time.Duration, bool) {
 	if err != nil || pid <= 0 {
 		return 0, false
 	}
-	// The name, in brackets, may have spaces; utime and stime are the 12th and 13th field behind it.
+	// The command name, in parentheses, may contain spaces. utime and stime are the 12th and 13th fields after it.
 	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
 	if len(fields) < 13 {
 		return 0, false

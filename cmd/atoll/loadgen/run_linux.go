@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// run is a load under way.
+// run is the state of a running load.
 type run struct {
 	load   *Load
 	conns  []*conn
@@ -22,7 +22,8 @@ type run struct {
 }
 
 func (l *Load) run(ctx context.Context) (*Result, error) {
-	// The thread is the connections' alone: no other goroutine waits for it, and it never parks in Go.
+	// Dedicate a thread to the connections. It blocks in epoll and never parks in Go's scheduler, and no other
+	// goroutine waits for it.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	r := &run{load: l, rand: random(l.Seed*0x9e3779b97f4a7c15 + 1)}
@@ -71,7 +72,7 @@ func (r *run) close() {
 	}
 }
 
-// loop sends a pipeline on each connection, and another one whenever one has been answered.
+// loop sends a pipeline on each connection, and sends the next pipeline as soon as the previous one is answered.
 func (r *run) loop(ctx context.Context) error {
 	r.began = time.Now()
 	for _, c := range r.conns {
@@ -104,7 +105,7 @@ func (r *run) loop(ctx context.Context) error {
 	return nil
 }
 
-// serve goes on with a connection that can be read, or written again.
+// serve handles a connection that has become readable or writable.
 func (r *run) serve(c *conn, events uint32) error {
 	if events&unix.EPOLLOUT != 0 {
 		return r.flush(c)
@@ -139,7 +140,7 @@ func (r *run) send(c *conn) error {
 	return r.flush(c)
 }
 
-// flush writes what is left, and asks to be told when the socket takes more.
+// flush writes pending output. If the socket's buffer is full, it makes epoll report when the socket is writable again.
 func (r *run) flush(c *conn) error {
 	done, err := c.flush()
 	if err != nil || done == !c.blocked {

@@ -7,22 +7,23 @@ import (
 	"strconv"
 )
 
-// Workload makes the commands of a load. The zero value is none; see Named.
+// Workload generates the commands of a load. The zero value is not usable; call Named.
 type Workload struct {
 	Name string
-	Keys int // keys are drawn evenly from so many
+	Keys int // Number of keys, which are chosen uniformly.
 	Size int // bytes of a value
-	// Distinct gives each value letters of its own. Otherwise all values are the same, as redis-benchmark's are, and take next to no room when compressed.
+	// Distinct makes every value a different random string. Otherwise all values are equal, as in redis-benchmark, and
+	// compress to almost nothing.
 	Distinct bool
 
 	make    func(w *Workload, b []byte, r *random) []byte
-	next    int // key of fill
+	next    int // Counts commands; it is the next key of the fill workload.
 	value   []byte
-	letters random // of distinct values
-	sha     string // of script
+	letters random // Generates the distinct values.
+	sha     string // SHA-1 of the workload's script.
 }
 
-// Keyspace bounds of the workloads that have their own.
+// Fixed sizes that some workloads use.
 const (
 	hotKeys     = 50_000
 	collections = 1_000
@@ -30,7 +31,7 @@ const (
 	msetKeys    = 10
 )
 
-// workloads are the table of what can be put on a server.
+// workloads returns the table of all workloads.
 func workloads() []Workload {
 	return []Workload{
 		{Name: "set", make: func(w *Workload, b []byte, r *random) []byte {
@@ -58,7 +59,7 @@ func workloads() []Workload {
 			return appendKey(appendScore(b, r.below(1_000_000)), "member:", r.below(members))
 		}},
 		{Name: "zadd-one", make: scoreOne},
-		// One list, as redis-benchmark has it: what is pushed first is there to be read, and then popped.
+		// As in redis-benchmark, the list workloads share one list: the pushes fill it for the later reads and pops.
 		{Name: "lpush", make: func(w *Workload, b []byte, _ *random) []byte {
 			return appendBulk(appendBulk(appendHead(b, 3, "LPUSH"), "onelist"), w.nextValue())
 		}},
@@ -87,7 +88,7 @@ func workloads() []Workload {
 			}
 			return appendKey(appendHead(b, 2, "ZPOPMIN"), "onezset:", 0)
 		}},
-		// One stream, which grows.
+		// Appends to a single stream, which is never trimmed.
 		{Name: "xadd", make: func(w *Workload, b []byte, _ *random) []byte {
 			return appendBulk(appendBulk(appendBulk(appendBulk(appendHead(b, 5, "XADD"), "onestream"), "*"), "field"), w.nextValue())
 		}},
@@ -105,7 +106,7 @@ func workloads() []Workload {
 			return appendKey(w.script(b, script20), "hash:", r.below(collections))
 		}},
 		{Name: "ping", make: func(_ *Workload, b []byte, _ *random) []byte { return appendHead(b, 1, "PING") }},
-		// Every key in order, so that what reads finds something.
+		// Sets every key in order, so that the read workloads find their keys.
 		{Name: "fill", make: func(w *Workload, b []byte, _ *random) []byte {
 			b = appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.next%w.Keys), w.nextValue())
 			w.next++
@@ -114,7 +115,8 @@ func workloads() []Workload {
 	}
 }
 
-// The scripts of the workloads: what a client library's lock or counter is like, and twenty commands with what is made of their replies.
+// The scripts of the script workloads. The first is as small as a client library's lock or counter; the second runs
+// twenty commands and computes with their replies.
 const (
 	scriptIncr = "return redis.call('INCR', KEYS[1])"
 	script20   = `local sum = 0
@@ -126,10 +128,11 @@ end
 return {sum, KEYS[1]}`
 )
 
-// scriptSent is how many calls send the text, so that all connections find it known from then on.
+// scriptSent is the number of initial calls that use EVAL. By then the server has cached the script, and all
+// connections can use EVALSHA.
 const scriptSent = 1000
 
-// script begins a call of a script with one key.
+// script appends an EVAL or EVALSHA command, up to but not including its single key.
 func (w *Workload) script(b []byte, text string) []byte {
 	if w.next++; w.next <= scriptSent {
 		return appendBulk(appendBulk(appendHead(b, 4, "EVAL"), text), "1")
@@ -140,18 +143,18 @@ func (w *Workload) script(b []byte, text string) []byte {
 	return appendBulk(appendBulk(appendHead(b, 4, "EVALSHA"), w.sha), "1")
 }
 
-// addOne adds a member to the one set.
+// addOne appends a SADD command for the single set that the set workloads share.
 func addOne(w *Workload, b []byte, r *random) []byte {
 	return appendKey(appendBulk(appendHead(b, 3, "SADD"), "oneset"), "member:", r.below(w.Keys))
 }
 
-// scoreOne sets the score of a member of the one sorted set.
+// scoreOne appends a ZADD command for the single sorted set that the workloads share.
 func scoreOne(w *Workload, b []byte, r *random) []byte {
 	b = appendKey(appendHead(b, 4, "ZADD"), "onezset:", 0)
 	return appendKey(appendScore(b, r.below(1_000_000)), "member:", r.below(w.Keys))
 }
 
-// Names returns what Named knows.
+// Names returns the workload names that Named accepts.
 func Names() []string {
 	var names []string
 	for _, w := range workloads() {
@@ -160,7 +163,7 @@ func Names() []string {
 	return names
 }
 
-// Named returns a workload over so many keys (1 to 10^12), with values of so many bytes (at most 1 MiB).
+// Named returns the workload with the given name, number of keys (1 to 10^12) and value size in bytes (at most 1 MiB).
 func Named(name string, keys, size int) (Workload, error) {
 	table := workloads()
 	i := slices.IndexFunc(table, func(w Workload) bool { return w.Name == name })
@@ -180,7 +183,7 @@ func Named(name string, keys, size int) (Workload, error) {
 	return w, nil
 }
 
-// drawValue fills the value with random letters, ten from each number.
+// drawValue fills the value with random letters, taking ten letters from each random number.
 func (w *Workload) drawValue() {
 	for part := range slices.Chunk(w.value, 10) {
 		bits := w.letters.below(1 << 50)
