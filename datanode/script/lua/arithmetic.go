@@ -19,8 +19,8 @@ func compute(op operation, x, y float64) float64 {
 	return power(x, y)
 }
 
-// negativeNaN gives the NaN of an operation on x and y the sign that it has on x86: that of the NaN among them, and where the
-// operation isn't defined for them a negative one, which C prints as "-nan".
+// negativeNaN gives a NaN result the sign that it has on x86. If x or y is a NaN, the result has that operand's sign.
+// If the operation is undefined for them, the result is a negative NaN, which C prints as "-nan".
 func negativeNaN(result, x, y float64) float64 {
 	if result == result {
 		return result
@@ -38,7 +38,7 @@ func modulo(x, y float64) float64 { return x - float64(math.Floor(x/y)*y) }
 // quickModulo is the fast path of modulo, small enough to be inlined.
 func quickModulo(x, y float64) (r float64, ok bool) {
 	q := x / y
-	whole := int64(q) // the smallest one for what has none
+	whole := int64(q) // math.MinInt64 if q is NaN or out of range
 	floor := float64(whole)
 	if floor > q {
 		floor--

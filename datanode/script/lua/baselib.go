@@ -71,7 +71,7 @@ func baseCollect(c *Call) error {
 	case "count":
 		return c.Return(Number(float64(c.Live()) / 1024))
 	case "step":
-		return c.Return(False) // no cycle has ended
+		return c.Return(False) // no collection cycle has finished
 	case "collect", "stop", "restart":
 		return c.Return(number(0))
 	case "setpause", "setstepmul":
@@ -333,7 +333,7 @@ var kindTexts = [...]Value{
 
 func baseType(c *Call) error { return c.Return(kindTexts[c.Any(1).Kind()]) }
 
-const resultsMax = 8000 // of a function in Go, as in C Lua
+const resultsMax = 8000 // Most results of a Go function, as in C Lua.
 
 func baseUnpack(c *Call) error {
 	t := c.Table(1)
@@ -415,7 +415,7 @@ func baseXpcall(c *Call) error {
 	if err == nil {
 		return c.Return(append([]Value{True}, results...)...)
 	}
-	// The handler runs where the error was raised, and once more for each error of its own.
+	// The handler runs before the stack is unwound. If the handler itself fails, it is called again with the new error.
 	handler := c.Arg(2)
 	for tries := c.natives; tries < nativeCallsMax; tries++ {
 		v, ok := c.caught(err)

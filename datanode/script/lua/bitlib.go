@@ -47,8 +47,8 @@ func (s *State) openEntries(name string, entries []entry) error {
 	return s.Globals.Set(Constant(name), t.Value())
 }
 
-// bits returns the lowest 32 bits of an argument, which is rounded to the nearest whole number first. Beyond 2^51 the result is
-// what BitOp's way of rounding leaves: it adds a number so large that the sum has no room for a fraction.
+// bits rounds an argument to the nearest integer and returns its lowest 32 bits. It rounds as BitOp does, by adding a
+// constant so large that the sum has no fractional bits, so that results also match BitOp's beyond 2^51.
 func (c *Call) bits(i int) uint32 {
 	const rounder = 1<<52 + 1<<51
 	return uint32(^Number(c.Number(i) + rounder).bits)

@@ -2,9 +2,9 @@ package lua
 
 import "unicode/utf8"
 
-// Buffer makes one string out of many pieces. It counts its bytes before it takes them, and refuses them past the state's cap:
-// the error is there in Err, and String returns it. The zero Buffer isn't valid; Free must be called at the end, also after an
-// error: b := c.Buffer(); defer b.Free().
+// Buffer builds a string from pieces, and charges its memory to the state before allocating. Beyond the memory limit it
+// ignores further data, and Err and String return the error. The zero Buffer isn't valid. Free must always be called,
+// even after an error: b := c.Buffer(); defer b.Free().
 type Buffer struct {
 	state *State
 	bytes []byte
@@ -12,7 +12,7 @@ type Buffer struct {
 	err   error
 }
 
-const scratchMax = 64 << 10 // bytes that a state keeps for its next Buffer
+const scratchMax = 64 << 10 // Largest buffer, in bytes, that a state keeps for reuse.
 
 // Buffer returns an empty buffer.
 func (s *State) Buffer() Buffer {

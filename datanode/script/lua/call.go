@@ -4,17 +4,17 @@ import (
 	"math"
 )
 
-// Call is one call of a Go function: its arguments, and how it gives results, raises errors and calls back. It is valid until the
-// function returns.
+// Call is one call of a Go function from Lua. It provides the arguments, and the methods to return results, raise
+// errors and call Lua functions. It is valid until the function returns.
 //
-// The methods that read an argument of a kind (Number, Str, Table) remember the first error and return a zero value, so that a
-// function can read all its arguments and look at Err once, before it does anything. Return looks at it too.
+// The typed argument accessors (Number, Str, Table) record the first error and return a zero value. A function can
+// therefore read all its arguments and check Err once, before it has any effect. Return checks Err too.
 type Call struct {
 	*State
 	thread  *thread
 	base    int // stack index of the first argument
 	count   int // of arguments
-	results int // from the function's slot on, once Return was called
+	results int // number of results that Return stored, starting at the function's slot
 	err     error
 }
 
@@ -141,8 +141,8 @@ func (c *Call) Errorf(format string, args ...any) error {
 // Raise returns an error with any value, which pcall returns as it is.
 func (c *Call) Raise(v Value) error { return &Error{Value: v} }
 
-// Return gives the results, and is the last thing that a function does: return c.Return(v). It returns the error of an argument
-// if there was one.
+// Return sets the function's results, and must be its last action: return c.Return(v). If an argument was invalid, it
+// returns that error instead.
 func (c *Call) Return(results ...Value) error {
 	if c.err != nil {
 		return c.err
@@ -159,7 +159,7 @@ func (c *Call) Return(results ...Value) error {
 	return nil
 }
 
-// Call calls a function, or whatever has a __call. The results are valid until the next call of anything.
+// Call calls a function, or a value with a __call metamethod. The results are valid until the next call.
 func (c *Call) Call(f Value, args ...Value) ([]Value, error) {
 	return c.State.call(f, args, -1)
 }

@@ -1,7 +1,8 @@
 package lua
 
-// jumps is a list of jump instructions that still lack their target. Each has the next one's position in its place; the last one is
-// kept, so that lists are joined at once: a source with a million "or" would take hours otherwise.
+// jumps is a linked list of jump instructions whose target is not known yet. Each jump's target field holds the
+// position of the next jump. The list records its last element so that joining takes constant time; otherwise a source
+// with a million "or" operators would take hours to compile.
 type jumps struct{ first, last int }
 
 var noJumps = jumps{-1, -1}
@@ -10,19 +11,19 @@ var noJumps = jumps{-1, -1}
 type block struct {
 	outer    *block
 	breaks   jumps
-	actives  int // variables outside
+	actives  int // number of variables in scope outside the block
 	captured bool
 	loop     bool
 }
 
-// function state: what is known of a function while it is compiled.
+// builder is the state of a function while it is being compiled (FuncState in C Lua).
 type builder struct {
 	*Proto
 	lexer    *lexer
 	outer    *builder
 	block    *block
-	here     jumps // to the next instruction
-	label    int   // the last instruction known to be a target: none before it may be joined with one after it
+	here     jumps // pending jumps to the next instruction
+	label    int   // position of the last jump target; instructions must not be merged across it
 	free     int   // the first free register
 	actives  []int // variables in scope, as positions in locals
 	indexes  map[Value]int
@@ -38,7 +39,7 @@ func (b *builder) emit(op operation, a, x, c int) int {
 	return len(b.code) - 1
 }
 
-// fixLine gives the last instruction another line: that of the call's beginning, for one.
+// fixLine changes the source line of the last instruction, for example to the line on which a call begins.
 func (b *builder) fixLine(line int) { b.lines[len(b.lines)-1] = int32(line) }
 
 // emitNil sets n registers to nil. It extends the previous instruction instead if that sets adjacent registers to nil.
@@ -54,7 +55,7 @@ func (b *builder) emitNil(from, n int) {
 	b.emit(opNil, from, to, 0)
 }
 
-// emitJump emits a jump without a target. Jumps to here will go where it goes.
+// emitJump emits a jump whose target is set later. Pending jumps to this position are redirected to the same target.
 func (b *builder) emitJump() jumps {
 	here := b.here
 	b.here = noJumps

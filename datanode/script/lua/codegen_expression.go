@@ -1,13 +1,13 @@
 package lua
 
-// expression is an expression whose value may not be in a register yet. Delaying that lets an instruction write its result where
-// it is wanted, and use constants and variables where they are.
+// expression is an expression whose value may not be in a register yet (expdesc in C Lua). Delaying the load lets an
+// instruction write its result directly to the destination, and use constants and variables in place.
 type expression struct {
 	kind    kind
-	info    int     // see kind
-	key     int     // of an indexed one: an operand
-	number  float64 // of a number
-	ifTrue  jumps   // jumps out of it that leave when it is true
+	info    int     // the meaning depends on kind
+	key     int     // for isIndexed: the key's operand
+	number  float64 // for isNumeral: the value
+	ifTrue  jumps   // jumps that are taken when the expression is true
 	ifFalse jumps
 }
 
@@ -39,7 +39,7 @@ func (e *expression) hasJumps() bool { return e.ifTrue.first >= 0 || e.ifFalse.f
 func (e *expression) numeral() bool  { return e.kind == isNumeral && !e.hasJumps() }
 func (e *expression) isMulti() bool  { return e.kind == isCall || e.kind == isVararg }
 
-// setResults says how many results a call or "..." gives, or -1 for all.
+// setResults sets the number of results of a call or "..." to n, or to all of them if n is -1.
 func (b *builder) setResults(e *expression, n int) {
 	switch e.kind {
 	case isCall:
@@ -191,7 +191,7 @@ func (b *builder) toValue(e *expression) {
 	}
 }
 
-// toOperand returns an expression as an operand: a register, or from constantB on a constant.
+// toOperand converts an expression to an operand: a register number, or constantB plus the index of a constant.
 func (b *builder) toOperand(e *expression) int {
 	b.toValue(e)
 	k := -1
@@ -237,7 +237,7 @@ func (b *builder) emitStore(table, key, value int) {
 	b.emit(op, table, key, inC(value))
 }
 
-// index makes e the field of e that key names.
+// index turns e into the expression e[key].
 func (b *builder) index(e, key *expression) {
 	e.key = b.toOperand(key)
 	e.kind = isIndexed
@@ -254,7 +254,7 @@ func (b *builder) method(e, key *expression) {
 	e.kind, e.info = isFixed, at
 }
 
-// jumpIf emits a jump that is taken when e is as given.
+// jumpIf emits a jump that is taken if the truth value of e equals when.
 func (b *builder) jumpIf(e *expression, when bool) jumps {
 	if e.kind == isMovable && b.code[e.info].op() == opNot {
 		operand := b.code[e.info].b()

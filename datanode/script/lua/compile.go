@@ -6,17 +6,19 @@ import "fmt"
 const (
 	localsMax   = 200
 	capturesMax = 60
-	listFlush   = 50 // values of a constructor that wait in registers
+	listFlush   = 50 // Values of a table constructor that are stored by one instruction.
 )
 
-// Compile turns a source into a function that any number of states may run. The name is for messages: "@user_script" is shown as
-// user_script, "=name" as name, any other as [string "..."]. An error has the text that C Lua gives.
+// Compile compiles a source into a function that any number of states may run. The name appears in messages:
+// "@user_script" as user_script, "=name" as name, and any other as [string "..."]. Errors have the same text as in C
+// Lua.
 //
-// The compiler reads the source once, and writes instructions as it goes: a function's builder is all that it keeps. Its time and
-// memory grow with the source's length, whatever the source says; nesting is bounded.
+// The compiler makes a single pass and emits instructions directly, without a syntax tree. Its time and memory are
+// proportional to the source's length for any input, and the nesting depth is limited.
 func Compile(source, name string) (*Proto, error) { return compile(source, name, 0, nil) }
 
-// CompileCharged is Compile that calls charge for the bytes that it allocates, in steps of a few kilobytes. It returns an error of charge as it is.
+// CompileCharged is like Compile, but calls charge for the bytes that it allocates, in steps of a few kilobytes. If
+// charge fails, its error is returned unchanged.
 func CompileCharged(source, name string, charge func(bytes int) error) (*Proto, error) {
 	return compile(source, name, 0, func(_, bytes int) error { return charge(bytes) })
 }
@@ -25,12 +27,13 @@ func CompileCharged(source, name string, charge func(bytes int) error) (*Proto, 
 const (
 	instructionCost = 24
 	constantCost    = 96
-	variableCost    = 64 // a local or a captured one
-	textCost        = 96 // a distinct name or string, beside its text
+	variableCost    = 64 // per local variable or upvalue
+	textCost        = 96 // per distinct name or string, in addition to its bytes
 	sourceCopies    = 2  // a string is decoded into a buffer and copied, and may be as long as the source
 )
 
-// compile is Compile within a running script: depth levels of nesting are in use already, and charge counts tokens and bytes.
+// compile implements Compile, and is also used by running scripts. depth is the number of nesting levels already in
+// use. charge, if not nil, is called with the tokens read and the bytes allocated.
 func compile(source, name string, depth int, charge func(tokens, bytes int) error) (p *Proto, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -52,7 +55,7 @@ func compile(source, name string, depth int, charge func(tokens, bytes int) erro
 	return c.close(), nil
 }
 
-// compiler reads statements and expressions, and has its builder write instructions.
+// compiler parses statements and expressions, and emits instructions through its builder.
 type compiler struct {
 	*lexer
 	*builder

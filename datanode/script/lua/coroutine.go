@@ -6,9 +6,9 @@ import "errors"
 type status uint8
 
 const (
-	statusSuspended status = iota // made, or after a yield
+	statusSuspended status = iota // not started yet, or has yielded
 	statusRunning
-	statusNormal // has resumed another one
+	statusNormal // has resumed another coroutine
 	statusDead
 )
 
@@ -112,8 +112,8 @@ func coroutineWrap(c *Call) error {
 	}, co.value()))
 }
 
-// resume goes on with a coroutine, which gets the call's arguments from the given one on. It returns what the coroutine yields or
-// returns; the values are in its stack.
+// resume resumes a coroutine with the call's arguments from index from on. It returns the values that the coroutine
+// yields or returns, as a slice of the coroutine's stack.
 func (c *Call) resume(co *thread, from int) ([]Value, error) {
 	s, args := c.State, c.thread.stack[c.base+from-1:c.base+c.count]
 	if co.status != statusSuspended {

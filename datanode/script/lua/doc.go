@@ -1,9 +1,10 @@
-// Package lua runs Lua 5.1 as Redis' scripts know it, within bounds of steps and memory. It knows nothing of Redis, and imports only
-// the standard library.
+// Package lua is a Lua 5.1 interpreter that matches the Lua of Redis scripts, with limits on steps and memory. It has
+// no Redis commands itself, and imports only the standard library.
 //
 // # Running
 //
-// Compile makes a Proto of a source. It never changes, and any number of states run it at once. A State is a world of globals:
+// Compile turns a source into a Proto, which is immutable, so any number of states can run it at once. A State is an
+// interpreter with its own globals:
 //
 //	s, keys := lua.New(), lua.Constant("KEYS")
 //	if err := s.OpenLibraries(); err != nil { ... }
@@ -13,12 +14,12 @@
 //	results, err := s.Run(p, lua.Limits{Steps: 1e9, Bytes: 64 << 20})
 //	s.Reset()
 //
-// Seal makes all libraries read-only for scripts, and Reset brings a sealed state back to that moment at little cost, so states are
-// pooled. Stop ends a running script from any goroutine.
+// Seal makes all libraries read-only for scripts, and Reset cheaply returns a sealed state to that point, so states can
+// be pooled. Stop ends a running script from any goroutine.
 //
-// The embedding package adds its own functions before Seal, with NewTable, Register and SetGlobal, and what one script needs after each
-// Reset, with SetGlobal, or SetList for texts. The names of these are given to Seal. An error of Run is an *Error that the script raised,
-// with the place in it, or a *Killed.
+// The embedding package adds its own functions before Seal, with NewTable, Register and SetGlobal. After each Reset it
+// sets the per-script globals with SetGlobal, or with SetList for arrays of strings; their names are passed to Seal.
+// Run fails with an *Error that the script raised, which includes the position, or with a *Killed.
 //
 // # Functions in Go
 //
@@ -44,20 +45,23 @@
 //		return c.Return(v)
 //	}
 //
-// What such a function must hold to:
+// Such a function must follow these rules:
 //
-//   - Lua functions are called with Call and Call1. Run is for the outside.
-//   - A bad argument is remembered, and zero comes in its place. Look at Err before the first effect; Return looks at it by itself.
-//   - Every loop whose length depends on arguments calls Steps, and returns its error: it is how a script is ended. A step is what
-//     takes some nanoseconds, or 64 bytes that are copied or compared.
-//   - Bytes are counted before they are allocated. String, NewTable, Table.Set and Buffer do it. What else may grow with the
-//     arguments is announced with Hold, and given back. A table that is being filled, and that no script can reach yet, is given to Anchor.
-//   - A recursion whose depth depends on arguments calls Nest at each level.
-//   - Text that String gets is copied, so a short piece never keeps a long string alive. Text that Str and AsString return is the
-//     value's own, and valid as long as somebody holds it.
-//   - Values are compared with RawEqual. Tables are read and written raw, by Get and Set.
-//   - An error made with Errorf begins with the caller's position, as luaL_error's do; any other becomes a Lua error with its text.
-//     Errors that Call, Steps, Set and others return are returned as they are: a Killed must get through.
+//   - Call Lua functions with Call and Call1. Run is only for starting a script.
+//   - Reading an invalid argument records an error and returns a zero value. Check Err before the first side effect.
+//     Return checks it too.
+//   - Every loop whose length depends on the arguments must call Steps and return its error, because that is how a
+//     script is stopped. A step is a few nanoseconds of work, or 64 bytes copied or compared.
+//   - Charge memory before allocating it. String, NewTable, Table.Set and Buffer do so themselves. Charge any other
+//     memory that grows with the arguments with Hold, and release it afterwards. Pass a table to Anchor while it is
+//     being filled and the script can't reach it yet.
+//   - A recursion whose depth depends on the arguments must call Nest at each level.
+//   - String copies its argument, so a short substring never keeps a long string alive. Str and AsString return the
+//     value's own bytes, which stay valid as long as they are referenced.
+//   - Compare values with RawEqual. Get and Set access tables without metamethods.
+//   - An error from Errorf begins with the caller's position, as with luaL_error. Any other Go error becomes a Lua
+//     error with the same text. Return errors from Call, Steps, Set and similar methods unchanged, so that a Killed
+//     propagates.
 //
-// Each library is a file or two of this package: an Open function that registers its table. See baselib.go, tablelib.go.
+// Each library takes one or two files, with an open function that registers its table. See baselib.go and tablelib.go.
 package lua

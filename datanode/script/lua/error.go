@@ -8,10 +8,11 @@ import (
 
 var errHandling = errors.New("error in error handling")
 
-// Error is a Lua error that no pcall of the script has caught. Any value can be raised; most are texts that begin with a position.
+// Error is a Lua error that the script didn't catch. A script can raise any value, but most errors are strings that
+// begin with a source position.
 type Error struct {
 	Value  Value
-	Source string // name of the chunk in which it was raised, as given to Compile; "" where Lua code called nothing
+	Source string // The chunk that raised the error, as named in Compile; "" if no Lua code was running.
 	Line   int
 }
 
@@ -39,12 +40,13 @@ func (s *State) caught(err error) (Value, bool) {
 }
 
 const (
-	nameSize       = 60 // in run-time errors
-	syntaxNameSize = 80 // in those of the compiler
+	nameSize       = 60 // Size limit of a chunk name in run-time errors.
+	syntaxNameSize = 80 // Size limit of a chunk name in syntax errors.
 )
 
-// chunkName is the name of a chunk as error messages show it: "=name" and "@name" without their mark, any other as the beginning
-// of its text. C Lua cuts it at a size, which counts a zero byte.
+// chunkName formats a chunk's name for error messages. "=name" and "@name" lose their prefix, and any other name is
+// shown as the beginning of the source. As in C Lua, the result is truncated to size, which includes a terminating zero
+// byte.
 func chunkName(name string, size int) string {
 	if rest, ok := strings.CutPrefix(name, "="); ok {
 		return rest[:min(len(rest), size-1)]
@@ -66,8 +68,8 @@ func chunkName(name string, size int) string {
 	return `[string "` + line + `"]`
 }
 
-// where returns the position of the function that runs, or of one that called it, as the beginning of a message. A Go function has
-// none.
+// where returns the "source:line: " prefix for the function at a stack level, where 0 is the running function and 1 its
+// caller. It returns "" for a Go function.
 func (t *thread) where(level int) string {
 	f := t.frame
 	for ; level > 0 && f.prev != nil; f = f.prev {
@@ -94,7 +96,8 @@ func (t *thread) fault(format string, args ...any) error {
 	return &Error{Value: t.state.message(t.where(0), format, args...)}
 }
 
-// message formats the text of an error behind its position. Scripts choose some of the arguments, so the copies that formatting makes are counted first.
+// message formats an error message with a position prefix. A script controls the size of some arguments, so the copies
+// that formatting makes are charged to its memory first.
 func (s *State) message(position, format string, args ...any) Value {
 	const copies = 3
 	for _, arg := range args {

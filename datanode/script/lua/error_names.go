@@ -1,7 +1,7 @@
 package lua
 
-// This file finds the names of values for error messages, as C Lua does: it follows the code up to the instruction that failed, and
-// looks for the last one that wrote the register in question.
+// This file finds variable names for error messages, as C Lua does: it scans the code up to the failed instruction for
+// the last instruction that wrote the register in question.
 
 // instruction returns the current instruction.
 func (t *thread) instruction() instruction {
@@ -12,7 +12,7 @@ func (t *thread) instruction() instruction {
 	return f.closure.proto.code[f.pc-1]
 }
 
-// localName returns the name of the variable that has a register at an instruction.
+// localName returns the name of the local variable in register reg at instruction pc, or "".
 func (p *Proto) localName(reg, pc int) string {
 	for i := range p.locals {
 		l := &p.locals[i]

@@ -2,9 +2,9 @@ package lua
 
 import "math"
 
-// Go's Pow, Exp and Log may be wrong in the last digits, which scripts see when they compute scores that decay: 0.97^70 differs from C's in
-// the 15th. Here results are exact but for the last rounding, which C's nearly always are too. For that, numbers are pairs whose sum has
-// twice the digits.
+// Go's Pow, Exp and Log can be wrong in the last digits, which scripts notice, for example when they compute decaying
+// scores: 0.97^70 differs from C's result in the 15th digit. The functions in this file are exact except for the final
+// rounding, as C's nearly always are. They use double-double arithmetic.
 
 // pair is a double-double: the sum of a high part and a low part that is below the high part's precision.
 type pair struct{ high, low float64 }
@@ -27,7 +27,7 @@ func (a pair) times(b pair) pair {
 	return pair{high, lost - (high - p)}
 }
 
-// roots has 2^(i/16).
+// roots[i] is 2^(i/16).
 var roots = [16]pair{
 	{0x1p0, 0}, {0x1.0b5586cf9890fp0, 0x1.8a62e4adc610bp-54}, {0x1.172b83c7d517bp0, -0x1.19041b9d78a76p-55},
 	{0x1.2387a6e756238p0, 0x1.9b07eb6c70573p-54}, {0x1.306fe0a31b715p0, 0x1.6f46ad23182e4p-55}, {0x1.3dea64c123422p0, 0x1.ada0911f09ebcp-55},
@@ -37,7 +37,7 @@ var roots = [16]pair{
 	{0x1.ea4afa2a490dap0, -0x1.e9c23179c2893p-54},
 }
 
-// exp returns e^a as a number between 1 and 2, about, and the power of 2 that it must be multiplied with.
+// exp returns m and k such that e^a = m * 2^k, with m roughly between 1 and 2.
 func (a pair) exp() (pair, int) {
 	n := math.Round(a.high * (16 / math.Ln2))
 	a = a.plus(ln2.times(pair{-n / 16, 0}))
@@ -90,7 +90,7 @@ func decimalLogarithm(x float64) float64 {
 	if !(x > 0 && x <= math.MaxFloat64) {
 		return math.Log10(x)
 	}
-	const high, low = 0x1.34413509f6p-2, 0x1.9fef311f12b36p-42 // of log10(2)
+	const high, low = 0x1.34413509f6p-2, 0x1.9fef311f12b36p-42 // log10(2), split into two parts
 	fraction, exponent := math.Frexp(x)
 	fraction *= 2
 	if exponent--; exponent < 0 {
@@ -146,7 +146,7 @@ func isOdd(y float64) bool { return math.Abs(math.Mod(y, 2)) == 1 }
 // specialPower handles zeros, infinities and undefined results.
 func specialPower(x, y float64) float64 {
 	if x != x && y != 0 && math.Abs(y) <= math.MaxFloat64 {
-		if math.Signbit(x) && isOdd(y) { // C takes the sign off, and turns it around
+		if math.Signbit(x) && isOdd(y) { // C's pow negates a negative NaN for an odd exponent.
 			return math.Copysign(x, 1)
 		}
 		return x

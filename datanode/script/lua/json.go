@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// jsonConfig is what the functions of one cjson table are set to. A script sets it by the functions of lua-cjson 2.1.0; what it sets
-// ends with the state's next Reset.
+// jsonConfig holds the settings of one cjson table. Scripts change them with the functions of lua-cjson 2.1.0, and the
+// changes last until the state's next Reset.
 type jsonConfig struct {
 	sparseConvert int32 // 1: a table that is too sparse for an array becomes an object, instead of an error
-	sparseRatio   int32 // indexes for each element that an array may have at most; 0: any number
+	sparseRatio   int32 // Largest allowed ratio of an array's highest index to its element count; 0 is unlimited.
 	sparseSafe    int32 // up to this index no array is too sparse
 	encodeDepth   int32
 	decodeDepth   int32
-	precision     int32 // digits of a number
-	keepBuffer    int32 // without an effect here
+	precision     int32 // significant digits of encoded numbers
+	keepBuffer    int32 // accepted for compatibility, but has no effect
 	encodeInvalid int32 // 0: infinity and NaN are errors, 1: "inf" and "nan", 2: "null"
-	decodeInvalid int32 // 1: they are read, and so are hexadecimal numbers
+	decodeInvalid int32 // 1: infinity, NaN and hexadecimal numbers are accepted
 }
 
 const jsonPrecision = 14
@@ -41,7 +41,8 @@ func openJSON(s *State) error {
 	return s.Globals.Set(Constant("cjson"), t.Value())
 }
 
-// entry is a field of a library's table. The order in which fields are set shows in pairs().
+// entry is a named function of a library. Entries are kept in a list because their insertion order affects the order of
+// pairs().
 type entry struct {
 	name string
 	call Function

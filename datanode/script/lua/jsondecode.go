@@ -35,12 +35,12 @@ var jsonTokenNames = [...]string{
 type jsonDecoder struct {
 	call   *Call
 	config *jsonConfig
-	text   string // up to its first zero byte, which ends it
+	text   string // the input, truncated at its first zero byte
 	at     int
 
 	token  jsonToken
 	start  int     // of the token
-	piece  string  // the text of a string, or what is wrong
+	piece  string  // the value of a string token, or the message of an error token
 	number float64 // the value of a number
 	out    Buffer  // for strings with escapes
 }
@@ -83,8 +83,8 @@ func (d *jsonDecoder) expected(what string) error {
 	return d.call.Errorf("Expected %s but found %s at character %d", what, found, d.start+1)
 }
 
-// value returns the value that begins with the token at hand. A table is still empty, for fill to fill it once it is where the
-// script's memory is counted.
+// value returns the value that begins with the current token. A table is returned empty. The caller first makes it
+// reachable, so that its memory is counted, and then calls fill.
 func (d *jsonDecoder) value(depth, slots int) (Value, error) {
 	switch d.token {
 	case jsonString:
@@ -113,7 +113,8 @@ func (d *jsonDecoder) value(depth, slots int) (Value, error) {
 	return Nil, d.expected("value")
 }
 
-// fill reads the rest of an object or array. C Lua's stack would have so many slots in use before its table.
+// fill reads the rest of an object or array into t. slots is the number of stack slots that C Lua would be using before
+// this table, which is tracked to reproduce its nesting limit.
 func (d *jsonDecoder) fill(t *Table, depth, slots int) error {
 	if d.token == jsonArray {
 		return d.array(t, depth, slots)

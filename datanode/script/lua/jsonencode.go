@@ -12,7 +12,7 @@ type jsonEncoder struct {
 	out    Buffer
 }
 
-const stackSlots = 8000 // that a function in C may use; nested values are refused where they would take more
+const stackSlots = 8000 // Stack slots that C Lua allows a C function. Values nested too deeply to fit are rejected.
 
 // jsonEscapes maps the bytes that need escaping to their escape sequences.
 var jsonEscapes = func() (escapes [256]string) {
@@ -45,7 +45,8 @@ func (e *jsonEncoder) refuse(v Value, why string) error {
 	return e.call.Errorf("Cannot serialise %s: %s", v.Kind(), why)
 }
 
-// value writes a value. C Lua's stack would have so many slots in use.
+// value encodes v. slots is the number of stack slots that C Lua would be using, which is tracked to reproduce its
+// nesting limit.
 func (e *jsonEncoder) value(v Value, depth, slots int) error {
 	if err := e.call.Steps(2); err != nil {
 		return err
@@ -139,7 +140,8 @@ func (e *jsonEncoder) table(t *Table, depth, slots int) error {
 	return e.object(t, depth, slots)
 }
 
-// arrayLength returns the largest index of a table whose keys are all indexes, and 0 or less for one that becomes an object.
+// arrayLength returns a table's largest key if all keys are positive integers. It returns 0 or less if the table must
+// be encoded as an object.
 func (e *jsonEncoder) arrayLength(t *Table) (int, error) {
 	e.call.steps -= (len(t.array) + len(t.nodes)) >> 2
 	var largest, items int32
@@ -159,7 +161,7 @@ func (e *jsonEncoder) arrayLength(t *Table) (int, error) {
 			return 0, nil
 		}
 		if f > float64(largest) {
-			largest = toInt32(f) // one that C's int can't hold is the smallest, which makes an object
+			largest = toInt32(f) // A key too large for a C int becomes negative, so the table is encoded as an object.
 		}
 		items++
 	}

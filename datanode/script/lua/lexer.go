@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// token is a kind of token: a byte for itself, or one of these.
+// token is a kind of token: either the byte value of a single-character token, or one of the constants below.
 type token int
 
 const (
@@ -69,8 +69,8 @@ func keyword(name string) token {
 	return tokenName
 }
 
-// lexer cuts a source into tokens. Errors are syntaxErrors that it panics with: the parser's functions call each other up to 200
-// deep, and none has anything to do when one fails. compile recovers them, and nothing else.
+// lexer splits a source into tokens. It reports errors by panicking with a syntaxError, because the parser recurses up
+// to 200 levels deep and has nothing to clean up. compile recovers these panics and no others.
 type lexer struct {
 	source   string
 	at       int
@@ -94,7 +94,7 @@ type lexer struct {
 
 type syntaxError struct{ err error }
 
-// The compiler charges after so many tokens or bytes, whichever comes first.
+// The compiler calls charge after this many tokens or allocated bytes, whichever comes first.
 const (
 	tokensPerCharge = 256
 	bytesPerCharge  = 8 << 10
@@ -148,7 +148,7 @@ func (l *lexer) peek() token {
 	return l.ahead.token
 }
 
-// byteAt returns a byte further on, or -1 at the end.
+// byteAt returns the byte at an offset from the current position, or -1 beyond the end.
 func (l *lexer) byteAt(offset int) int {
 	if i := l.at + offset; i < len(l.source) {
 		return int(l.source[i])
@@ -240,8 +240,8 @@ func (l *lexer) readName() token {
 	return tokenName
 }
 
-// shared returns the string with a text that all functions of the source share, so that one finds the fields that another has made by
-// comparing addresses.
+// shared interns a string for all functions of the source, so that table lookups with constant keys can compare
+// addresses.
 func (l *lexer) shared(text string) Value {
 	v, ok := l.constants[text]
 	if !ok {
@@ -288,8 +288,8 @@ func (l *lexer) comment() {
 	}
 }
 
-// bracket returns the level of the long bracket that begins here, -1 for a bracket alone, and -1 - n where n equals signs follow
-// that no second bracket ends.
+// bracket examines the bracket at the current position. It returns the level of a long bracket, -1 for a single
+// bracket, and -1 - n if n equals signs follow without a second bracket.
 func (l *lexer) bracket() int {
 	n := 1
 	for l.byteAt(n) == '=' {
@@ -301,7 +301,7 @@ func (l *lexer) bracket() int {
 	return -n
 }
 
-// longText reads what long brackets enclose, with each line's end as "\n".
+// longText reads the contents of a long string or long comment, and normalizes line endings to "\n".
 func (l *lexer) longText(level int, what string) string {
 	start := l.at
 	l.at += level + 2
@@ -366,7 +366,7 @@ func (l *lexer) escape(text []byte) []byte {
 	c := l.byteAt(0)
 	switch {
 	case c == -1:
-		return text // the string's end is missed next
+		return text // The caller then reports the unfinished string.
 	case c == '\n' || c == '\r':
 		l.newline()
 		return append(text, '\n')

@@ -29,7 +29,8 @@ func openMath(s *State) error {
 	return t.Set(Constant("huge"), Number(math.Inf(1)))
 }
 
-// binaryMath reads the second argument first, as C does: the error of a call may be about either.
+// binaryMath wraps a function of two numbers. It reads the second argument first, as C Lua does, so that the error
+// names the same argument when both are invalid.
 func binaryMath(f func(x, y float64) float64) Function {
 	return func(c *Call) error {
 		y := c.Number(2)
@@ -99,7 +100,7 @@ func mathRandom(c *Call) error {
 	if c.err == nil && low > high {
 		return c.ArgError(c.count, "interval is empty")
 	}
-	width := int32(high - low + 1) // which wraps around in C too
+	width := int32(high - low + 1) // This overflows as it does in C.
 	return c.Return(Number(math.Floor(r*float64(width)) + float64(low)))
 }
 

@@ -4,14 +4,14 @@ const (
 	closureBytes  = 64
 	upvalueBytes  = 48
 	functionBytes = 80
-	walkPause     = 1 << 20   // bytes that are allocated between two walks at least
-	slackFirst    = 128 << 10 // takes the place of walkPause at a script's first walk if memory is reserved, and doubles with each walk
+	walkPause     = 1 << 20   // Minimum bytes allocated between two heap walks.
+	slackFirst    = 128 << 10 // Replaces walkPause at a script's first walk if Limits.Reserve is set, and doubles with each walk.
 )
 
-// settle is called when n more bytes are wanted than the count allows. The count has grown with each allocation, and knows of no
-// end of anything: so the living values are walked from where a script can reach them, and the count becomes what they take. The
-// next walk comes after another quarter of the cap, so that a script near its cap pays for them no more than for its allocations,
-// and it may live above the cap by that quarter at most.
+// settle is called when allocating n more bytes takes the byte count beyond walkAt. The count grows with every
+// allocation and doesn't know about garbage, so settle walks all reachable values and resets the count to their size.
+// The next walk comes after another quarter of the memory limit has been allocated. This keeps the cost of walks
+// proportional to allocation even for a script near its limit, which it can exceed by at most that quarter.
 func (s *State) settle(n int) error {
 	if s.killed != nil {
 		return s.killed
@@ -31,8 +31,9 @@ func (s *State) settle(n int) error {
 	return nil
 }
 
-// reserveRoom reserves what the values may take until the next walk: twice what lived before the n new bytes, so that a growing script is walked
-// only a few times. Where that is refused, an eighth more than now will do.
+// reserveRoom reserves memory for the values until the next walk. It asks for twice the live size before the n new
+// bytes, so that a growing script needs only a few walks. If that is refused, it asks for an eighth more than the
+// current size.
 func (s *State) reserveRoom(n int) error {
 	s.walkAt = min(s.walkAt, s.bytes+max(s.bytes-n, s.slack))
 	s.slack = min(2*s.slack, walkPause)
@@ -46,14 +47,14 @@ func (s *State) reserveRoom(n int) error {
 	return nil
 }
 
-// Live returns the bytes that the living values take, as collectgarbage("count") gives them. It walks all of them.
+// Live walks all reachable values and returns their size in bytes, which collectgarbage("count") reports.
 func (s *State) Live() int {
 	s.bytes = s.living() + s.held
 	return s.bytes
 }
 
-// walker adds up what it reaches. Tables, functions and threads wait in a list instead of a recursion, since scripts nest them as
-// deep as they like.
+// walker sums the sizes of reachable values. It uses a work list instead of recursion, because scripts can nest tables,
+// functions and threads to any depth.
 type walker struct {
 	mark  uint32
 	bytes int
@@ -113,7 +114,7 @@ func (w *walker) add(v Value) {
 	}
 }
 
-// proto counts a function that a script has compiled. The depth is bounded as that of the source.
+// proto counts a function that a script has compiled. The recursion is bounded by the compiler's nesting limit.
 func (w *walker) proto(p *Proto) {
 	if p.loaded == 0 || p.mark == w.mark {
 		return
@@ -137,7 +138,7 @@ func (w *walker) visit(v Value) {
 			w.add(t.array[i])
 		}
 		for i := range t.nodes {
-			w.add(t.nodes[i].key) // also of a value that was removed: next() may still ask for what follows
+			w.add(t.nodes[i].key) // The key of a removed value counts too, because next() may still look it up.
 			w.add(t.nodes[i].value)
 		}
 		if t.meta != nil {

@@ -4,7 +4,7 @@ package lua
 type event uint8
 
 const (
-	eventIndex event = iota // the first eight are looked up so often that tables remember the lack of them
+	eventIndex event = iota // Tables cache the absence of the first eight events, which are looked up often.
 	eventNewIndex
 	eventEqual
 	eventLen
@@ -14,7 +14,7 @@ const (
 	eventConcat
 	eventLess
 	eventLessEqual
-	eventAdd // the arithmetic ones are in the order of their operations
+	eventAdd // The arithmetic events are in the same order as their opcodes.
 	eventSub
 	eventMul
 	eventDiv
@@ -31,9 +31,9 @@ var eventNames = [...]Value{
 
 var nameN = Constant("n")
 
-const chainMax = 100 // __index and __newindex that lead to one another
+const chainMax = 100 // Longest chain of __index or __newindex tables.
 
-// event returns what a metatable has for an event, or Nil. There may be no metatable.
+// event returns the metatable's metamethod for an event, or Nil. The receiver may be nil.
 func (t *Table) event(e event) Value {
 	if t == nil || e < 8 && t.absent&(1<<e) != 0 {
 		return Nil
@@ -120,7 +120,7 @@ func (t *thread) setIndex(v, key, value Value) error {
 	return t.fault("loop in settable")
 }
 
-// arithmetic is what the loop's fast path doesn't do: texts that read as numbers, and metamethods.
+// arithmetic is the slow path of arithmetic instructions: it handles numeric strings and metamethods.
 func (t *thread) arithmetic(op operation, x, y Value) (Value, error) {
 	if a, ok := t.state.toNumber(x); ok {
 		if b, ok := t.state.toNumber(y); ok {
@@ -180,7 +180,7 @@ func (t *thread) less(x, y Value) (bool, error) {
 	return false, t.compareFault(x, y)
 }
 
-// ordered asks a metamethod that both values have; ok is false where they have none.
+// ordered calls the comparison metamethod that both values share. ok is false if they share none.
 func (t *thread) ordered(e event, x, y Value) (holds, ok bool, err error) {
 	if x.Kind() != y.Kind() {
 		return false, false, nil
@@ -222,13 +222,13 @@ func (t *thread) length(v Value) (Value, error) {
 	return t.call1(fn, v)
 }
 
-// concat joins the values between two stack indexes, both included. It may use their places.
+// concat concatenates the values from stack index from to stack index to, inclusive. It may overwrite these slots.
 func (t *thread) concat(from, to int) (Value, error) {
 	parts := t.stack[from : to+1]
 	if v, ok, err := t.state.join(parts); ok || err != nil {
 		return v, err
 	}
-	// Two by two from the right, since a metamethod sees what the others gave.
+	// Concatenate pairwise from the right, because a metamethod receives the result so far.
 	for ; to > from; to-- {
 		x, y := t.stack[to-1], t.stack[to]
 		v, ok, err := t.state.join(t.stack[to-1 : to+1])
@@ -250,7 +250,7 @@ func (t *thread) concat(from, to int) (Value, error) {
 	return t.stack[from], nil
 }
 
-// join makes one string of strings and numbers; ok is false where there is another kind among them.
+// join concatenates strings and numbers. ok is false if a part has any other type.
 func (s *State) join(parts []Value) (v Value, ok bool, err error) {
 	const small = 512
 	size := 0

@@ -19,8 +19,8 @@ func packUnpackLimit(c *Call) error {
 	return unpackValues(c, limit, c.Int32Or(3, 0))
 }
 
-// unpackValues returns up to limit values from an offset on, behind the offset that follows them: -1 at the end. Where both are 0,
-// it returns all values, and no offset.
+// unpackValues decodes up to limit values, starting at offset. The script receives the next offset (-1 at the end of
+// the data), followed by the values. If limit and offset are both 0, it receives all values and no offset.
 func unpackValues(c *Call, limit, offset int) error {
 	if c.err != nil {
 		return c.err
@@ -39,7 +39,7 @@ func unpackValues(c *Call, limit, offset int) error {
 	if all {
 		limit = math.MaxInt32
 	} else {
-		u.push(Nil) // the offset's place
+		u.push(Nil) // placeholder for the next offset
 	}
 	for n := 0; u.data != "" && n < limit; n++ {
 		if err := u.value(1 + n); err != nil {
@@ -73,7 +73,7 @@ func (u *unpacker) fail(text string) {
 	}
 }
 
-// unsigned reads a number of so many bytes.
+// unsigned reads a big-endian unsigned integer of size bytes.
 func (u *unpacker) unsigned(size int) uint64 {
 	piece, _ := u.take(size)
 	var n uint64
@@ -83,7 +83,8 @@ func (u *unpacker) unsigned(size int) uint64 {
 	return n
 }
 
-// value reads a value and pushes it. C Lua's stack would have so many slots in use.
+// value decodes one value and pushes it. slots is the number of stack slots that C Lua would be using, which is tracked
+// to reproduce its nesting limit.
 func (u *unpacker) value(slots int) error {
 	first, ok := u.take(1)
 	if !ok {
@@ -119,7 +120,7 @@ func (u *unpacker) piece(n int) {
 	}
 }
 
-// long reads a value whose first byte only says what it is.
+// long decodes a value whose first byte, b, holds only its type, and no value or length.
 func (u *unpacker) long(b byte, slots int) error {
 	var v Value
 	switch b {
@@ -133,7 +134,7 @@ func (u *unpacker) long(b byte, slots int) error {
 	case 0xcb:
 		v = Number(math.Float64frombits(u.unsigned(8)))
 	case 0xcc, 0xcd, 0xce, 0xcf:
-		v = number(float64(int64(u.unsigned(1 << (b - 0xcc))))) // C takes the largest for negative ones
+		v = number(float64(int64(u.unsigned(1 << (b - 0xcc))))) // As in lua-cmsgpack, values from 2^63 on become negative.
 	case 0xd0:
 		v = number(float64(int8(u.unsigned(1))))
 	case 0xd1:

@@ -5,7 +5,7 @@ import (
 	"math"
 )
 
-// openPack makes the table "cmsgpack", as lua-cmsgpack 0.4.0 has it: MessagePack without its later forms for bytes and extensions.
+// openPack registers the "cmsgpack" library as in lua-cmsgpack 0.4.0: MessagePack without the later bin and ext types.
 func openPack(s *State) error {
 	t := s.NewTable(0, 0)
 	err := s.fill(t, []entry{
@@ -27,7 +27,7 @@ func openPack(s *State) error {
 
 const packDepth = 16 // a table nested deeper is written as nil
 
-// packer writes values in the shortest form that each has.
+// packer encodes values as MessagePack, each in its shortest form.
 type packer struct {
 	call *Call
 	out  Buffer
@@ -87,7 +87,8 @@ func (b *Buffer) firstError(err error) error {
 	return b.err
 }
 
-// appendPackedSize writes the size of a text or table: within the first byte where it is less than short, or in 2 or 4 bytes.
+// appendPackedSize appends the header of a string, array or map of size n. A size below short is stored in the first
+// byte, and a larger size in 2 or 4 more bytes.
 func appendPackedSize(to []byte, n int, fixed byte, short int, long byte) []byte {
 	switch {
 	case n < short:

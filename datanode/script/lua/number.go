@@ -27,7 +27,7 @@ func appendNumber(to []byte, f float64) []byte {
 	return strconv.AppendFloat(to, f, 'g', 14, 64)
 }
 
-// ToNumber returns the number that v is, or that its text reads as.
+// ToNumber converts a number or a numeric string to a float64.
 func ToNumber(v Value) (float64, bool) {
 	if v.isNumber() {
 		return v.float(), true
@@ -51,8 +51,8 @@ func ToString(v Value) (string, bool) {
 
 const spaces = " \t\n\v\f\r"
 
-// parseNumber reads a number as C's strtod does, with blanks around it: decimal, hexadecimal, "inf" and "nan". What follows a
-// zero byte isn't seen, as in C Lua.
+// parseNumber parses a number as C's strtod does: decimal, hexadecimal, "inf" or "nan", with optional white space
+// around it. As in C Lua, everything after a zero byte is ignored.
 func parseNumber(text string) (float64, bool) {
 	text = strings.Trim(beforeZero(text), spaces)
 	if text == "" || len(text) > 1 && text[len(text)-1] == '_' {
@@ -71,7 +71,7 @@ func parseNumber(text string) (float64, bool) {
 			return float64(i), true
 		}
 	}
-	if strings.IndexByte(text, '_') >= 0 { // Go's own separator
+	if strings.IndexByte(text, '_') >= 0 { // strconv accepts digit separators, but C doesn't.
 		return 0, false
 	}
 	unsigned := strings.TrimLeft(text, "+-")
@@ -91,7 +91,8 @@ func parseNumber(text string) (float64, bool) {
 	return f, true
 }
 
-// parseInteger reads a whole number as C's strtoul does: a negative one wraps around, and one too large is the largest.
+// parseInteger parses an integer as C's strtoul does: a negative number wraps around, and overflow gives the maximum
+// value.
 func parseInteger(text string, base uint64) (uint64, bool) {
 	text = strings.Trim(beforeZero(text), spaces)
 	minus := strings.HasPrefix(text, "-")
@@ -128,7 +129,7 @@ func parseInteger(text string, base uint64) (uint64, bool) {
 // parseHex reads what follows "0x": digits, with an optional fraction and binary exponent.
 func parseHex(text, digits string) (float64, bool) {
 	if !strings.ContainsAny(digits, "pP") {
-		text += "p0" // which Go demands
+		text += "p0" // strconv requires an exponent.
 	}
 	f, err := strconv.ParseFloat(text, 64)
 	return f, err == nil || math.IsInf(f, 0)

@@ -4,7 +4,7 @@ package lua
 type binary int
 
 const (
-	binaryAdd binary = iota // the arithmetic ones are in the order of their operations
+	binaryAdd binary = iota // The arithmetic operators are in the same order as their opcodes.
 	binarySub
 	binaryMul
 	binaryDiv
@@ -22,7 +22,7 @@ const (
 	binaryNone
 )
 
-// priorities of the operators to the left and to the right: ".." and "^" bind to the right.
+// priorities holds the left and right precedence of each binary operator. ".." and "^" are right-associative.
 var priorities = [binaryNone]struct{ left, right int }{
 	{6, 6}, {6, 6}, {7, 7}, {7, 7}, {7, 7}, {10, 9}, {5, 4}, {3, 3}, {3, 3}, {3, 3}, {3, 3}, {3, 3}, {3, 3}, {2, 2}, {1, 1},
 }
@@ -70,7 +70,8 @@ func (c *compiler) expression() expression {
 	return e
 }
 
-// subexpression reads operators that bind stronger than limit, and returns the one that follows.
+// subexpression parses an expression whose operators bind more tightly than limit. It also returns the operator that
+// follows.
 func (c *compiler) subexpression(limit int) (expression, binary) {
 	c.enter()
 	var e expression
@@ -102,7 +103,8 @@ func (c *compiler) subexpression(limit int) (expression, binary) {
 	return e, op
 }
 
-// expressions reads a list of them, and returns the last one before it is loaded.
+// expressions parses an expression list. It loads all expressions but the last into registers, and returns the count
+// and the last expression.
 func (c *compiler) expressions() (count int, last expression) {
 	last = c.expression()
 	for count = 1; c.accept(','); count++ {
@@ -144,7 +146,7 @@ func (c *compiler) simple() expression {
 	return e
 }
 
-// primary reads a variable or a parenthesis, and what is indexed or called behind it.
+// primary parses a variable or parenthesized expression, with any indexing and calls that follow.
 func (c *compiler) primary() expression {
 	var e expression
 	line := c.lexer.line
@@ -197,7 +199,8 @@ func (c *compiler) bracketed() expression {
 	return key
 }
 
-// arguments reads those of a call. The function is in a register, and the object of a method in the next one.
+// arguments parses the arguments of a call and emits the call. The function is already in a register, and a method's
+// receiver in the next one.
 func (c *compiler) arguments(f *expression) {
 	line := c.lexer.line
 	args := newExpression(isVoid, 0)
@@ -234,7 +237,7 @@ func (c *compiler) arguments(f *expression) {
 	c.free = base + 1
 }
 
-// constructor reads a table.
+// constructor parses a table constructor.
 func (c *compiler) constructor() expression {
 	line := c.lexer.line
 	pc := c.emit(opTable, 0, 0, 0)
@@ -282,7 +285,8 @@ func (c *compiler) constructor() expression {
 	return t
 }
 
-// emitList stores values that wait in registers; the last of them has the index to.
+// emitList emits an instruction that stores the pending list values from registers in the table. The last value gets
+// the index to.
 func (c *compiler) emitList(table, to, waiting int) {
 	c.emit(opList, table, waiting+1, (to-1)/listFlush*listFlush)
 	c.free = table + 1
@@ -303,8 +307,8 @@ func (c *compiler) recordField(table int) {
 	c.free = free
 }
 
-// roundSize rounds up to what C Lua's instruction for a new table can say: four significant bits. The size of the array decides
-// about the length of a table with holes.
+// roundSize rounds n up to four significant bits, as C Lua's NEWTABLE instruction does. The size must match C Lua's,
+// because the array's size affects the length of a table with holes.
 func roundSize(n int) int {
 	shift := 0
 	for n >= 16 {

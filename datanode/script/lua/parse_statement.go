@@ -26,7 +26,7 @@ func (c *compiler) scope() {
 	c.leaveBlock()
 }
 
-// statement reads one, and reports whether it must be the last of its block.
+// statement parses one statement, and reports whether it must be the last of its block.
 func (c *compiler) statement() (last bool) {
 	line := c.lexer.line
 	switch c.token {
@@ -64,7 +64,7 @@ func (c *compiler) statement() (last bool) {
 	return false
 }
 
-// condition reads one, and returns the jumps that are taken when it doesn't hold.
+// condition parses a condition, and returns the jumps that are taken when it is false.
 func (c *compiler) condition() jumps {
 	e := c.expression()
 	if e.kind == isNil {
@@ -118,7 +118,7 @@ func (c *compiler) repeatStatement(line int) {
 	c.next()
 	c.chunk()
 	c.match(tokenUntil, tokenRepeat, line)
-	again := c.condition() // sees the variables of the body
+	again := c.condition() // The body's local variables are still in scope.
 	if !inner.captured {
 		c.leaveBlock()
 		c.landAt(again, start)
@@ -203,7 +203,7 @@ func (c *compiler) iteratingLoop(name string) {
 	count, last := c.expressions()
 	c.adjust(3, count, &last)
 	c.reserve(3)
-	c.free -= 3 // there is room to call the generator
+	c.free -= 3 // The registers were reserved only to leave room for calling the generator.
 	c.loopBody(base, line, n-3, false)
 }
 
@@ -345,7 +345,8 @@ func (c *compiler) assignment(t *target, n int) {
 	c.store(&t.expression, &e)
 }
 
-// resolveConflict looks for targets that index by a variable which the same assignment changes: they use a copy.
+// resolveConflict handles a multiple assignment that assigns to the local variable in reg, while an earlier target uses
+// that variable as its table or key. Such targets are changed to use a copy of the old value.
 func (c *compiler) resolveConflict(t *target, reg int) {
 	saved, conflict := c.free, false
 	for ; t != nil; t = t.before {

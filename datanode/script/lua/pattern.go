@@ -2,17 +2,18 @@ package lua
 
 import "strings"
 
-// matcher matches a pattern at one place of a text after another.
+// matcher matches a Lua pattern against a text.
 //
-// A pattern is a row of items, each a class of characters with an optional *, +, - or ?, or something of its own: a capture, a
-// border, a balanced pair, what an earlier capture has matched. The items are read anew at each place, as C Lua does it, so that an
-// error of a pattern shows only where the match comes to it. What an item can match in several ways is tried in their order, by a
-// call for the rest of the pattern: so a match may take exponential time, and each item and each run of characters is counted in
-// steps. The calls nest as deep as the pattern has items, which C Lua doesn't bound; depthMax does.
+// A pattern is a sequence of items. An item is a character class with an optional *, +, - or ?, or else a capture, a
+// frontier (%f), a balanced pair (%b) or a back reference. As in C Lua, the pattern is interpreted directly, so a
+// malformed item is reported only when a match reaches it. Alternatives are tried by backtracking, with a recursive
+// call for the rest of the pattern. A match can therefore take exponential time, so every item and every run of
+// characters is charged in steps. The recursion can be as deep as the pattern has items. C Lua doesn't limit that
+// depth, but depthMax does.
 type matcher struct {
 	call     *Call
 	text     string
-	pattern  string // up to its first zero byte, which ends it
+	pattern  string // truncated at its first zero byte
 	err      error
 	level    int // captures begun
 	captures [groupsMax]group
@@ -25,8 +26,8 @@ const (
 	groupsMax = 32
 	depthMax  = 10000 // nested calls of match
 
-	sizeOpen     = -1 // the end is still to come
-	sizePosition = -2 // "()" captures where it stands
+	sizeOpen     = -1 // the capture is not closed yet
+	sizePosition = -2 // a position capture, "()"
 )
 
 const noMatch = -1
@@ -38,7 +39,7 @@ func (m *matcher) fail(format string, args ...any) int {
 	return noMatch
 }
 
-// steps counts work, and reports whether the match must end.
+// steps charges n steps, and reports whether the match must be aborted.
 func (m *matcher) steps(n int) bool {
 	m.call.steps -= n
 	if m.call.steps < 0 && m.err == nil {
@@ -55,7 +56,7 @@ func (m *matcher) peek(p int) byte {
 	return 0
 }
 
-// match matches the pattern from p on at place s, and returns the end of what it matches.
+// match matches pattern[p:] at text position s. It returns the end of the match, or noMatch.
 func (m *matcher) match(s, p, depth int) int {
 	if depth > depthMax {
 		return m.fail("pattern too complex")
@@ -69,7 +70,7 @@ func (m *matcher) match(s, p, depth int) int {
 		if m.steps(1) {
 			return noMatch
 		}
-		end := p + 1 // of the class
+		end := p + 1 // end of the character class in the pattern
 		switch m.pattern[p] {
 		case '(':
 			return m.open(s, p+1, depth)
@@ -142,7 +143,8 @@ func (m *matcher) setEnd(p int) int {
 	return p + 1
 }
 
-// longest matches as many characters of a class as there are from s on, and gives back down to least what the rest needs.
+// longest implements greedy repetition. It matches as many characters of a class as possible from s on, and then
+// backtracks, down to position least, until the rest of the pattern matches.
 func (m *matcher) longest(s, least, p, end, depth int) int {
 	s += m.run(m.text[s:], p, end)
 	if m.steps(0) {
@@ -153,7 +155,7 @@ func (m *matcher) longest(s, least, p, end, depth int) int {
 		return s
 	}
 	for literal := m.literal(rest); s >= least; s-- {
-		if literal != 0 { // only where this byte stands can the rest match
+		if literal != 0 { // The rest can match only at this byte, so skip to it.
 			at := lastIndexByte(m.text[least:min(s+1, len(m.text))], literal)
 			if m.steps((s-least-at)>>4) || at < 0 {
 				return noMatch
@@ -179,7 +181,7 @@ func (m *matcher) shortest(s, p, end, depth int) int {
 	}
 }
 
-// literal returns the byte with which any match of the pattern from p on begins, or 0 if there are several.
+// literal returns the byte with which every match of pattern[p:] begins, or 0 if there is no such byte.
 func (m *matcher) literal(p int) byte {
 	b := m.peek(p)
 	switch b {
@@ -235,7 +237,7 @@ func (m *matcher) fits(c byte, p, end int) bool {
 	case '%':
 		return inClass(c, m.pattern[p+1])
 	case '[':
-		m.call.steps -= (end - p) >> 3 // a set may be as long as its script likes
+		m.call.steps -= (end - p) >> 3 // A script can make a set arbitrarily long.
 		return m.inSet(c, p, end)
 	default:
 		return first == c
@@ -268,8 +270,8 @@ func (m *matcher) inSet(c byte, p, end int) bool {
 	return !in
 }
 
-// special matches an item that begins with "%" and isn't a class, from the letter behind it on. It returns where the text and the
-// pattern go on.
+// special matches a %b, %f or back reference item, where p is the position after the "%". It returns the next positions
+// in the text and in the pattern.
 func (m *matcher) special(s, p int) (int, int) {
 	switch m.pattern[p] {
 	case 'b':
@@ -312,7 +314,7 @@ func (m *matcher) special(s, p int) (int, int) {
 	return s + len(same), p + 1
 }
 
-// balanced matches a pair of characters with as many of both between them.
+// balanced implements %b: it matches from an opening character to the closing character that balances it.
 func (m *matcher) balanced(s int, first, last byte) int {
 	if s >= len(m.text) || m.text[s] != first {
 		return noMatch
@@ -332,7 +334,7 @@ func (m *matcher) balanced(s int, first, last byte) int {
 	return noMatch
 }
 
-// open begins a capture. Where the rest doesn't match, the capture never was.
+// open starts a capture and matches the rest of the pattern. If that fails, it discards the capture.
 func (m *matcher) open(s, p, depth int) int {
 	if m.level == groupsMax {
 		return m.fail("too many captures")

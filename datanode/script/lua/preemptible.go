@@ -2,16 +2,17 @@ package lua
 
 import "strings"
 
-// This file copies, searches and compares what may be long, in pieces. Go can't stop a goroutine within copy, strings.Index and their
-// like, and it stops all of them before and after each collection: so one copy of 60 MB to fresh memory would keep everybody in the
-// process waiting, for up to a second on a slow machine. It can where a function of Go begins, so each piece is a call.
+// This file copies, searches and compares long data in pieces. Go can't preempt a goroutine inside copy, strings.Index
+// and similar functions, and the garbage collector stops all goroutines twice per cycle. A single copy of 60 MB to
+// fresh memory could therefore stall the whole process, for up to a second on a slow machine. A goroutine can be
+// preempted on function entry, so each piece is processed by its own call.
 
 const (
 	pieceMax  = 64 << 10 // bytes
 	valuesMax = pieceMax / valueBytes
 )
 
-// copyValues is copy.
+// copyValues is a preemptible copy of values.
 func copyValues(to, from []Value) {
 	for ; len(from) > valuesMax; to, from = to[valuesMax:], from[valuesMax:] {
 		copyValues(to, from[:valuesMax])
@@ -19,7 +20,7 @@ func copyValues(to, from []Value) {
 	copy(to, from)
 }
 
-// copyText is copy of a text.
+// copyText is a preemptible copy of a string.
 func copyText(to []byte, text string) {
 	for ; len(text) > pieceMax; to, text = to[pieceMax:], text[pieceMax:] {
 		copyText(to, text[:pieceMax])
@@ -27,14 +28,14 @@ func copyText(to []byte, text string) {
 	copy(to, text)
 }
 
-// cloneText is strings.Clone.
+// cloneText is a preemptible strings.Clone.
 func cloneText(text string) string {
 	own := make([]byte, len(text))
 	copyText(own, text)
 	return viewBytes(own)
 }
 
-// indexByte is strings.IndexByte.
+// indexByte is a preemptible strings.IndexByte.
 func indexByte(text string, b byte) int {
 	at := 0
 	for ; len(text)-at > pieceMax; at += pieceMax {
@@ -48,7 +49,7 @@ func indexByte(text string, b byte) int {
 	return -1
 }
 
-// lastIndexByte is strings.LastIndexByte.
+// lastIndexByte is a preemptible strings.LastIndexByte.
 func lastIndexByte(text string, b byte) int {
 	for len(text) > pieceMax {
 		rest := len(text) - pieceMax
@@ -60,7 +61,7 @@ func lastIndexByte(text string, b byte) int {
 	return strings.LastIndexByte(text, b)
 }
 
-// index is strings.Index.
+// index is a preemptible strings.Index.
 func index(text, part string) int {
 	at, step := 0, max(pieceMax, len(part))
 	for ; len(text)-at > step+len(part); at += step {
@@ -74,7 +75,7 @@ func index(text, part string) int {
 	return -1
 }
 
-// equalTexts is ==.
+// equalTexts is a preemptible a == b.
 func equalTexts(a, b string) bool {
 	if len(a) > pieceMax && len(a) == len(b) {
 		a, b = unlike(a, b)
@@ -82,7 +83,7 @@ func equalTexts(a, b string) bool {
 	return a == b
 }
 
-// unlike cuts off what two texts have in common at their beginnings, in whole pieces.
+// unlike strips the common prefix of two strings, in whole pieces of pieceMax bytes.
 func unlike(a, b string) (restA, restB string) {
 	for len(a) > pieceMax && len(b) > pieceMax && equalPieces(a[:pieceMax], b[:pieceMax]) {
 		a, b = a[pieceMax:], b[pieceMax:]

@@ -13,14 +13,15 @@ type Proto struct {
 	params    int
 	registers int
 
-	// A function that a script has compiled lives in its state alone, and counts there.
-	loaded   int // bytes without its functions and constants, or 0
+	// A function that a script compiled at run time belongs to that script's state, and counts against its memory
+	// limit.
+	loaded   int // Its size in bytes without nested functions and constants; 0 for a shared function.
 	mark     uint32
 	vararg   bool
-	needsArg bool // has the variable "arg": varargs, and no "..."
+	needsArg bool // A vararg function that doesn't use "..." gets the table "arg".
 }
 
-// Size returns the bytes that the function takes, roughly, with all functions in it.
+// Size returns the approximate size of the function in bytes, including nested functions.
 func (p *Proto) Size() int {
 	size := p.ownSize()
 	for _, c := range p.constants {
@@ -34,7 +35,7 @@ func (p *Proto) Size() int {
 	return size
 }
 
-// ownSize is without the texts of constants.
+// ownSize is like Size, but excludes nested functions and the contents of string constants.
 func (p *Proto) ownSize() int {
 	size := protoBytes + 8*cap(p.code) + 4*cap(p.lines) + valueBytes*cap(p.constants) + 8*cap(p.functions) + 32*cap(p.locals) + 32*cap(p.captures)
 	for i := range p.locals {
@@ -43,7 +44,8 @@ func (p *Proto) ownSize() int {
 	return size
 }
 
-// own has the function count in the state that has compiled it, and so do its constants, which may outlive it there.
+// own makes the function count against the memory limit of the state that compiled it. Its string constants count
+// separately, because they may outlive the function.
 func (p *Proto) own() {
 	p.loaded = p.ownSize()
 	for _, c := range p.constants {
@@ -58,7 +60,7 @@ func (p *Proto) own() {
 
 const protoBytes = 256
 
-// capture is a variable of an enclosing function that a closure takes with it.
+// capture describes an upvalue: a variable of an enclosing function that a closure uses.
 type capture struct {
 	name  string
 	local bool // a register of the enclosing function; otherwise one of that function's own captures
@@ -67,18 +69,19 @@ type capture struct {
 
 type local struct {
 	name       string
-	start, end int // instructions between which the variable has its register
+	start, end int // the range of instructions in which the variable is in scope
 }
 
-// instruction has an operation in bits 0 to 7, register A in 8 to 15, operand B in 16 to 31 and operand C in 32 to 63. An operand
-// is a register, or a constant where its highest bit is set, or a number; which one, its operation knows.
+// instruction has the opcode in bits 0 to 7, register A in bits 8 to 15, operand B in bits 16 to 31 and operand C in
+// bits 32 to 63. Depending on the opcode, an operand is a plain number, a register, or (if its highest bit is set) the
+// index of a constant.
 type instruction uint64
 
 const (
 	constantB     = 1 << 15
 	constantC     = 1 << 31
 	constantsMaxB = constantB - 1
-	noJump        = 1<<32 - 1 // in C: the end of a list of jumps
+	noJump        = 1<<32 - 1 // in operand C: the end of a list of jumps
 	registersMax  = 250       // of one function
 	noRegister    = 255
 )
@@ -137,13 +140,13 @@ const (
 	opForPrepare   // check the three numbers of a loop; R[A] -= R[A+2]; go to C
 	opForEach      // R[A+3..A+2+C] = R[A](R[A+1], R[A+2]); skip the next instruction, a jump back, when the first is nil
 	opList         // R[A][C+i] = R[A+i] for i from 1 to B-1; B = 0: up to the top
-	opClose        // captured variables from R[A] on live by themselves
+	opClose        // close the upvalues of R[A] and above
 	opFunction     // R[A] = a closure of function C
 	opVararg       // R[A..A+B-2] = ...; B = 0: all, up to a new top
 	operationCount = iota
 )
 
-// isTest reports whether a jump follows that the operation decides about.
+// isTest reports whether the operation is a test, which decides whether the following jump is taken.
 func (o operation) isTest() bool { return o >= opEqual && o <= opTestSet }
 
 // setsA reports whether the operation writes register A.

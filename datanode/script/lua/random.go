@@ -1,6 +1,7 @@
 package lua
 
-// random is drand48 as Redis has it for scripts, so that the same seed gives the same numbers: 48 bits of state.
+// random is the 48-bit drand48 generator that Redis uses for scripts, so that a seed gives the same numbers as in
+// Redis.
 type random struct{ x uint64 }
 
 const randomMax = 1<<31 - 1

@@ -1,13 +1,13 @@
 package lua
 
 const (
-	levelBytes      = 512 // of the goroutine's stack for one level of a recursion in Go, about
-	levelsFree      = 64  // that are not charged
-	levelsPerNative = 4   // a call through Go takes as much stack as so many levels
+	levelBytes      = 512 // Approximate bytes of goroutine stack per level of recursion.
+	levelsFree      = 64  // Levels that are not charged.
+	levelsPerNative = 4   // A call through Go uses as much stack as this many levels.
 )
 
-// Nest is called before a recursion in Go reaches a depth that the script has chosen. It charges the growth of the goroutine's stack to Limits.Stack.
-// With its error the recursion must end.
+// Nest must be called at each level of a Go recursion whose depth the script controls. It charges the growth of the
+// goroutine's stack to Limits.Stack. If it returns an error, the recursion must stop.
 func (s *State) Nest(depth int) error {
 	if depth <= s.levels {
 		return nil
@@ -15,7 +15,7 @@ func (s *State) Nest(depth int) error {
 	return s.growStack(depth)
 }
 
-// growStack doubles the levels that are paid for, as Go doubles a stack.
+// growStack doubles the number of charged levels, just as Go doubles a stack.
 func (s *State) growStack(depth int) error {
 	levels := max(2*s.levels, depth)
 	if s.chargeStack != nil {

@@ -1,7 +1,7 @@
 package lua
 
-// resultList collects results whose number isn't known beforehand. They are on the thread's stack, so that what they hold is counted
-// while they still grow.
+// resultList collects a function's results when their number isn't known in advance. They are stored on the thread's
+// stack, so that heap walks count their memory while the list grows.
 type resultList struct {
 	call  *Call
 	from  int // stack index of the first
@@ -47,7 +47,7 @@ func (r *resultList) pop() Value {
 	return v
 }
 
-// done ends the function with what was collected.
+// done makes the collected values the function's results.
 func (r *resultList) done() error {
 	c := r.call
 	if err := c.Steps(1); err != nil || r.err != nil || c.err != nil {
@@ -61,7 +61,7 @@ func (r *resultList) done() error {
 	return nil
 }
 
-// firstError returns the error that ends the script, or else that of an argument.
+// firstError returns err if it is not nil, and otherwise the recorded argument error.
 func (c *Call) firstError(err error) error {
 	if err != nil {
 		return err

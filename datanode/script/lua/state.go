@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// Reasons for which a state ends its script. They arrive in a Killed.
+// The errors for exceeded limits. They are returned wrapped in a Killed.
 var (
 	ErrSteps  = errors.New("script took too many steps")
 	ErrMemory = errors.New("script needs too much memory")
@@ -22,43 +22,47 @@ func (k *Killed) Unwrap() error { return k.Reason }
 
 // Limits bound one Run.
 type Limits struct {
-	Steps int // instructions, and the work of library functions in about the same unit; 0: no bound
-	// Bytes is what the living values may take, exceeded by a quarter or 1 MiB at most, and by half more while a table grows; 0: no bound.
+	Steps int // Limit on instructions, plus library work in comparable units; 0 is unlimited.
+	// Bytes limits the memory of live values; 0 is unlimited. A script can exceed it by a quarter or by 1 MiB,
+	// whichever is more, and by another half while a table is being resized.
 	Bytes int
-	// More, if not nil, is asked for another bound of Bytes when the living values take so many. What isn't larger ends the script.
+	// More, if not nil, is called with the size of the live values when they exceed the memory limit, and returns a new
+	// limit. If that is still too small, the script is killed.
 	More func(live int) int
-	// Reserve, if not nil, is told how many bytes the values may take, garbage included, before they take more than it was told last, or than
-	// Reserved at first. It is asked for less after an error, and its second error ends the script, as the reason of a Killed.
+	// Reserve, if not nil, is called to reserve a new total of bytes before the values, including garbage, outgrow the
+	// previous reservation. The initial reservation is Reserved. If Reserve fails, it is called again with a smaller
+	// total. A second failure kills the script, with that error as the reason.
 	Reserve  func(bytes int) error
 	Reserved int
-	// Stack, if not nil, is told before a deep recursion makes the goroutine's stack grow by so many bytes. Its error ends the script, as the
-	// reason of a Killed.
+	// Stack, if not nil, is called with the additional bytes before a deep recursion grows the goroutine's stack. An
+	// error kills the script, with that error as the reason.
 	Stack func(bytes int) error
 	// Pause, if not nil, is called every 10,000 steps or earlier. Its error ends the script, as the reason of a Killed.
 	Pause func() error
 }
 
 const (
-	stepsPerCheck  = 10000      // between two looks at the stop flag
-	callsFirst     = 1<<14 - 1  // nested calls of a thread that end in its first overflow, as in C Lua
-	callsMax       = 20000 - 1  // and in every later one
+	stepsPerCheck  = 10000      // steps between two checks of the stop flag
+	callsFirst     = 1<<14 - 1  // call depth at which a thread first overflows, as in C Lua
+	callsMax       = 20000 - 1  // call depth of every later overflow
 	nativeCallsMax = 200        // nested calls through Go: metamethods, pcall, coroutines, syntax levels
 	unlimited      = 1 << 62    // steps or bytes
-	walkShare      = 4          // a walk of the living values comes after at least 1/walkShare of the cap was allocated
+	walkShare      = 4          // at least 1/walkShare of the memory limit is allocated between heap walks
 	stackMax       = 256 * 1024 // values of one thread
 )
 
-// State is an interpreter's world: its globals, and one script at a time. All methods except Stop belong to one goroutine.
+// State is a Lua interpreter with its own globals. It runs one script at a time. Only Stop may be called concurrently
+// with other methods.
 type State struct {
 	steps     int // until the next check; below 0 the running function ends soon
-	stepsLeft int // of the budget, beyond steps
+	stepsLeft int // the remaining step budget, not counting steps
 	stopped   atomic.Pointer[Killed]
-	killed    *Killed // what ends this run, once something does
+	killed    *Killed // set once the current run has been killed
 
-	bytes    int // allocated since the last walk, and what lived then
-	bytesMax int // the cap
-	walkAt   int // bytes at which the living values are walked
-	held     int // bytes of Go's that a function in progress holds: Buffers
+	bytes    int // live bytes at the last heap walk, plus bytes allocated since
+	bytesMax int // the memory limit
+	walkAt   int // the value of bytes that triggers the next heap walk
+	held     int // Go memory that running functions hold, such as Buffers; see Hold
 	more     func(live int) int
 	reserve  func(bytes int) error
 	slack    int // the least room for garbage that the next walk reserves
@@ -68,33 +72,34 @@ type State struct {
 	walkList []Value
 
 	Globals *Table
-	// Caught says what pcall returns behind false for a value that was raised. Without it that is the value.
+	// Caught, if not nil, converts a raised value to the values that pcall returns after false. By default pcall
+	// returns the raised value itself.
 	Caught func(v Value) []Value
 
 	stringMeta *Table
-	strings    *Table // where a sealed state's strings have their methods
+	strings    *Table // the table of string methods, once the state is sealed
 	sealed     *seal
 	ids        uint32
 
-	program   closure  // that Run runs
-	lists     []*Table // that SetList fills
-	listsUsed int      // since Reset
+	program   closure  // the closure that Run executes
+	lists     []*Table // reusable tables for SetList
+	listsUsed int      // number of lists in use since Reset
 	running   *thread
 	main      *thread
 	natives   int     // nested calls through Go
 	calls     []*Call // one for each Go function that runs
 	callDepth int
-	scratch   []byte // of the Buffer in use
+	scratch   []byte // memory for the next Buffer to reuse
 	next      Value  // the function that pairs() returns
-	ipairs    Value  // that of ipairs()
+	ipairs    Value  // the function that ipairs() returns
 	random    random
-	json      jsonConfig // of the table cjson
+	json      jsonConfig // settings of the global cjson table
 
-	levels      int // of recursion in Go that are paid for; see Nest
+	levels      int // levels of Go recursion that are already charged; see Nest
 	chargeStack func(bytes int) error
 }
 
-// New returns a state whose globals are empty. OpenBase and its siblings fill them.
+// New returns a state without any globals. OpenLibraries adds the standard ones.
 func New() *State {
 	s := &State{stepsLeft: unlimited, bytesMax: unlimited, walkAt: unlimited, strings: &Table{}}
 	s.Globals = s.NewTable(0, 0)
@@ -104,12 +109,12 @@ func New() *State {
 	return s
 }
 
-// Stop has the running script end soon, with a Killed that wraps reason. It may be called from any goroutine. Where no script
-// runs, the next one ends at once; Reset forgets it.
+// Stop makes the running script end soon, with a Killed that wraps reason. It may be called from any goroutine. If no
+// script is running, the next one ends at once, unless Reset is called first.
 func (s *State) Stop(reason error) { s.stopped.Store(&Killed{reason}) }
 
-// Steps charges for work: one step for what takes some nanoseconds. Each function whose time grows with its arguments calls it
-// at least once in 10,000 steps, and returns its error.
+// Steps charges n steps, where a step is a few nanoseconds of work. A function whose running time grows with its
+// arguments must call Steps at least once per 10,000 steps, and return its error.
 func (s *State) Steps(n int) error {
 	s.steps -= n
 	if s.steps < 0 {
@@ -118,7 +123,8 @@ func (s *State) Steps(n int) error {
 	return nil
 }
 
-// check is called when the steps at hand are used up.
+// check is called when s.steps is used up. It checks the stop flag and the step budget, calls Limits.Pause, and refills
+// s.steps.
 func (s *State) check() error {
 	if s.killed == nil {
 		s.killed = s.stopped.Load()
@@ -150,7 +156,8 @@ func (s *State) kill(reason error) error {
 	return s.killed
 }
 
-// Alloc counts bytes that are about to be allocated for values. With its error they must not be.
+// Alloc charges n bytes that are about to be allocated for values. If it returns an error, the caller must not allocate
+// them.
 func (s *State) Alloc(n int) error {
 	s.bytes += n
 	if s.bytes > s.walkAt {
@@ -159,8 +166,8 @@ func (s *State) Alloc(n int) error {
 	return nil
 }
 
-// replace is Alloc for bytes that take the place of others. For the moment in which both are there only the new ones count: a table could
-// otherwise fill no more than a third of the cap before it must grow.
+// replace is like Alloc, for n bytes that replace old bytes. Only the new bytes count while both exist; otherwise a
+// table could not grow once it filled a third of the memory limit.
 func (s *State) replace(old, n int) error {
 	s.bytes -= old
 	s.held -= old
@@ -169,8 +176,8 @@ func (s *State) replace(old, n int) error {
 	return err
 }
 
-// Hold counts bytes of Go's own that a function needs while it runs, such as a result in the making; a negative n gives them
-// back. Whatever is held when a script ends is forgotten.
+// Hold charges n bytes of Go memory that a function needs while it runs, such as a partial result. A negative n
+// releases them. Bytes that are still held when a script ends are released automatically.
 func (s *State) Hold(n int) error {
 	s.held += n
 	if n <= 0 {
@@ -184,7 +191,8 @@ func (s *State) Hold(n int) error {
 	return nil
 }
 
-// Anchor has a value count as living, although no script can reach it yet, until the matching Unanchor. Anchors nest.
+// Anchor makes a value count as live until the matching Unanchor, even though the script can't reach it yet. Anchors
+// nest.
 func (s *State) Anchor(v Value) { s.anchors = append(s.anchors, v) }
 
 // Unanchor ends the last Anchor.
@@ -194,8 +202,8 @@ func (s *State) Unanchor() {
 	s.anchors = s.anchors[:last]
 }
 
-// String returns a string with a copy of text, and counts it. Past the cap it returns the empty string, and the script ends right
-// after the running function.
+// String returns a Lua string with a copy of text, and charges its memory. Beyond the memory limit it returns the empty
+// string, and the script is killed as soon as the running function returns.
 func (s *State) String(text string) Value {
 	if len(text) <= 1 {
 		return shortText(text)
@@ -210,12 +218,12 @@ func (s *State) String(text string) Value {
 // Bytes is String for bytes, which it copies.
 func (s *State) Bytes(text []byte) Value { return s.String(viewBytes(text)) }
 
-// NewTable returns a table with room for the keys 1 to array, and for so many others.
+// NewTable returns a table with room for the keys 1 to array, and for hash other keys.
 func (s *State) NewTable(array, hash int) *Table {
 	s.ids++
 	t := &Table{state: s, id: s.ids}
 	if s.Alloc(tableBytes) == nil && (array > 0 || hash > 0) {
-		_ = t.resize(array, hash) // where it has no room for them, neither will Set have
+		_ = t.resize(array, hash) // If this fails for lack of memory, a later Set fails too.
 	}
 	return t
 }
@@ -226,13 +234,13 @@ type Function func(c *Call) error
 type function struct {
 	name     string
 	call     Function
-	kept     []Value // that the function holds, so that they are counted
+	kept     []Value // values that call refers to, listed so that heap walks count them
 	iterator iterator
 	id       uint32
 	mark     uint32
 }
 
-// iterator marks the functions that a loop does by itself.
+// iterator marks the iterator functions of pairs and ipairs, which a for loop executes without a call.
 type iterator uint8
 
 const (
@@ -241,11 +249,12 @@ const (
 	iteratorIpairs
 )
 
-// NewFunction returns a function for Lua to call. The name is for people who debug; what an error says comes from the caller. Values
-// that f holds must be named, so that they count as long as the function lives.
+// NewFunction wraps f as a Lua function. The name is only for debugging; error messages take the name from the call
+// site. All Lua values that f refers to must be passed as kept, so that their memory counts as long as the function is
+// live.
 func (s *State) NewFunction(name string, f Function, kept ...Value) Value {
 	s.ids++
-	_ = s.Alloc(functionBytes + valueBytes*len(kept)) // the next check tells
+	_ = s.Alloc(functionBytes + valueBytes*len(kept)) // The next check reports a failure.
 	return (&function{name: name, call: f, kept: kept, id: s.ids}).value()
 }
 
@@ -259,7 +268,7 @@ func (s *State) Register(t *Table, functions map[string]Function) error {
 	return nil
 }
 
-// Userdata is a value that Lua code can only pass on. Data is for the Go functions that know it.
+// Userdata is a value that is opaque to Lua code. Only Go functions use its Data.
 type Userdata struct {
 	Data any
 	Name string // for tostring

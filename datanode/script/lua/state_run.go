@@ -9,7 +9,7 @@ import (
 // an *Error that the script raised, or a *Killed.
 func (s *State) Run(p *Proto, limits Limits, args ...Value) ([]Value, error) {
 	s.ids++
-	s.program = closure{proto: p, id: s.ids} // which no script can get hold of, so one serves them all
+	s.program = closure{proto: p, id: s.ids} // Scripts can't get a reference to this closure, so it can be reused.
 	return s.RunFunction(s.program.value(), limits, args...)
 }
 
@@ -19,7 +19,8 @@ func (s *State) Function(p *Proto) Value {
 	return (&closure{proto: p, id: s.ids}).value()
 }
 
-// RunFunction is Run for a function that a script has left behind, such as one that it gave to a function in Go.
+// RunFunction is like Run, for a function value from an earlier run, such as a callback that a script passed to a Go
+// function.
 func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, error) {
 	s.begin(limits)
 	level := s.level()
@@ -42,7 +43,7 @@ func (s *State) begin(limits Limits) {
 	if limits.Steps > 0 {
 		s.stepsLeft = limits.Steps
 	}
-	s.steps = 0 // so that the first instruction looks whether the state was stopped
+	s.steps = 0 // This makes the first instruction check the stop flag.
 	if s.stopped.Load() == nil {
 		s.steps = min(s.stepsLeft, stepsPerCheck)
 		s.stepsLeft -= s.steps
@@ -59,7 +60,7 @@ func (s *State) begin(limits Limits) {
 	s.levels, s.chargeStack = levelsFree, limits.Stack
 }
 
-// final gives an error that leaves the script what the caller wants to know: where it was raised.
+// final converts an uncaught error to the error that Run returns, and adds the position at which it was raised.
 func (s *State) final(err error) error {
 	v, ok := s.caught(err)
 	if !ok {
@@ -71,7 +72,7 @@ func (s *State) final(err error) error {
 	raised := &Error{Value: v}
 	f := s.running.frame
 	if f.closure == nil && f.prev != nil {
-		f = f.prev // of error(), or another function in Go
+		f = f.prev // Use the caller of error() or of another Go function.
 	}
 	if f.closure != nil {
 		raised.Source, raised.Line = f.closure.proto.source, f.line()
@@ -79,7 +80,7 @@ func (s *State) final(err error) error {
 	return raised
 }
 
-// level is where an error is caught, and what must be put back then.
+// level is the state of the call stack at a protected call, which is restored when an error is caught.
 type level struct {
 	thread    *thread
 	frame     *frame
@@ -94,7 +95,7 @@ func (s *State) level() level {
 	return level{t, t.frame, t.depth, s.natives, s.callDepth, s.held}
 }
 
-// unwind drops what ran above a level.
+// unwind restores the call stack to a saved level.
 func (s *State) unwind(l level) {
 	t := l.thread
 	if t.full && l.depth < callsMax {
@@ -104,17 +105,17 @@ func (s *State) unwind(l level) {
 	t.frame, t.depth = l.frame, l.depth
 	s.running = t
 	s.natives, s.callDepth = l.natives, l.callDepth
-	_ = s.Hold(l.held - s.held) // giving back never fails
+	_ = s.Hold(l.held - s.held) // Releasing memory never fails.
 }
 
-// seal is what Reset goes back to.
+// seal is the snapshot that Seal takes and Reset restores.
 type seal struct {
 	globals    Table
 	stringMeta *Table
 	ids        uint32
 	bytes      int
-	changes    []change // of globals since then
-	added      bool     // there are new globals, too
+	changes    []change // globals changed since Seal
+	added      bool     // globals were also added since Seal
 }
 
 // change is a global that has another value than when the state was sealed.
@@ -123,12 +124,12 @@ type change struct {
 	sealed Value
 }
 
-// Seal ends the preparation of a state: everything that its globals lead to becomes read-only for scripts, to read a global that
-// isn't there becomes an error, and Reset comes back to this moment. Globals change only by SetGlobal then; those that each script gets
-// are named here, which makes that cheap.
+// Seal ends the setup of a state. All tables reachable from the globals become read-only for scripts, reading an
+// undefined global becomes an error, and Reset returns to this point. Afterwards only SetGlobal can change globals.
+// given names the globals that are set for every script, which makes setting them cheap.
 func (s *State) Seal(given ...Value) {
 	for _, name := range given {
-		_ = s.Globals.Set(name, Nil) // where there is no memory for it, SetGlobal says so
+		_ = s.Globals.Set(name, Nil) // If memory is short, SetGlobal reports the error later.
 	}
 	strict := s.NewTable(0, 1)
 	_ = strict.Set(eventNames[eventIndex], s.NewFunction("missing global", func(c *Call) error {
@@ -148,7 +149,7 @@ func (s *State) Seal(given ...Value) {
 	s.sealed.globals.nodes = append([]node(nil), s.Globals.nodes...)
 }
 
-// SetGlobal sets a global also where the globals are read-only for scripts: KEYS and ARGV, for two.
+// SetGlobal sets a global such as KEYS or ARGV, even if the globals are read-only for scripts.
 func (s *State) SetGlobal(name, value Value) error {
 	g := s.Globals
 	if s.sealed != nil {
@@ -166,10 +167,11 @@ func (s *State) SetGlobal(name, value Value) error {
 	return err
 }
 
-// SetList gives a global a table of texts, as KEYS and ARGV are. It costs less than a new table: after a Reset, which makes all values of a
-// script invalid, the next script gets the same one. The limits of a run don't hold before it begins, so the caller bounds the texts.
+// SetList sets a global, such as KEYS or ARGV, to an array of strings. It is cheaper than a new table, because the
+// table is reused after Reset, which invalidates all of a script's values. A run's limits don't apply before it starts,
+// so the caller must limit the size of texts.
 func (s *State) SetList(name Value, texts [][]byte) error {
-	size := 0 // as C Lua's array has it after so many insertions
+	size := 0 // the size of C Lua's array part after this many insertions
 	if len(texts) > 0 {
 		size = 1 << bits.Len(uint(len(texts)-1))
 	}
@@ -209,8 +211,9 @@ func protect(t *Table, seen map[*Table]bool) {
 	}
 }
 
-// Reset puts a sealed state back to what it was when it was sealed: globals, generator of random numbers, counters, and the order in
-// which pairs() will find tables as keys. What an earlier script made is gone, so that a state can serve another tenant.
+// Reset returns a sealed state to its condition at Seal: the globals, the random number generator, the counters, and
+// the object IDs, which determine the order of table keys in pairs(). Nothing that earlier scripts created remains, so
+// the state can serve another tenant.
 func (s *State) Reset() {
 	s.sealed.restore(s.Globals)
 	s.stringMeta, s.ids, s.bytes, s.held = s.sealed.stringMeta, s.sealed.ids, s.sealed.bytes, 0
@@ -244,7 +247,7 @@ func (s *seal) restore(g *Table) {
 	}
 	clear(s.changes)
 	s.changes = s.changes[:0]
-	if s.added { // new keys have moved others, and pairs() would show that
+	if s.added { // New keys may have moved other keys, which would change the order of pairs().
 		s.added = false
 		mark := g.mark
 		*g = s.globals
@@ -254,11 +257,11 @@ func (s *seal) restore(g *Table) {
 }
 
 const (
-	keptStack = 1024 // values
+	keptStack = 1024 // Largest stack, in values, that Reset keeps for reuse.
 	keptList  = 64
 )
 
-// reset empties a thread, and gives memory back that only few scripts need.
+// reset empties a thread, and frees a stack or frame list that has grown unusually large.
 func (t *thread) reset() {
 	t.close(0)
 	t.frame, t.depth, t.top = &t.root, 0, 0
@@ -270,7 +273,7 @@ func (t *thread) reset() {
 	}
 	t.used = 0
 	n := 0
-	for f := t.root.next; f != nil && f.base > 0; f = f.next { // the others haven't been used
+	for f := t.root.next; f != nil && f.base > 0; f = f.next { // Frames with base 0 haven't been used.
 		f.closure, f.base = nil, 0
 		if n++; n == 64 {
 			f.next = nil

@@ -1,14 +1,14 @@
 package lua
 
-// copyString returns a string with a copy of text. It isn't counted: State.String is.
+// copyString returns a Lua string with a copy of text. Unlike State.String, it doesn't charge the memory.
 func copyString(text string) Value {
 	v, to := allocString(len(text))
 	copyText(to, text)
 	return v
 }
 
-// Constant returns a string that any number of states may use at once, as the constants of compiled functions are. Its bytes
-// count for no state: it is meant for names that live as long as the process.
+// Constant returns a string that any number of states may share, like the constants of compiled functions. Its memory
+// is not charged to any state, so it is meant for names that live as long as the process.
 func Constant(text string) Value {
 	v := copyString(text)
 	v.str().hash = hashString(text)
@@ -16,7 +16,8 @@ func Constant(text string) Value {
 	return v
 }
 
-// singleBytes has the strings of one byte, and the empty one at its end: scripts that look at each character of a text make many.
+// singleBytes holds all one-byte strings, followed by the empty string. It saves allocations in scripts that process a
+// string character by character.
 var singleBytes = func() (texts [257]Value) {
 	for i := range 256 {
 		texts[i] = Constant(string([]byte{byte(i)}))
@@ -57,7 +58,7 @@ func (s *str) equal(o *str) bool {
 	return s == o || s.len == o.len && (s.hash == o.hash || s.hash == 0 || o.hash == 0) && equalTexts(s.text(), o.text())
 }
 
-// rawEqual is RawEqual for values of a script, which pays for long texts.
+// rawEqual is like RawEqual, but charges steps for comparing long strings.
 func (s *State) rawEqual(a, b Value) bool {
 	if a.bits == tagString && b.bits == tagString && a.ref != b.ref && a.str().len == b.str().len {
 		s.steps -= int(a.str().len >> 6)
@@ -65,7 +66,7 @@ func (s *State) rawEqual(a, b Value) bool {
 	return RawEqual(a, b)
 }
 
-// toNumber is ToNumber for values of a script.
+// toNumber is like ToNumber, but charges steps for parsing a string.
 func (s *State) toNumber(v Value) (float64, bool) {
 	if v.bits == tagString {
 		s.steps -= int(v.str().len >> 2)

@@ -8,7 +8,7 @@ func (m *matcher) begin(c *Call, text, pattern string) {
 	m.call, m.text, m.pattern = c, text, beforeZero(pattern)
 }
 
-// beforeZero returns a text up to its first zero byte, where a string of C's ends.
+// beforeZero truncates text at its first zero byte, as if it were a C string.
 func beforeZero(text string) string {
 	if end := indexByte(text, 0); end >= 0 {
 		return text[:end]
@@ -16,7 +16,7 @@ func beforeZero(text string) string {
 	return text
 }
 
-// find returns the first match from place s on. An anchored pattern is tried there alone.
+// find returns the first match at or after position s. An anchored pattern is tried only at s.
 func (m *matcher) find(s int) (start, end int) {
 	if m.peek(0) == '^' {
 		return s, m.match(s, 1, 0)
@@ -27,7 +27,7 @@ func (m *matcher) find(s int) (start, end int) {
 // findAny is find for a pattern in which "^" is no anchor.
 func (m *matcher) findAny(s int) (start, end int) {
 	for literal := m.literal(0); s <= len(m.text); s++ {
-		if literal != 0 { // only where this byte stands can the pattern match
+		if literal != 0 { // A match can begin only at this byte, so skip to it.
 			at := indexByte(m.text[s:], literal)
 			if at < 0 {
 				m.steps((len(m.text) - s) >> 6)
@@ -64,7 +64,7 @@ func (m *matcher) value(i, start, end int) (Value, error) {
 // values writes all captures, or the whole match, and returns how many there are.
 func (m *matcher) values(to *[groupsMax]Value, start, end int) (int, error) {
 	n := max(m.level, 1)
-	held := 0 // nothing that a script can reach leads to the values yet
+	held := 0 // The values aren't reachable yet, so a heap walk wouldn't count them.
 	for i := range n {
 		v, err := m.value(i, start, end)
 		if err == nil && i < m.level {

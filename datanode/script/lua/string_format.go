@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// directive is one of format's, read as C's printf reads it: "%-5.2f".
+// directive is a conversion specification of string.format, such as "%-5.2f", as C's printf reads it.
 type directive struct {
 	left, plus, blank, alternate, zero bool
 	width                              int
@@ -15,7 +15,7 @@ type directive struct {
 	verb                               byte
 }
 
-const itemMax = 512 // bytes of a formatted number: "%99.99f" of the largest one has 410
+const itemMax = 512 // Size limit of a formatted number. The longest, with "%99.99f", has 410 bytes.
 
 func stringFormat(c *Call) error {
 	format := c.Str(1)
@@ -121,7 +121,7 @@ func (d *directive) write(c *Call, b *Buffer, argument int) error {
 		text := c.Str(argument)
 		c.steps -= len(text) >> 5
 		if d.precision < 0 && len(text) >= 100 {
-			b.Text(text) // as it is, with zero bytes
+			b.Text(text) // C Lua copies a long string unchanged, including zero bytes.
 			break
 		}
 		text = beforeZero(text)
@@ -157,7 +157,7 @@ func (d *directive) number(to []byte, f float64) []byte {
 		d.zero = false
 		start := len(to)
 		to = d.pad(to, "", string([]byte{byte(toInt32(f))}))
-		if i := bytes.IndexByte(to[start:], 0); i >= 0 { // C takes what it made for a string
+		if i := bytes.IndexByte(to[start:], 0); i >= 0 { // C Lua treats the output as a zero-terminated string.
 			to = to[:start+i]
 		}
 		return to
@@ -165,7 +165,7 @@ func (d *directive) number(to []byte, f float64) []byte {
 	return d.float(to, f)
 }
 
-// sign is what a number gets that isn't negative.
+// sign returns the prefix of a non-negative number.
 func (d *directive) sign() string {
 	switch {
 	case d.plus:
@@ -277,7 +277,8 @@ func appendAlternate(to []byte, f float64, verb byte, precision int) []byte {
 	return to
 }
 
-// pad writes a text in the directive's width. Zeros come behind the sign, blanks before it.
+// pad appends sign and text, padded to the directive's width. Zeros go after the sign, and spaces before it (or at the
+// end, if left-aligned).
 func (d *directive) pad(to []byte, sign, text string) []byte {
 	missing := d.width - len(sign) - len(text)
 	if d.left {
@@ -297,7 +298,7 @@ func appendRepeated(to []byte, b byte, n int) []byte {
 	return to
 }
 
-// writeQuoted writes a text as a string of Lua's.
+// writeQuoted writes text as a Lua string literal, for %q.
 func writeQuoted(b *Buffer, text string) {
 	b.Byte('"')
 	from := 0

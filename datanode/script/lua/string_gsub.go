@@ -40,7 +40,7 @@ func stringGsub(c *Call) error {
 	return c.Return(v, number(float64(n)))
 }
 
-// replace replaces up to so many matches. It returns how many there were, and how much of the text has been written.
+// replace replaces up to most matches. It returns their number, and how many bytes of the input have been processed.
 func (g *substitution) replace(most int) (n, copied int, err error) {
 	for at := 0; n < most; {
 		start, end := g.find(at)
@@ -62,7 +62,7 @@ func (g *substitution) replace(most int) (n, copied int, err error) {
 			return 0, 0, g.out.err
 		}
 		copied = end
-		if at = end; end == start { // an empty match: the next character stays
+		if at = end; end == start { // After an empty match, skip one character, which is copied unchanged.
 			at++
 		}
 		if at > len(g.text) || g.peek(0) == '^' {
@@ -72,7 +72,7 @@ func (g *substitution) replace(most int) (n, copied int, err error) {
 	return n, copied, nil
 }
 
-// add writes what comes in the place of a match.
+// add writes the replacement for one match.
 func (g *substitution) add(start, end int) error {
 	var v Value
 	var err error
@@ -116,7 +116,7 @@ func (g *substitution) expand(start, end int) error {
 		}
 		g.out.Text(g.plain[from:i])
 		if i++; i == len(g.plain) {
-			g.out.Byte(0) // what C finds behind a text
+			g.out.Byte(0) // After a trailing "%", C Lua copies the string's terminating zero.
 			return nil
 		}
 		from = i + 1

@@ -14,7 +14,8 @@ func openString(s *State) error {
 	return s.stringMeta.Set(eventNames[eventIndex], t.Value())
 }
 
-// blank returns a new string of n bytes and its text to fill in, or the error of a size that the state can't have.
+// blank allocates a string of n bytes, and returns it with its bytes for the caller to fill. It fails if a limit is
+// exceeded.
 func (c *Call) blank(n int) (Value, []byte, error) {
 	if n > StringMax {
 		return Nil, nil, c.kill(ErrMemory)
@@ -53,7 +54,8 @@ func (c *Call) returnText(text string) error {
 	return c.Return(v)
 }
 
-// position makes an index from the start of a text of n bytes out of one that may count from its end.
+// position converts an index into a string of n bytes, which counts from the end if negative, to an index from the
+// start.
 func position(i, n int) int {
 	if i < 0 {
 		i += n + 1

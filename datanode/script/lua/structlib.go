@@ -11,23 +11,24 @@ func openStruct(s *State) error {
 }
 
 const (
-	structAlignment   = 8  // for "!" without a number
-	structIntegerSize = 32 // of "i32", the largest
+	structAlignment   = 8  // default alignment for "!" without a number
+	structIntegerSize = 32 // largest integer size, as in "i32"
 )
 
 // layout reads a format such as "<i4!8d", option by option.
 type layout struct {
 	call   *Call
-	format string // from the next option on
-	big    bool   // the byte order
+	format string // the unread rest of the format
+	big    bool   // big-endian byte order
 	align  int
 
 	option  byte
-	size    int // of the option, or 0 where the value tells
-	padding int // before it
+	size    int // bytes of the current option, or 0 if that depends on the value
+	padding int // alignment bytes before the current option
 }
 
-// next reads an option that stands at an offset of the data. It returns false at the end of the format, and after an error.
+// next reads the next option, and computes its padding for the given offset in the data. It returns false at the end of
+// the format or after an error.
 func (l *layout) next(offset int) bool {
 	if l.format == "" || l.call.err != nil || l.call.Steps(2) != nil {
 		return false
@@ -65,7 +66,7 @@ func (l *layout) fail(format string, args ...any) {
 	}
 }
 
-// number reads the number behind an option.
+// number reads the number that follows an option, or returns otherwise if there is none.
 func (l *layout) number(otherwise int) int {
 	if l.format == "" || !isDigit(l.format[0]) {
 		return otherwise
@@ -81,7 +82,7 @@ func (l *layout) number(otherwise int) int {
 	return n
 }
 
-// control obeys an option that has no data.
+// control applies an option that has no data, such as the byte order or alignment.
 func (l *layout) control() {
 	switch l.option {
 	case ' ':
@@ -141,7 +142,8 @@ func structPack(c *Call) error {
 				l.size = len(text)
 			}
 			if c.err == nil && len(text) < l.size {
-				c.fail(c.ArgError(argument+1, "string too short")) // C counts on before it looks
+				// Redis' lua_struct reports the number of the next argument here.
+				c.fail(c.ArgError(argument+1, "string too short"))
 			}
 			if c.err != nil {
 				return c.err
@@ -167,7 +169,8 @@ func structPack(c *Call) error {
 	return c.Return(v)
 }
 
-// packed returns an argument that is a number. Behind the last argument lua_struct finds a nil of its own.
+// packed returns a number argument. A missing argument is reported as nil, because Redis' lua_struct pushes a nil after
+// the arguments.
 func (c *Call) packed(i int) float64 {
 	if i > c.count {
 		c.fail(c.ArgError(i, "number expected, got nil"))
@@ -211,7 +214,8 @@ func readInteger(data string, big, signed bool) float64 {
 	return float64(int64(n))
 }
 
-// within reports whether data has n bytes at an offset. C's numbers here have no sign, so a negative one is beyond any data.
+// within reports whether data has n bytes at offset at. Negative numbers are out of range, because lua_struct treats
+// them as unsigned.
 func within(data string, at, n int) bool {
 	return at >= 0 && n >= 0 && n <= len(data) && at <= len(data)-n
 }

@@ -15,20 +15,20 @@ var (
 	errTableSize = errors.New("table overflow")
 )
 
-// Table is a Lua table: values for the keys 1 to len(array), and a hash part for all others.
+// Table is a Lua table: an array part for the keys 1 to len(array), and a hash part for all other keys.
 //
-// The two parts have the sizes and the order that C Lua gives them, since scripts see both: the length of a table with holes and
-// the order of pairs() follow from them. A node whose key isn't in its main position (where its hash points) is in the chain of
-// its main position; a node that another key's chain has put where a new key belongs gives way to the new key. Free nodes are
-// taken from the end. When there is none left, all keys are counted, the array gets the largest power of two of which more
-// than half is in use, and everything is put in anew.
+// Both parts have the same sizes and order as in C Lua, because scripts can observe them through the length of a table
+// with holes and the order of pairs(). The hash part is a chained scatter table. A key's main position is the node that
+// its hash selects, and a key stored elsewhere is chained from that node. If a new key's main position is occupied by a
+// key of another chain, that key is moved. Free nodes are taken from the end. When none is left, the table is rehashed,
+// and the array part gets the largest power-of-two size that would be more than half full.
 type Table struct {
 	array    []Value
-	nodes    []node // a power of two, or none
+	nodes    []node // the hash part; its length is 0 or a power of two
 	meta     *Table
 	state    *State
-	free     int32  // nodes from here on are taken, or were once
-	id       uint32 // a number in the state: the hash of the table as a key
+	free     int32  // nodes from this index on are, or have been, in use
+	id       uint32 // unique within the state; the table's hash when it is used as a key
 	mark     uint32
 	absent   uint8 // bit e is set where the table is known to have no field for event e
 	readonly bool
@@ -70,7 +70,7 @@ func (t *Table) GetInt(key int) Value {
 	return t.getNumber(float64(key))
 }
 
-// GetName is Get for a string of Go's.
+// GetName is like Get, with a Go string as the key.
 func (t *Table) GetName(key string) Value {
 	if len(t.nodes) == 0 {
 		return Nil
@@ -121,12 +121,13 @@ func (t *Table) getString(key *str) Value {
 		return Nil
 	}
 	if key.shared != 0 && n.key.str().shared != 0 {
-		n.key = key.value() // which the function finds by its address from now on
+		n.key = key.value() // Store the caller's constant, so that its later lookups match by address.
 	}
 	return n.value
 }
 
-// constant looks for a string constant that is the very key of a node, which it nearly always is where it is there at all.
+// constant is the fast path for a string constant key: it compares addresses only. That finds nearly all keys that are
+// present; on nil the caller must do a full lookup.
 func (t *Table) constant(key Value) *node {
 	if len(t.nodes) == 0 {
 		return nil
@@ -153,7 +154,7 @@ func (t *Table) findString(key *str) *node {
 			if k := n.key.str(); k == key {
 				return n
 			} else if k.hash == hash && k.len == key.len {
-				t.charge(int(k.len >> 6)) // texts that share a hash on purpose
+				t.charge(int(k.len >> 6)) // A script could craft long keys with equal hashes.
 				if equalTexts(k.text(), key.text()) {
 					return n
 				}
@@ -167,7 +168,7 @@ func (t *Table) findString(key *str) *node {
 	}
 }
 
-// charge counts the steps of a search that took long, so that keys made to collide cost their script what they cost us.
+// charge charges the steps of a long search, so that a script pays for deliberately colliding keys.
 func (t *Table) charge(steps int) {
 	if steps > 8 {
 		t.state.steps -= steps
@@ -228,8 +229,8 @@ func (t *Table) numberPosition(f float64) uint32 {
 	return (uint32(b) + uint32(b>>32)) % (uint32(len(t.nodes)-1) | 1)
 }
 
-// Set gives a key a value without metamethods; Nil removes it. The key can't be nil or NaN, and the table not read-only. An
-// error is returned too when the state's memory doesn't suffice; the table is then as it was.
+// Set sets a key's value without metamethods; Nil removes the key. It fails if the key is nil or NaN, the table is
+// read-only, or the memory limit is reached. After an error the table is unchanged.
 func (t *Table) Set(key, value Value) error {
 	if t.readonly {
 		return ErrReadonly
@@ -259,7 +260,7 @@ func (t *Table) SetInt(key int, value Value) error {
 	return t.Set(number(float64(key)), value)
 }
 
-// SetName is Set for a string of Go's.
+// SetName is like Set, with a Go string as the key.
 func (t *Table) SetName(key string, value Value) error { return t.Set(t.state.String(key), value) }
 
 // add puts in a key that the table doesn't have.
@@ -271,7 +272,7 @@ func (t *Table) add(key, value Value) error {
 		return errNaNIndex
 	}
 	t.absent = 0
-	for { // C Lua puts in a key with the value nil too, and the table's order shows it
+	for { // As in C Lua, the key is inserted even if the value is nil, which affects the order of pairs().
 		if n := t.place(key); n != nil {
 			n.key, n.value = key, value
 			return nil
@@ -296,7 +297,7 @@ func (t *Table) place(key Value) *node {
 	at := t.position(key)
 	main := &t.nodes[at]
 	if main.value.bits == tagNil {
-		return main // the chain through it stays
+		return main // Reuse the node, and keep its link in the chain.
 	}
 	free := t.freeNode()
 	if free < 0 {
@@ -337,7 +338,7 @@ func (t *Table) freeNode() int {
 // rehash makes room for a new key.
 func (t *Table) rehash(key Value) error {
 	t.state.steps -= (len(t.array) + len(t.nodes)) >> 2
-	var counts [28]int // of the integer keys above 2^(i-1), up to 2^i
+	var counts [28]int // counts[i] is the number of integer keys in (2^(i-1), 2^i].
 	integers, total := 0, 1
 	for i := range t.array {
 		if t.array[i].bits != tagNil {
@@ -372,7 +373,7 @@ func (t *Table) rehash(key Value) error {
 	return t.resize(size, total-inArray)
 }
 
-// resize gives the array and the hash part room for so many keys, and puts all in anew.
+// resize sets the capacities of the array part and the hash part, and reinserts all keys.
 func (t *Table) resize(array, hash int) error {
 	nodes := 0
 	if hash > 0 {
@@ -410,7 +411,7 @@ func (t *Table) resize(array, hash int) error {
 	return nil
 }
 
-// size is what the two parts take, in bytes.
+// size returns the bytes of the array part and the hash part.
 func (t *Table) size() int { return len(t.array)*valueBytes + len(t.nodes)*nodeBytes }
 
 func (n *node) fill(key, value Value) { n.key, n.value = key, value }
@@ -424,7 +425,7 @@ func (t *Table) Len() int {
 			return high
 		}
 		for low, high = high, high+1; t.GetInt(high).bits != tagNil; high *= 2 {
-			if low = high; high > math.MaxInt32/2 { // keys that were chosen for this
+			if low = high; high > math.MaxInt32/2 { // The keys were crafted to overflow the search; count linearly.
 				for low = 0; t.GetInt(low+1).bits != tagNil; low++ {
 				}
 				t.state.steps -= low
@@ -459,7 +460,7 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 			return Nil, Nil, errNextKey
 		}
 	}
-	start := i // what was removed is passed over, and charged
+	start := i // Skipping empty slots is charged in steps.
 	for ; i < len(t.array); i++ {
 		if t.array[i].bits != tagNil {
 			t.charge((i - start) >> 3)
@@ -476,7 +477,7 @@ func (t *Table) Next(key Value) (next, value Value, err error) {
 	return Nil, Nil, nil
 }
 
-// index returns the place in the traversal that follows a key, or -1.
+// index returns the traversal position that follows a key, or -1 if the table lacks the key.
 func (t *Table) index(key Value) int {
 	if key.isNumber() {
 		if i := int(key.float()); uint(i-1) < uint(len(t.array)) && float64(i) == key.float() {
@@ -501,7 +502,7 @@ func (t *Table) index(key Value) int {
 // Metatable returns the table's metatable, or nil.
 func (t *Table) Metatable() *Table { return t.meta }
 
-// SetMetatable gives the table a metatable, or none. The table can't be read-only.
+// SetMetatable sets the table's metatable, or removes it if meta is nil. It fails if the table is read-only.
 func (t *Table) SetMetatable(meta *Table) error {
 	if t.readonly {
 		return ErrReadonly
@@ -510,7 +511,7 @@ func (t *Table) SetMetatable(meta *Table) error {
 	return nil
 }
 
-// SetReadonly says whether Set and SetMetatable are refused from now on.
+// SetReadonly sets whether the table is read-only, which makes Set and SetMetatable fail.
 func (t *Table) SetReadonly(readonly bool) { t.readonly = readonly }
 
 // Readonly reports whether the table can't be changed.

@@ -178,8 +178,8 @@ func tableSort(c *Call) error {
 	return c.Return()
 }
 
-// sorter is a quicksort that compares and swaps in C Lua's order: scripts see it where elements are equal, or where their function
-// isn't an order.
+// sorter is a quicksort that compares and swaps in the same order as C Lua's. Scripts can observe that order when
+// elements are equal, or when their comparison function is inconsistent.
 type sorter struct {
 	call  *Call
 	table *Table
@@ -235,7 +235,7 @@ func (s *sorter) sort(low, high int) error {
 		if err != nil {
 			return err
 		}
-		// The smaller part by recursion, so that it is never deep.
+		// Recurse into the smaller part only, which keeps the depth logarithmic.
 		from, to := at+1, high
 		if at-low < high-at {
 			from, to, low = low, at-1, at+1
@@ -249,7 +249,7 @@ func (s *sorter) sort(low, high int) error {
 	return nil
 }
 
-// partition puts what is less than the pivot before it, and returns the pivot's place.
+// partition moves the elements less than the pivot before it, and returns the pivot's final index.
 func (s *sorter) partition(low, high int, pivot Value) (int, error) {
 	i, j := low, high-1
 	for {

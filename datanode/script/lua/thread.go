@@ -4,14 +4,14 @@ package lua
 type thread struct {
 	state   *State
 	stack   []Value
-	frame   *frame // of the function that runs
-	root    frame  // below the first function
+	frame   *frame // the running function's frame
+	root    frame  // sentinel below the first frame
 	open    *upvalue
-	top     int  // end of the results of the last call that wanted all
-	used    int  // end of all that has ever been in the stack, which has a window above it
+	top     int  // end of the results of the last call that returned a variable number
+	used    int  // high-water mark of the stack, which always has window more slots
 	depth   int  // frames in use
-	limit   int  // of them
-	full    bool // the limit was met, and the error is still on its way: its handlers may go beyond
+	limit   int  // limit of depth
+	full    bool // a stack overflow error is being handled; its handlers may exceed limit
 	natives int  // nested calls through Go when it was resumed
 	status  status
 	resumer *thread
@@ -19,40 +19,42 @@ type thread struct {
 	mark    uint32
 }
 
-// frame is one function that runs. Frames are linked and used again, so that a pointer to one stays valid.
+// frame is the call frame of a running function. Frames form a linked list and are reused, so pointers to them stay
+// valid.
 type frame struct {
 	prev, next *frame
 	closure    *closure // nil for a function in Go
-	slot       int      // of the function in the stack; its results go there
-	base       int      // of its registers, or arguments
-	top        int      // end of what it uses
+	slot       int      // stack index of the function, where its results go
+	base       int      // stack index of its first register or argument
+	top        int      // end of the stack slots that it uses
 	pc         int      // next instruction
 	want       int      // results that the caller takes, or -1 for all
-	tails      int      // calls that tail calls have replaced
+	tails      int      // number of frames that tail calls have replaced
 	varargs    int      // arguments beyond the named ones, below base
-	entered    bool     // by Go: the loop returns with it
+	entered    bool     // called from Go, so the interpreter loop returns when this frame does
 }
 
 type closure struct {
 	proto    *Proto
 	upvalues []*upvalue
-	few      [2]*upvalue // the place of upvalues where that is enough: an allocation less
+	few      [2]*upvalue // inline storage for up to two upvalues, which saves an allocation
 	id       uint32
 	mark     uint32
 }
 
-// upvalue is a variable that a closure has taken with it: in the stack while its block runs, and then by itself.
+// upvalue is a variable that a closure has captured. It is open (points into the stack) while the variable is in scope,
+// and closed (holds the value itself) afterwards.
 type upvalue struct {
 	value  *Value
 	closed Value
-	thread *thread // whose stack it is in, and keeps alive with all that is there; nil afterwards
+	thread *thread // While open, the thread whose stack it points into and keeps alive; nil once closed.
 	next   *upvalue
 	index  int32 // in the stack
 	mark   uint32
 }
 
 const (
-	window      = 256 // registers that the loop sees from a frame's base on, whether the function uses them or not
+	window      = 256 // Registers that the interpreter loop can address above a frame's base, used or not.
 	firstStack  = 64
 	frameBytes  = 112
 	threadBytes = 256
@@ -65,7 +67,7 @@ func newThread(s *State) *thread {
 	return t
 }
 
-// reserve makes the stack long enough for the values below index end, with a window above.
+// reserve grows the stack to hold the values below index end, plus window more slots.
 func (t *thread) reserve(end int) error {
 	if end <= t.used {
 		return nil
@@ -135,7 +137,7 @@ func (t *thread) enter(c *closure, slot, args, want int) (*frame, error) {
 	named := min(args, p.params)
 	f.varargs = 0
 	if p.vararg {
-		// The named arguments move up, above the others.
+		// Move the named arguments above the varargs.
 		copy(t.stack[base:], t.stack[slot+1:slot+1+named])
 		clear(t.stack[slot+1 : slot+1+named])
 		f.varargs = args - named
@@ -149,7 +151,7 @@ func (t *thread) enter(c *closure, slot, args, want int) (*frame, error) {
 	return f, nil
 }
 
-// makeArg sets the variable "arg", which functions with varargs have that don't use "...".
+// makeArg creates the table "arg" for a vararg function that doesn't use "...".
 func (t *thread) makeArg(f *frame) error {
 	arg := t.state.NewTable(f.varargs, 1)
 	for i := range f.varargs {
@@ -161,7 +163,7 @@ func (t *thread) makeArg(f *frame) error {
 	return arg.Set(nameN, number(float64(f.varargs)))
 }
 
-// native runs a function in Go. Afterwards its results are at slot, as many as wanted, and t.top is their end.
+// native calls a Go function. Afterwards its results start at slot, padded to want values, and t.top is their end.
 func (t *thread) native(fn *function, slot, args, want int) error {
 	f, err := t.push()
 	if err != nil {
@@ -182,14 +184,14 @@ func (t *thread) native(fn *function, slot, args, want int) error {
 		err = c.err
 	}
 	if err != nil {
-		return err // the frame stays for whoever asks where it happened
+		return err // Keep the frame, so that error handlers can find the position.
 	}
 	t.pop()
 	t.adjust(slot, c.results, want)
 	return nil
 }
 
-// adjust fills up results with nil.
+// adjust pads the results at slot with nil up to want values, and sets t.top.
 func (t *thread) adjust(slot, got, want int) {
 	for ; got < want; got++ {
 		t.stack[slot+got] = Nil
@@ -212,7 +214,7 @@ func (s *State) call(f Value, args []Value, want int) ([]Value, error) {
 	return t.stack[slot:t.top], nil
 }
 
-// callAt calls what is in the stack, through Go.
+// callAt calls, from Go, the function at a stack slot with the arguments that follow it.
 func (s *State) callAt(slot, args, want int) error {
 	t := s.running
 	s.natives++
@@ -221,7 +223,7 @@ func (s *State) callAt(slot, args, want int) error {
 	case err != nil:
 	case s.natives >= nativeCallsMax+nativeCallsMax/8:
 		err = errHandling
-	case s.natives == nativeCallsMax: // beyond, handlers of this error run
+	case s.natives == nativeCallsMax: // Deeper calls are allowed so that handlers of this error can run.
 		err = t.fault("C stack overflow")
 	default:
 		err = t.callHere(slot, args, want)
@@ -249,7 +251,7 @@ func (t *thread) callHere(slot, args, want int) error {
 	return t.run()
 }
 
-// close makes the open variables from a stack index on live by themselves.
+// close closes the open upvalues at or above a stack index, by copying their values out of the stack.
 func (t *thread) close(from int) {
 	for u := t.open; u != nil && int(u.index) >= from; u = t.open {
 		u.closed = *u.value
@@ -259,7 +261,7 @@ func (t *thread) close(from int) {
 	}
 }
 
-// capture returns the open variable at a stack index.
+// capture returns the open upvalue for a stack index, and creates it if necessary.
 func (t *thread) capture(index int) *upvalue {
 	at := &t.open
 	for *at != nil && int((*at).index) > index {

@@ -5,12 +5,13 @@ import (
 	"unsafe"
 )
 
-// This file has all of the package's unsafe code. A Value must hold a number without an allocation, and be small: an interface
-// allocates for each number (a loop of a million additions took 24 times C Lua's time with gopher-lua), and a struct with a field
-// for each kind is 24 bytes and more. Here a Value is 16 bytes, and a string is one allocation: a head, and the text behind it.
+// This file has all of the package's unsafe code. A Value must be small and hold a number without allocating. An
+// interface would allocate for each number (with gopher-lua, a loop of a million additions took 24 times as long as in
+// C Lua), and a struct with a field per type takes at least 24 bytes. Here a Value is 16 bytes, and a string is one
+// allocation: a header followed by the bytes.
 //
-// What must hold: ref is nil for nil, booleans and numbers, and for each other kind points to what its tag says. Only the
-// functions of this file make Values with a ref, and only they read it as something else.
+// Invariants: ref is nil for nil, booleans and numbers, and otherwise points to the type that the tag names. Only this
+// file creates Values with a ref, or converts a ref to a typed pointer.
 
 // Value is any Lua value. The zero Value is nil. Values are passed by value, and compared with RawEqual, never with ==.
 //
@@ -21,7 +22,8 @@ type Value struct {
 	ref  unsafe.Pointer
 }
 
-// The tags are the inverted bits of NaNs that no arithmetic gives, so one comparison tells a number.
+// The tags are the inverted bits of NaNs that arithmetic never produces, so a single comparison (bits > tagLast)
+// identifies a number.
 const (
 	tagNil uint64 = iota
 	tagFalse
@@ -58,7 +60,7 @@ var kindOfTag = [tagLast + 1]Kind{
 	KindNil, KindBoolean, KindBoolean, KindString, KindTable, KindFunction, KindFunction, KindUserdata, KindThread,
 }
 
-// The constants among the values.
+// The values nil, true and false.
 var (
 	Nil   = Value{}
 	True  = Value{bits: tagTrue}
@@ -67,7 +69,7 @@ var (
 
 // Number returns a number.
 func Number(f float64) Value {
-	if f != f { // keep the sign, which Lua prints, and nothing else that could be a tag
+	if f != f { // Normalize a NaN so that it can't be mistaken for a tag. Keep the sign, which Lua prints.
 		f = math.Float64frombits(math.Float64bits(f)&(1<<63) | 0x7ff8<<48)
 	}
 	return Value{bits: ^math.Float64bits(f)}
@@ -92,13 +94,13 @@ func (v Value) Kind() Kind {
 // IsNil reports whether v is nil.
 func (v Value) IsNil() bool { return v.bits == tagNil }
 
-// Truth reports whether a condition takes v as true: all except nil and false.
+// Truth reports whether v counts as true in a condition, as everything but nil and false does.
 func (v Value) Truth() bool { return v.bits > tagFalse }
 
-// AsNumber returns the number that v is. A string that looks like a number isn't one: see ToNumber.
+// AsNumber returns v's value if v is a number. It doesn't convert strings; see ToNumber.
 func (v Value) AsNumber() (f float64, ok bool) { return v.float(), v.isNumber() }
 
-// AsString returns the text of the string that v is, without a copy. A number isn't one: see ToString.
+// AsString returns v's text, without copying, if v is a string. It doesn't convert numbers; see ToString.
 func (v Value) AsString() (text string, ok bool) {
 	if v.bits != tagString {
 		return "", false
@@ -125,10 +127,11 @@ func (v Value) AsUserdata() *Userdata {
 func (v Value) isNumber() bool { return v.bits > tagLast }
 func (v Value) float() float64 { return math.Float64frombits(^v.bits) }
 
-// number is Number for what arithmetic gave, which is never a NaN that could be a tag.
+// number is like Number, but skips the NaN check. It is for results of arithmetic, which never collide with a tag.
 func number(f float64) Value { return Value{bits: ^math.Float64bits(f)} }
 
-// setNumber writes a number where one probably was: without a pointer there is no write barrier.
+// setNumber stores a number in v. It writes ref only if necessary, which avoids a GC write barrier when v already held
+// a number.
 func (v *Value) setNumber(f float64) {
 	v.bits = ^math.Float64bits(f)
 	if v.ref != nil {
@@ -154,12 +157,13 @@ func (f *function) value() Value { return Value{tagGo, unsafe.Pointer(f)} }
 func (s *str) value() Value      { return Value{tagString, unsafe.Pointer(s)} }
 func (t *thread) value() Value   { return Value{tagThread, unsafe.Pointer(t)} }
 
-// str is the head of a string. Its text follows in the same allocation, which has no pointers for the collector to read.
+// str is the header of a string. The bytes follow in the same allocation, which has no pointers for the garbage
+// collector to scan.
 type str struct {
 	len    uint32
 	hash   uint32 // 0: not computed yet
-	mark   uint32 // of the last walk of the living values that saw the string
-	shared uint32 // 1: a constant that many states read, so hash is complete and nothing is written
+	mark   uint32 // number of the last heap walk that visited the string
+	shared uint32 // 1 for a constant that states share: its hash is precomputed, and it is never written
 }
 
 const strHead = int(unsafe.Sizeof(str{}))
@@ -167,8 +171,8 @@ const strHead = int(unsafe.Sizeof(str{}))
 // StringMax is the most bytes that a string can have.
 const StringMax = math.MaxInt32
 
-// allocString returns a new string of n zeros, and its text to fill in before anybody else sees the value. At least one byte
-// follows the text, so that the address of an empty one is still within the allocation.
+// allocString allocates a string of n zero bytes, and returns the bytes for the caller to fill before it uses the
+// value. At least one spare byte follows, so that even an empty string's data pointer is within the allocation.
 func allocString(n int) (Value, []byte) {
 	words := make([]uint64, (strHead+n+8)/8)
 	p := unsafe.Pointer(unsafe.SliceData(words))
@@ -182,5 +186,5 @@ func (s *str) text() string {
 
 func (v Value) text() string { return v.str().text() }
 
-// viewBytes returns the bytes as a string without a copy, for the time in which nobody writes them.
+// viewBytes returns b as a string without copying. The string is valid only while b is not modified.
 func viewBytes(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }

@@ -1,32 +1,34 @@
 package lua
 
-// run executes the innermost frame, and those that it calls, until the frame that Go has entered returns.
+// run is the interpreter loop. It executes the innermost frame and the frames that it calls, until a frame that was
+// called from Go returns.
 //
-// The simple way is a Go function for each Lua function that runs, and a method for each operation. Three things forbid it: a
-// script may nest 20,000 calls, a coroutine must stop in the middle of them, and a call through Go costs as much as ten
-// instructions. So calls between Lua functions only change the frame that the loop works on, and Go's stack grows with calls
-// through Go alone (metamethods, pcall, coroutines, sort), of which there are 200 at most.
+// The simple design would use one Go call per Lua call, and one method per opcode. That doesn't work here: a script may
+// nest 20,000 calls, a coroutine must be able to yield in the middle of them, and a call through Go costs as much as
+// ten instructions. So a call between Lua functions only switches the frame that the loop works on. Go's stack grows
+// only with calls through Go (metamethods, pcall, coroutines, sort), which are limited to 200.
 //
-// The loop does by itself what instructions nearly always get: numbers, and fields that are there. What else an instruction can mean is
-// in execute. A case that is done continues the inner loop; one that leaves the switch is executed in full.
+// The inner loop handles the common cases inline: numbers, and table fields that exist. A case that has finished its
+// instruction continues the inner loop. A case that falls out of the switch takes the slow path in execute.
 //
-// What must hold:
+// Invariants:
 //
-//   - Each instruction is a step, and when the steps at hand are used up check looks at the budget and at the stop flag. Code that
-//     never calls and never jumps back is covered as well as a loop. Operations whose time depends on their operands charge for
-//     it themselves.
-//   - Nothing in the inner loop is used after a call of a Go function that isn't inlined: the compiler would store all
-//     variables of the loop at each instruction, just in case, which takes half as long again. So calls end the inner loop: pc and
-//     steps are stored before, and all is loaded anew afterwards.
-//   - An error leaves its frames where they are, so that messages and handlers can ask where it happened. Whoever catches it
-//     (pcall, resume, Run) drops them, and nobody catches a Killed.
-//   - registers is the window of 256 values from the frame's base on. As an array it needs no check for an index of eight bits,
-//     and the stack always has that many values above a base.
-//   - A number is written with setNumber. Most registers hold numbers again and again, and a Value without a pointer needs no
+//   - Every instruction costs one step. When s.steps is used up, check tests the budget and the stop flag, so
+//     straight-line code is covered as well as loops. Operations whose time depends on their operands charge extra
+//     steps themselves.
+//   - No variable of the inner loop is live across a call of a Go function that isn't inlined. Otherwise the compiler
+//     would spill all loop variables at every instruction, which makes the loop 50% slower. So calls leave the inner
+//     loop: pc and steps are stored first, and everything is reloaded afterwards.
+//   - An error leaves its frames in place, so that messages and handlers can find its position. The code that catches
+//     it (pcall, resume, Run) unwinds them. Scripts can't catch a Killed.
+//   - registers is the window of 256 values above the frame's base. As an array, it needs no bounds check for an 8-bit
+//     index. The stack always has that many slots above a base.
+//   - Numbers are stored with setNumber. Most registers hold numbers repeatedly, and storing no pointer avoids the
 //     write barrier.
-//   - Nothing here writes to a Proto: other states run it at the same time.
+//   - The loop never writes to a Proto, because other states run it concurrently.
 //
-// The function is long because a jump table over one switch is the fastest dispatch that Go has; tables of functions took twice the time.
+// The function is long because a jump table for one switch is the fastest dispatch in Go; a table of functions took
+// twice as long.
 func (t *thread) run() error {
 	for {
 		f, s := t.frame, t.state
@@ -211,7 +213,7 @@ func (t *thread) run() error {
 			if err := s.check(); err != nil {
 				return err
 			}
-			continue // with the same instruction
+			continue // Retry the same instruction.
 		}
 		var err error
 		switch i.op() {

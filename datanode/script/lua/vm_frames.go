@@ -1,6 +1,6 @@
 package lua
 
-// begin starts the call that an instruction describes. A function in Go has run when it returns.
+// begin executes a call instruction. For a Lua function it only pushes the frame; a Go function runs to completion.
 func (t *thread) begin(f *frame, i instruction) error {
 	slot := f.base + i.a()
 	args := i.b() - 1
@@ -21,7 +21,7 @@ func (t *thread) begin(f *frame, i instruction) error {
 		_, err := t.enter(fn.closure(), slot, args, i.c()-1)
 		return err
 	}
-	// A tail call takes the place of its caller, so that loops by recursion need no room.
+	// A tail call reuses its caller's frame, so tail recursion needs constant stack space.
 	t.close(f.slot)
 	copy(t.stack[f.slot:], t.stack[slot:slot+1+args])
 	t.pop()
@@ -34,7 +34,7 @@ func (t *thread) begin(f *frame, i instruction) error {
 	return nil
 }
 
-// leave gives the results that an instruction names to the caller.
+// leave executes a return instruction: it copies the results to the caller and pops the frame.
 func (t *thread) leave(f *frame, i instruction) {
 	from := f.base + i.a()
 	n := i.b() - 1
@@ -57,7 +57,8 @@ func (t *thread) leave(f *frame, i instruction) {
 	t.pop()
 }
 
-// callable puts the __call of a value in its place, and the value before the arguments.
+// callable prepares to call a value that isn't a function. It puts the value's __call metamethod into the slot, and
+// inserts the value as the first argument.
 func (t *thread) callable(slot, args int, i *instruction) error {
 	v := t.stack[slot]
 	fn := t.state.metamethod(v, eventCall)
@@ -78,7 +79,7 @@ func (t *thread) callable(slot, args int, i *instruction) error {
 func (t *thread) newClosure(f *frame, p *Proto) Value {
 	s := t.state
 	s.ids++
-	_ = s.Alloc(closureBytes + 8*len(p.captures)) // the next check tells
+	_ = s.Alloc(closureBytes + 8*len(p.captures)) // The next check reports a failure.
 	c := &closure{proto: p, id: s.ids}
 	if len(p.captures) > 0 {
 		if c.upvalues = c.few[:]; len(p.captures) > len(c.few) {
@@ -169,7 +170,7 @@ func (t *thread) iterate(f *frame, a, n int) error {
 	return nil
 }
 
-// iterateTable does what the functions of pairs() and ipairs() do.
+// iterateTable performs one step of a pairs() or ipairs() loop without a function call.
 func (t *thread) iterateTable(loop []Value, iterator iterator) error {
 	h, last := loop[1].table(), loop[2]
 	if iterator == iteratorNext {

@@ -1,6 +1,7 @@
 package lua
 
-// execute does what an instruction means for all operands, except calls and returns. The frame's pc is that of the next instruction already.
+// execute is the slow path of the interpreter loop. It executes an instruction for operands of any type, except for
+// opCall and opReturn. The frame's pc already points to the next instruction.
 func (t *thread) execute(f *frame, i instruction) error {
 	a, b := &t.stack[f.base+i.a()], &t.stack[f.base+int(uint8(i>>16))]
 	constants := f.closure.proto.constants
@@ -62,11 +63,11 @@ func (t *thread) execute(f *frame, i instruction) error {
 	if err != nil {
 		return err
 	}
-	t.stack[f.base+i.a()] = v // which may be another one by now
+	t.stack[f.base+i.a()] = v // Not through a: the stack may have been reallocated.
 	return nil
 }
 
-// operand returns a register, or a constant where its bit is set.
+// operand returns the value of an operand: a constant if the bit constant is set in it, and otherwise a register.
 func (t *thread) operand(f *frame, operand, constant int) Value {
 	if operand&constant != 0 {
 		return f.closure.proto.constants[operand&^constant]
@@ -74,7 +75,7 @@ func (t *thread) operand(f *frame, operand, constant int) Value {
 	return t.stack[f.base+operand]
 }
 
-// branch takes the jump that follows a test, or passes it over.
+// branch takes or skips the jump that follows a test instruction.
 func (f *frame) branch(taken bool) {
 	if taken {
 		f.pc = f.closure.proto.code[f.pc].c()
