@@ -173,12 +173,12 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 	if err != nil {
 		return false, err
 	}
-	turns, err := log.Turns(ctx)
+	starts, err := log.Turns(ctx)
 	if err != nil {
 		return false, err
 	}
 	// An epoch has one primary, so equal epochs at an index mean the same entry.
-	if epochOf(turns, p.save.man.To) != p.save.man.Epoch {
+	if epochOf(starts, p.save.man.To) != p.save.man.Epoch {
 		return false, nil
 	}
 	p.read = log.Read
@@ -224,9 +224,9 @@ func (p *PointInTime) linkLog(c *candidate) error {
 	return nil
 }
 
-// epochOf returns the epoch of the entry at index, or 0 if it isn't known. turns lists the first entry of each epoch.
-func epochOf(turns []replog.Turn, index uint64) uint64 {
-	for _, t := range slices.Backward(turns) {
+// epochOf returns the epoch of the entry at index, or 0 if it isn't known. starts lists the first entry of each epoch.
+func epochOf(starts []replog.EpochStart, index uint64) uint64 {
+	for _, t := range slices.Backward(starts) {
 		if t.Index <= index {
 			return t.Epoch
 		}

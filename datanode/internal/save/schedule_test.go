@@ -23,7 +23,7 @@ import (
 func newScheduledFixture(t *testing.T, fs vfs.FS) (*fixture, *scheduler) {
 	k := newFixture(t, fs)
 	k.m.cfg.ScheduleEvery, k.m.cfg.ScheduleRetain = time.Hour, 2
-	return k, (&scheduler{m: k.m})
+	return k, &scheduler{m: k.m}
 }
 
 // stepUntilIdle steps until nothing is being made.
@@ -180,7 +180,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 			must(t, k.FS.MkdirAll(k.m.disk.Path(scheduledDir, "0", "20200101T000000.000Z-1"), 0o700))
 			must(t, a.prune(1))
 			if started {
-				a = (&scheduler{m: k.m})
+				a = &scheduler{m: k.m}
 			}
 			a.notBefore = k.m.cfg.Now().Add(lowSpaceWait)
 			must(t, a.step())
