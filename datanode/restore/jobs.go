@@ -99,7 +99,7 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	defer j.runner.Unlock()
 	switch err := j.runner.Ready(); {
 	case errors.Is(err, job.ErrClosed):
-		return nil, status.Error(codes.Unavailable, "the node stops")
+		return nil, status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil:
 		return nil, status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.last.GetSource())
 	}
