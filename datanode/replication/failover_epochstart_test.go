@@ -55,7 +55,7 @@ func TestReadAcrossEpochStart(t *testing.T) {
 			runtime.Gosched()
 		}
 		if err := r.end(store.Replicated); err != nil {
-			t.Errorf("a read of before the turn: %v", err)
+			t.Errorf("a read that began before the epoch start: %v", err)
 		}
 		eventually(t, "b to lead", b.writable)
 	})
