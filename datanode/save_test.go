@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/membership"
-	"github.com/atolldb/atoll/datanode/replication"
 )
 
 // saved makes a save of a node that leads, and returns its directory.
@@ -99,7 +99,7 @@ func TestOpenSaveChecksRows(t *testing.T) {
 	if err := errors.Join(os.Remove(tables[0]), os.WriteFile(tables[0], b, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := OpenSave(t.Context(), from); !errors.Is(err, replication.ErrSaveDamage) || !strings.Contains(err.Error(), tables[0]) {
+	if _, err := OpenSave(t.Context(), from); !errors.Is(err, save.ErrDamage) || !strings.Contains(err.Error(), tables[0]) {
 		t.Errorf("a flipped bit: %v", err)
 	}
 }

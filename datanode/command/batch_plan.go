@@ -132,9 +132,9 @@ func (c *command) usesStore() bool {
 }
 
 // lockPlan returns the options of the batch's store transaction, including the hashes of all keys to lock.
-func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.Run {
+func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
-	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB

@@ -17,7 +17,7 @@ func TestServingWithDamage(t *testing.T) {
 	data := w.b.Node.Data
 	in := data.Enter()
 	var tx store.Tx
-	data.Namespace(commandtest.AID).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("dst"))}})
+	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("dst"))}})
 	tx.Put(tx.DB(0), []byte("dst"), store.Row{Type: store.TypeList, Count: 3, Data: []byte("\xff\xff\xff")})
 	err := tx.Commit(store.Async)
 	tx.End()

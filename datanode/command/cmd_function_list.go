@@ -88,7 +88,7 @@ func (c *Ctx) functions() *functionSet {
 		return set
 	}
 	var tx store.Tx
-	if !ns.Begin(&tx, store.Run{}) {
+	if !ns.Begin(&tx, store.TxOptions{}) {
 		return nil
 	}
 	defer tx.End()

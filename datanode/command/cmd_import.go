@@ -355,7 +355,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))
 	}
 	c.Out.Truncate(at)
-	if c.Tx.Size() > store.MaxRunBytes {
+	if c.Tx.Size() > store.MaxTxBytes {
 		a.executed, refusal = false, ErrorText(store.ErrTooLarge)
 	}
 	return refusal

@@ -104,7 +104,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 }
 
 func (l *loader) fits() error {
-	if l.Tx.Size() > store.MaxRunBytes {
+	if l.Tx.Size() > store.MaxTxBytes {
 		return store.ErrTooLarge
 	}
 	return nil

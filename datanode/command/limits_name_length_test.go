@@ -52,7 +52,7 @@ func TestLongNamesOfBefore(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("n", datatype.NameMax+1)
 	var tx store.Tx
-	b.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
+	b.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
 	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}
 	for _, key := range []string{long, "set"} {
 		set := space.FreshSet([]byte(key))

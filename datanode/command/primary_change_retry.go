@@ -92,7 +92,7 @@ const (
 
 // isPrimaryChange reports whether err means that a batch was refused because of a switchover or failover.
 func isPrimaryChange(err error) bool {
-	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrUnheard)
+	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed)
 }
 
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will

@@ -73,7 +73,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 }
 
 // beginEpochs installs a view with further epochs, and has the store begin the last one once all leases are released.
-func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, next store.Keeper, epochs []uint64, start uint64) {
+func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, next store.CommitWaiter, epochs []uint64, start uint64) {
 	last, revision := epochs[len(epochs)-1], b.Node.Views.Current().Revision()
 	g := &atollpb.Group{Id: 1, Primary: commandtest.NodeID, Epoch: last, HistoryId: "history", Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}}}
 	for i, epoch := range epochs {
@@ -142,7 +142,7 @@ func (k tooFew) Keep(index uint64, d store.Durability) error {
 }
 
 // endEpochOnce has the epoch end when a reply first waits for an entry. The same node leads the next epoch, with the keeper next.
-func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.Keeper) (renewing *sync.WaitGroup) {
+func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.CommitWaiter) (renewing *sync.WaitGroup) {
 	renewing = new(sync.WaitGroup)
 	b.Node.Data.KeptBy(endingEpoch{sync.OnceFunc(func() {
 		beginEpochs(t, b, renewing, next, []uint64{2}, b.Node.Data.Applied().Index+1)

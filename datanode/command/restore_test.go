@@ -32,7 +32,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	}
 	defer data.Enter().Leave()
 	var tx store.Tx
-	data.Namespace(commandtest.AID).Begin(&tx, store.Run{Write: true, Exclusive: true, Patient: true})
+	data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	defer tx.ListenForAll()()
 	if err := tx.AdoptStage(stage); err != nil {
@@ -46,7 +46,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 // copyFromB writes a key of namespace b into namespace a, as a restore of some keys does.
 func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) {
 	var tx store.Tx
-	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.Run{})
+	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	return b.Executor.CopyIn(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
 }
@@ -168,7 +168,7 @@ func TestCopyInFromUnreadableStore(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "SET list old", "+OK")
 	var tx store.Tx
-	source.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.Run{})
+	source.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	from := datatype.Space{Tx: &tx, DB: tx.DB(0)}
 	from.Row([]byte("list")) // the key row is read before the disk fails

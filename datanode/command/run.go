@@ -237,7 +237,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 		part.done, p.end = i+1, s.Out.Len()
 		if part.isMulti {
-			if c.Tx != nil && sc.tx.Size() > store.MaxRunBytes {
+			if c.Tx != nil && sc.tx.Size() > store.MaxTxBytes {
 				return false, store.ErrTooLarge
 			}
 			continue

@@ -209,7 +209,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if s.ns.rules != nil {
 		h.cost.add(ScriptCost{1, argumentBytes(args), uint64(max(out.Len()-from, 0))})
 	}
-	if c.Tx.Size() > store.MaxRunBytes {
+	if c.Tx.Size() > store.MaxTxBytes {
 		return store.ErrTooLarge
 	}
 	return nil

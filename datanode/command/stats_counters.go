@@ -81,7 +81,7 @@ func (nc *namespaceCounters) snapshot() counts {
 }
 
 // countLookups adds a batch's keyspace hits and misses.
-func (nc *namespaceCounters) countLookups(l *datatype.Looks) {
+func (nc *namespaceCounters) countLookups(l *datatype.Lookups) {
 	if l.Hits > 0 {
 		nc.hits.Add(l.Hits)
 	}

@@ -75,7 +75,7 @@ func (d *Dump) reader() dumpReader {
 
 // errDumpTooLarge is for a value that one command can't write.
 var errDumpTooLarge = fmt.Errorf("%w: one command restores a value of at most %d bytes, or %d with the key's name counted for each element",
-	store.ErrTooLarge, store.MaxRunBytes, store.MaxAheadBytes)
+	store.ErrTooLarge, store.MaxTxBytes, store.MaxSpillBytes)
 
 // openFooter verifies a dump's footer, and returns the bytes before it and the flavour that wrote them. The error is
 // ErrDumpFooter.
@@ -188,7 +188,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 			return ErrMemberTimes
 		case len(i.name) > NameMax && d.kind != store.TypeString && d.kind != store.TypeList:
 			return ErrLongName
-		case !d.split && (size.bytes > store.MaxRunBytes || written > store.MaxAheadBytes):
+		case !d.split && (size.bytes > store.MaxTxBytes || written > store.MaxSpillBytes):
 			return errDumpTooLarge
 		}
 		if d.kind != store.TypeString && d.kind != store.TypeList {

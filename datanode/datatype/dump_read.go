@@ -34,7 +34,7 @@ func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
 			r.Fail()
 			return nil
 		}
-		if r.unpacked += s.Size; r.unpacked > store.MaxRunBytes && !r.unbounded { // checked before the allocation
+		if r.unpacked += s.Size; r.unpacked > store.MaxTxBytes && !r.unbounded { // checked before the allocation
 			r.Stop(errDumpTooLarge)
 			return nil
 		}

@@ -13,7 +13,7 @@ import (
 func TestDumpUnpacksNoMoreThanARun(t *testing.T) {
 	const packed = "\xc3\x03\x02\x01ab" // "ab"
 	var buf []byte
-	r := &dumpReader{Decoder: decoder([]byte(packed + packed)), unpacked: store.MaxRunBytes - 3}
+	r := &dumpReader{Decoder: decoder([]byte(packed + packed)), unpacked: store.MaxTxBytes - 3}
 	if got := r.text(&buf); string(got) != "ab" || r.Err != nil {
 		t.Fatalf("%q, %v", got, r.Err)
 	}
@@ -36,7 +36,7 @@ func TestDumpOfManySmallRows(t *testing.T) {
 		if form == rdb.TypeZSet {
 			d.kind = store.TypeZSet
 		}
-		const most = store.MaxAheadBytes / members
+		const most = store.MaxSpillBytes / members
 		for length, err := range map[int]error{1: nil, most/rows - 50: nil, most/rows + 1: store.ErrTooLarge} {
 			if _, got := d.measure(make([]byte, length), 0); !errors.Is(got, err) {
 				t.Errorf("form %d at a name of %d bytes: %v", form, length, got)

@@ -12,7 +12,7 @@ import (
 // memory on the node and makes a small log entry, so the size of a value is bounded by the disk alone.
 
 const (
-	// splitAbove is the largest dump that is loaded by one command. However well it is compressed, it unpacks to less than store.MaxRunBytes.
+	// splitAbove is the largest dump that is loaded by one command. However well it is compressed, it unpacks to less than store.MaxTxBytes.
 	splitAbove = 4 << 20
 	// A command ends at splitBytes of elements, or at splitWords arguments.
 	splitBytes = 256 << 10

@@ -79,7 +79,7 @@ func (s *streamDump) read() error {
 func (s *streamDump) addRows(rows, bytes int) {
 	s.bytes += bytes
 	s.spillBytes += bytes + rows*s.key
-	if (s.bytes > store.MaxRunBytes || s.spillBytes > store.MaxAheadBytes) && !s.r.unbounded {
+	if (s.bytes > store.MaxTxBytes || s.spillBytes > store.MaxSpillBytes) && !s.r.unbounded {
 		s.r.Stop(errDumpTooLarge)
 	}
 }

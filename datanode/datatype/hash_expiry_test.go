@@ -177,7 +177,7 @@ func checkTimedHash(t *rapid.T, b *bench, key []byte, model timedModel) {
 // contents writes all hashes of a store as a client sees them, with when their fields run out.
 func contents(s *store.Store) string {
 	var tx store.Tx
-	s.Namespace(namespace).Begin(&tx, store.Run{})
+	s.Namespace(namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Buf: new(datatype.Buffers)}
 	var b strings.Builder

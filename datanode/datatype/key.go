@@ -117,7 +117,7 @@ func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to 
 }
 
 // RestoreFrom is like Restore for a key in another store, whose key row is row. It spills the sub rows in steps, so it
-// needs little memory for a value of any size up to store.MaxAheadBytes. The errors are ErrTooLongHere and ErrSource.
+// needs little memory for a value of any size up to store.MaxSpillBytes. The errors are ErrTooLongHere and ErrSource.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type == store.TypeString {
 		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {

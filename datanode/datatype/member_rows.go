@@ -30,9 +30,9 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 	if !spread {
 		return
 	}
-	var name [hashPrefixSize + store.ExpectedNameMax]byte
+	var name [hashPrefixSize + store.PrefetchNameMax]byte
 	for _, at := range positions {
-		if len(args[at]) <= store.ExpectedNameMax {
+		if len(args[at]) <= store.PrefetchNameMax {
 			tx.ExpectMember(db, key, version, appendRowName(name[:0], args[at]))
 		}
 	}

@@ -31,7 +31,7 @@ type bench struct {
 }
 
 func (b *bench) write(t interface{ Fatal(...any) }, f func(s datatype.Space)) {
-	b.store.Namespace(namespace).Begin(&b.tx, store.Run{Exclusive: true})
+	b.store.Namespace(namespace).Begin(&b.tx, store.TxOptions{Exclusive: true})
 	defer b.tx.End()
 	f(b.space())
 	if err := b.tx.Commit(store.Async); err != nil {
@@ -41,7 +41,7 @@ func (b *bench) write(t interface{ Fatal(...any) }, f func(s datatype.Space)) {
 
 // read runs f as a run that reads one key.
 func (b *bench) read(key []byte, f func(s datatype.Space)) {
-	b.store.Namespace(namespace).Begin(&b.tx, store.Run{Hashes: []uint64{store.HashKey(0, key)}})
+	b.store.Namespace(namespace).Begin(&b.tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, key)}})
 	defer b.tx.End()
 	f(b.space())
 }
@@ -436,7 +436,7 @@ func damage(b *bench, f func(s datatype.Space)) (err error) {
 			err = d
 		}
 	}()
-	b.store.Namespace(namespace).Begin(&b.tx, store.Run{Exclusive: true})
+	b.store.Namespace(namespace).Begin(&b.tx, store.TxOptions{Exclusive: true})
 	defer b.tx.End()
 	f(b.space())
 	return nil

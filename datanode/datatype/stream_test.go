@@ -313,7 +313,7 @@ func TestStreamRoom(t *testing.T) {
 		if err := st.Room(100_000); err != nil {
 			t.Error(err)
 		}
-		if err := st.Room(store.MaxRunBytes / 512); !errors.Is(err, store.ErrTooLarge) {
+		if err := st.Room(store.MaxTxBytes / 512); !errors.Is(err, store.ErrTooLarge) {
 			t.Errorf("room for many rows: %v", err)
 		}
 	})

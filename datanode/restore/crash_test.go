@@ -62,7 +62,7 @@ func write(t *testing.T, s *store.Store, namespace uint64, from, to int) {
 	defer in.Leave()
 	var tx store.Tx
 	for i := from; i < to; i += 100 {
-		s.Namespace(namespace).Begin(&tx, store.Run{Write: true, Exclusive: true, Patient: true})
+		s.Namespace(namespace).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 		for k := i; k < i+100; k++ {
 			tx.Put(tx.DB(k%3), fmt.Appendf(nil, "k%d", k), store.Row{Type: store.TypeString, Data: fmt.Appendf(nil, "%0300d", k)})
 		}
@@ -77,7 +77,7 @@ func write(t *testing.T, s *store.Store, namespace uint64, from, to int) {
 func read(s *store.Store, namespace uint64) map[string]string {
 	all := make(map[string]string)
 	var tx store.Tx
-	s.Namespace(namespace).Begin(&tx, store.Run{})
+	s.Namespace(namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for db := range store.Databases {
 		for key, row := range tx.Keys(tx.DB(db), store.KeyBounds{}) {
@@ -201,7 +201,7 @@ func TestFullDisk(t *testing.T) {
 func TestVerifyDuringRestore(t *testing.T) {
 	from := storetest.Open(t)
 	var tx store.Tx
-	from.Namespace(source).Begin(&tx, store.Run{Write: true, Exclusive: true})
+	from.Namespace(source).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 	db, key := tx.DB(0), []byte("hash")
 	hash := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: 3, ExpireMS: math.MaxInt64 / 2}
 	for _, field := range [][]byte{{'a'}, {'b'}, {'c'}} {

@@ -212,7 +212,7 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	o.store.Namespace(o.target.ID).Begin(&tx, store.Run{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true})
+	o.store.Namespace(o.target.ID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true})
 	defer tx.End()
 	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
 	if o.request.GetCopy() {
@@ -240,7 +240,7 @@ func durabilityOf(n *tenant.Namespace) store.Durability {
 // today's functions, because they belong to the applications that call them.
 func (o *restoreJob) copyFunctions(to *store.Tx, rows *store.Store) {
 	var tx store.Tx
-	rows.Namespace(o.source).Begin(&tx, store.Run{})
+	rows.Namespace(o.source).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for name, row := range tx.Keys(tx.Functions(), store.KeyBounds{}) {
 		to.Put(to.Functions(), name, row)

@@ -81,7 +81,7 @@ func keyPages(n *store.Namespace, prefix []byte) iter.Seq2[int, [][]byte] {
 // keysFrom returns the next page of a database's keys, and the key to continue from, or nil at the end.
 func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte, next []byte) {
 	var tx store.Tx
-	n.Begin(&tx, store.Run{})
+	n.Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for key := range tx.Keys(tx.DB(db), bounds) {
 		if len(list) == namesMax {
@@ -96,7 +96,7 @@ func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte
 // refusal, such as a switchover or a full disk, is an error, because it would hit the remaining keys too.
 func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
 	var tx store.Tx
-	n.Begin(&tx, store.Run{})
+	n.Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	from := datatype.Space{Tx: &tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}
 	row, ok := from.Row(key)
@@ -120,8 +120,8 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 // put overwrites the target's key, and returns the reason if the write was refused.
 func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
-	case size > store.MaxAheadBytes:
-		return fmt.Sprintf("%s: the value has %d bytes, and the bound is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxAheadBytes)
+	case size > store.MaxSpillBytes:
+		return fmt.Sprintf("%s: the value has %d bytes, and the bound is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxSpillBytes)
 	case size > dumpMax:
 		return o.jobs.cfg.Copy(ctx, o.target.ID, from, key)
 	}

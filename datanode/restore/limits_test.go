@@ -16,7 +16,7 @@ func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint
 	in := s.Enter()
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(namespace).Begin(&tx, store.Run{Write: true, Exclusive: true, Patient: true})
+	s.Namespace(namespace).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 	defer tx.End()
 	tx.Put(tx.Functions(), []byte("l"), store.Row{Type: store.TypeString, Data: make([]byte, size)})
 	bytes := tx.Growth().Bytes

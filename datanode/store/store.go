@@ -27,7 +27,7 @@ type Options struct {
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
 	// BlockCache is Pebble's block cache. All stores that a node opens share it.
 	BlockCache *pebble.Cache
-	// RowCacheBytes is the memory for the store's own caches. Between a quarter and about half of it holds row
+	// RowCacheBytes is the memory for the store's own caches. A quarter of it holds row
 	// metadata, which lets overwrites avoid a read. A sixteenth is for the key filter, which takes twice that while it
 	// is rebuilt. A 32nd is for the rank and tombstone caches. The rest holds the values of hot rows.
 	RowCacheBytes int

@@ -234,7 +234,7 @@ func (n *Node) set(f func()) {
 type storeHandle struct {
 	node *Node
 	view *tenant.View
-	in   *store.Door
+	in   *store.ReaderEpoch
 }
 
 func (l *storeHandle) View() *tenant.View    { return l.view }

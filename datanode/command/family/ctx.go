@@ -42,7 +42,7 @@ type Ctx struct {
 	ServedKey string
 
 	// Looks counts the keyspace hits and misses of all commands of the batch.
-	Looks datatype.Looks
+	Looks datatype.Lookups
 	// Events collects the batch's keyspace events. It is nil if the namespace has notifications off.
 	Events *datatype.Events
 	// Limited counts the operations that a limit of the namespace has refused.

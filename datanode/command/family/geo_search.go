@@ -82,7 +82,7 @@ func geosearch(c *Ctx, w *dataCall, form geoForm) {
 		g.search(c, w)
 	}
 	switch {
-	case g.bytes > store.MaxRunBytes:
+	case g.bytes > store.MaxTxBytes:
 		c.Fail(store.ErrTooLarge)
 	case g.stores:
 		g.store(c, w)
@@ -321,7 +321,7 @@ func (g *geoSearch) take(c *Ctx, w *dataCall, hit geoHit) bool {
 	case g.any && int64(g.hits.Len()) >= g.count:
 		return false
 	case g.stores || g.hits.n > 0:
-		return g.bytes <= store.MaxRunBytes
+		return g.bytes <= store.MaxTxBytes
 	}
 	return c.Out.fits(g.bytes + bulkOverhead*g.hits.Len())
 }

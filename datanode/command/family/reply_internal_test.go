@@ -15,7 +15,7 @@ func TestRandomPicksWalkSeldom(t *testing.T) {
 	s, tx := storetest.Open(t), new(store.Tx)
 	in := s.Enter()
 	defer in.Leave()
-	s.Namespace(1).Begin(tx, store.Run{})
+	s.Namespace(1).Begin(tx, store.TxOptions{})
 	defer tx.End()
 	const n, count = 5000, 200_000
 	walks, answered := 0, 0

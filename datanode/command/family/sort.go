@@ -157,7 +157,7 @@ func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 		bytes = 0
 		o.each(false, 0, o.size, func(element []byte) bool {
 			o.values(element, func(value []byte, _ bool) { bytes += int64(len(value)) + row })
-			return bytes < store.MaxRunBytes
+			return bytes < store.MaxTxBytes
 		})
 	}
 	return absent(tx, db, args[s.target]), bytes
@@ -309,7 +309,7 @@ func (o *sorter) fits() bool {
 	if e := o.space.Events; e != nil && e.Size() > sortEventsMax {
 		return false
 	}
-	return o.bytes <= store.MaxRunBytes && o.space.Tx.Size() <= store.MaxRunBytes
+	return o.bytes <= store.MaxTxBytes && o.space.Tx.Size() <= store.MaxTxBytes
 }
 
 // sort examines all elements and leaves the lowest ones, first in number, sorted in o.items, or replies with an error.

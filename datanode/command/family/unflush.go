@@ -30,7 +30,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	switch err := w.Tx.Adopt(chosen.Databases); {
-	case errors.Is(err, store.ErrNotAside): // An earlier command of the same transaction has already restored it.
+	case errors.Is(err, store.ErrNotDetached): // An earlier command of the same transaction has already restored it.
 		c.fail(errFlushGone)
 	default:
 		replyDetached(c, chosen)
@@ -38,7 +38,7 @@ func unflushCommand(c *Ctx, w *dataCall) {
 }
 
 // chooseFlush returns the flush that a call of UNFLUSH names, or the newest one.
-func chooseFlush(tx *store.Tx, args [][]byte) (*store.Aside, Error) {
+func chooseFlush(tx *store.Tx, args [][]byte) (*store.DetachedFlush, Error) {
 	list := tx.Aside()
 	switch {
 	case len(args) > 2:
@@ -73,7 +73,7 @@ func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64) {
 	return keys, bytes
 }
 
-func replyDetached(c *Ctx, a *store.Aside) {
+func replyDetached(c *Ctx, a *store.DetachedFlush) {
 	c.Out.Array(3 + len(a.Databases))
 	c.Out.Int(int64(a.Flush))
 	c.Out.Int(a.SinceMS)

@@ -92,7 +92,7 @@ func rowSize(r store.Row) int {
 // Check compares a database's counters with the rows.
 func Check(s *store.Store, namespace uint64, db int) error {
 	var tx store.Tx
-	s.Namespace(namespace).Begin(&tx, store.Run{})
+	s.Namespace(namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	want, err := Recount(&tx, tx.DB(db))
 	if err != nil {
