@@ -105,12 +105,13 @@ func (d *Decoder) Length() uint64 {
 	return n
 }
 
-// lenientLength is like Length, but in a payload it takes the marker of a string encoding for a small number.
-func (d *Decoder) lenientLength() uint64 {
-	if d.file != nil {
-		return d.Length()
+// lenientLength is like Length, but in a payload it reads the marker of a string encoding up to limit as that number.
+func (d *Decoder) lenientLength(limit uint64) uint64 {
+	n, encoding := d.lengthOrEncoding()
+	if encoding && (d.file != nil || n > limit) {
+		d.failf("found a string where a number belongs")
+		return 0
 	}
-	n, _ := d.lengthOrEncoding()
 	return n
 }
 
@@ -229,10 +230,10 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 	}
 	for ; n > 0 && d.Err == nil; n-- {
 		if l.TTL == TTLBefore {
-			e.TTL = d.lenientLength()
+			e.TTL = d.lenientLength(0)
 		}
 		if t == TypeQuicklist2 {
-			container := d.lenientLength()
+			container := d.lenientLength(NodePacked)
 			if e.Packed = container == NodePacked; !e.Packed && container != NodePlain && visit != nil {
 				d.Fail()
 			}
