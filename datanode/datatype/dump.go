@@ -18,7 +18,6 @@ const (
 	dumpFooter       = 10
 	dumpVersion      = 10 // The RDB version of Redis 7.0.
 	dumpVersionTimed = 12 // The RDB version of Redis 7.4, for a hash with expiring fields.
-
 )
 
 // AppendDumpSum appends the checksum of a dump's form, value and version.
