@@ -34,6 +34,11 @@ go_test() {
   go test -count=1 -vet=off -timeout 30m -p "$(($(nproc) + 1))" -parallel "$(($(nproc) * 2))" "$@"
 }
 
+# Lists the packages for the race detector: all but those that have no concurrency and those that only drive other processes.
+concurrent_packages() {
+  go list ./... | grep -vE '/(integration|datanode/script/lua|datanode/rdb|rpc/grouptest)(/|$)'
+}
+
 # Runs the stages given as arguments, or all of $stages in their order, and stops at the first failure.
 run_stages() {
   (($#)) || set -- "${stages[@]}"
