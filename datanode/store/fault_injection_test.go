@@ -40,8 +40,9 @@ func everyFault(t *testing.T, kind string, quickStep int) {
 	seed, step := seedtest.Seed(t), cmp.Or(*errorStep, sizetest.Pick(t, quickStep, 9))
 	for _, how := range []fault{faultEIO, faultENOSPC, faultShortWrite} {
 		t.Run(how.String(), func(t *testing.T) {
-			ends, at := 0, int(seed%uint64(step)) // different seeds cover different operations
-			for ; ; at += step {
+			first := int(seed % uint64(step)) // different seeds cover different operations
+			ends, at := 0, first
+			for {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run", "^TestLives$", "-errors.life",
 					fmt.Sprintln(kind, seed, int(how), at, step))
 				cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0") // else a second for each
@@ -53,10 +54,19 @@ func everyFault(t *testing.T, kind string, quickStep int) {
 				if at, err = strconv.Atoi(string(said[2])); err != nil {
 					t.Fatal(err)
 				}
-				if string(said[1]) == allDone {
+				if string(said[1]) != allDone {
+					ends, at = ends+1, at+step
+					continue
+				}
+				if at > first {
 					break
 				}
-				ends++
+				// The store made too few operations to reach the first fault, so start earlier.
+				if first == 0 {
+					t.Fatal("no fault was injected")
+				}
+				first /= 4
+				at = first
 			}
 			t.Logf("of about %d operations one in %d has failed; %d times the process ended", at, step, ends)
 		})
