@@ -196,7 +196,7 @@ func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
 	s := spillStore(t, vfs.NewMem())
 	defer s.BlockAdmission()()
 	// A run that waited for admission would take at least AdmissionWaitMax every time, so one faster stop is proof.
-	eventually(t, "a stop that takes less than PaceMax", func() bool {
+	eventually(t, "a stop that takes less than AdmissionWaitMax", func() bool {
 		var stopped chan time.Duration
 		err := putLarge(s, "large", 200, func() { // few steps, which take no time
 			if stopped == nil {
