@@ -359,3 +359,8 @@ func BenchmarkPublish(b *testing.B) {
 		})
 	}
 }
+
+// waits reports whether a command of the session waits.
+func (r *rig) waits(c *client) func() bool {
+	return r.conn(c).session.Waiting
+}

@@ -11,11 +11,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// waits reports whether a command of the session waits.
-func (r *rig) waits(c *client) func() bool {
-	return r.conn(c).session.Waiting
-}
-
 // A monitor receives other connections' commands between its own replies, including those of parked connections.
 func TestMonitorOverTCP(t *testing.T) {
 	r := start(t, true, Limits{})
