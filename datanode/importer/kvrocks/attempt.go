@@ -21,8 +21,9 @@ type attempt struct {
 
 	// For Status.
 	copied, namespaces atomic.Int64
-	taken              atomic.Int64              // changed keys that tenants have taken from the feed and not read yet
-	current            atomic.Pointer[time.Time] // when the source had the state that the targets have; nil during the first copy
+	taken              atomic.Int64 // Changed keys that tenants have taken from the feed but not read yet.
+	// When the source last had the state that the targets now have; nil during the first copy.
+	current atomic.Pointer[time.Time]
 }
 
 func (s *Source) attempt() *attempt {
@@ -249,7 +250,7 @@ func named(list []Namespace, name string) bool {
 func (a *attempt) end(ctx context.Context) error {
 	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
 		_, begun := t.target.Mark()
-		return !begun // an earlier run has opened it
+		return !begun // An earlier run has already opened this namespace.
 	})
 	err := each(ctx, held, func(t *tenant, ctx context.Context) error {
 		if t.Ending {

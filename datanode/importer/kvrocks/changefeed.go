@@ -23,12 +23,12 @@ const pollBatchesMax = 1000
 
 // feed follows the source's log, and collects the changed keys of each namespace.
 type feed struct {
-	link    scan.Link // as the admin
+	link    scan.Link // logged in as the admin
 	now     func() time.Time
 	follows bool // the source has POLLUPDATES
 	decoder decoder
 	at      process
-	writes  string // without a log: scan.Info.Writes at the last poll
+	writes  string // for a source without POLLUPDATES: scan.Info.Writes at the last poll
 
 	mu      sync.Mutex
 	seen    uint64 // the sequence number up to which changes are collected
@@ -43,7 +43,8 @@ type changes struct {
 
 func newChanges() *changes { return &changes{keys: map[string]struct{}{}} }
 
-// take returns a namespace's changes, and the sequence number up to which they are complete. The first call begins to collect them.
+// take returns and clears a namespace's collected changes, with the sequence number up to which they are complete. The
+// first call for a namespace starts the collection.
 func (f *feed) take(namespace string) (*changes, uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -148,11 +149,13 @@ type updates struct {
 	batches      []any
 }
 
-// ask polls once, and checks afterwards that the same process has answered: a replica keeps its connections when it takes over another primary's data.
+// ask sends one POLLUPDATES, and then checks that the source still has the same process and role. An open connection
+// doesn't prove that, because a replica keeps its connections when it switches to another primary's data.
 func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
 	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollBatchesMax), "STRICT", "FORMAT", "RAW")
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
-		// Look has shown that the command is allowed, so this is one of RocksDB's many ways to say that the log doesn't reach back that far.
+		// Look has verified that the command is allowed, so this is one of RocksDB's many errors for a log that doesn't
+		// reach back far enough.
 		return u, fmt.Errorf("POLLUPDATES: %s: %w", string(e), errLogLost)
 	}
 	if err != nil {
@@ -171,7 +174,7 @@ func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error)
 	return parseUpdates(v)
 }
 
-// parseUpdates takes the fields by name: the server sends them in the order of a hash map.
+// parseUpdates parses a POLLUPDATES reply. It looks the fields up by name, because their order is not defined.
 func parseUpdates(v any) (updates, error) {
 	list, _ := v.([]any)
 	fields := map[string]any{}

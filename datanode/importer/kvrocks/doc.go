@@ -1,12 +1,16 @@
-// Package kvrocks imports an Apache Kvrocks with all of its namespaces while it keeps serving its clients.
+// Package kvrocks imports all namespaces of an Apache Kvrocks server while that server keeps serving its clients.
 //
-// The import takes from the source's log only which keys have changed, and reads their values from the keys. So it notes the log's position, copies each
-// namespace, and reads the changed keys again until there are no more. A position is valid only in the process that gave it: after a failover or a restart
-// the same sequence numbers may stand for other changes. Then, and when the log no longer reaches back far enough, the copy starts over.
+// The import uses the source's write-ahead log only to learn which keys have changed, and reads the values with
+// ordinary commands. It records the log position, copies each namespace, and then rereads changed keys until there are
+// no more. A log position is valid only for the process that reported it: after a failover or a restart, the same
+// sequence numbers may stand for other changes. In that case, or if the log no longer reaches back far enough, the copy
+// starts over.
 //
-// Namespaces and tokens are not in the log (unless repl-namespace-enabled is set), so their list is compared at every poll.
+// Namespaces and tokens are not in the log (unless repl-namespace-enabled is set), so their list is compared at every
+// poll.
 //
-// A Kvrocks before 2.10 has no command for its log. There everything is read a second time, until no write falls into such a pass.
+// Kvrocks before 2.10 has no command for reading its log. With such a source, the import repeats a full pass until no
+// write happens during a pass.
 //
 // Begin reading at Source, then attempt and tenant. Package scan has the workarounds for Kvrocks' SCAN and DUMP.
 package kvrocks

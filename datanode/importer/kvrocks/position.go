@@ -12,13 +12,14 @@ import (
 type position struct {
 	Version int     `json:"version,omitempty"`
 	Process process `json:"process"`
-	// Seen is the sequence number up to which the target has all changes of the keys up to At.
+	// Seen is a log sequence number. For the keys up to At, the target has all changes up to that number.
 	Seen uint64 `json:"seen"`
 	At   []byte `json:"at,omitempty"`
 	// Last is the last key that SCAN has returned. Keys up to it may be in the target.
 	Last  []byte `json:"last,omitempty"`
 	Whole bool   `json:"whole,omitempty"` // all keys are copied
-	// Ending says that the import is complete, and only has to open the namespaces. Some of them may be open already.
+	// Ending means that all data is imported, and the namespaces only have to be opened to clients. Some may be open
+	// already.
 	Ending bool `json:"ending,omitempty"`
 }
 
@@ -33,11 +34,11 @@ func Ending(stored string) bool {
 	return json.Unmarshal([]byte(importer.MarkOf(stored)), &p) == nil && p.Ending
 }
 
-// markKeyBytes is the length to which key names are truncated in a mark.
+// markKeyBytes is the length to which key names are truncated in the stored position.
 const markKeyBytes = 128
 
 func (p position) mark() string {
-	p.At = p.At[:min(len(p.At), markKeyBytes)] // all keys up to a prefix are copied too
+	p.At = p.At[:min(len(p.At), markKeyBytes)] // Truncating is safe: a prefix of At sorts before At.
 	if len(p.Last) > markKeyBytes {
 		p.Last = prefixEnd(p.Last[:markKeyBytes])
 	}

@@ -26,7 +26,8 @@ type Server struct {
 	Namespaces []Namespace // the default one last
 	// Follows reports whether the server has POLLUPDATES, so that its changes can be followed.
 	Follows bool
-	// OwnNamespaces says that it is a replica without repl-namespace-enabled. It has all keys, but its namespaces and tokens may not be its primary's.
+	// OwnNamespaces means that the server is a replica without repl-namespace-enabled. It has all keys, but its
+	// namespaces and tokens may differ from its primary's.
 	OwnNamespaces bool
 	// Keys estimates the keys of all namespaces.
 	Keys int64
@@ -97,7 +98,7 @@ func namespacesOf(ctx context.Context, c *importer.Conn) (all []Namespace, err e
 
 // process identifies the server process that a log's sequence numbers belong to.
 type process struct {
-	ID    string    `json:"id"` // its role, whose replica it is, and the number of the process
+	ID    string    `json:"id"` // its role, its primary's address and its process ID
 	Start time.Time `json:"start"`
 }
 

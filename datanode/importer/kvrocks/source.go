@@ -20,21 +20,24 @@ type Source struct {
 	Dial func(ctx context.Context, token string) (*importer.Conn, error)
 	// Admin is the admin's password.
 	Admin string
-	// Namespaces are those to copy. Target returns where one of them goes; it may be called again for the same namespace.
+	// Namespaces lists the namespaces to copy. Target returns the destination of a namespace, and may be called
+	// repeatedly for the same namespace.
 	Namespaces []Namespace
 	Target     func(Namespace) *importer.Target
-	// Select is called when the source's namespaces or tokens have changed, or its default namespace has got keys. It prepares the targets, and returns
-	// the new Namespaces. Without it the import keeps to those that it began with.
+	// Select is called when the source's namespaces or tokens have changed, or its default namespace has received its
+	// first keys. It prepares the targets, and returns the new Namespaces. If Select is nil, no namespaces are added
+	// during the import.
 	Select func(context.Context, *Server) ([]Namespace, error)
 	// Replace empties targets that hold other keys.
 	Replace bool
-	// Finish ends the import once the source has written nothing for a second, and the targets have everything. Without it the import follows.
+	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
+	// the import keeps following changes.
 	Finish bool
-	// Check, if set, is called when the targets have everything, before they open. Its error leaves the import unfinished. If the source was written to
-	// meanwhile, its result is ignored and it is called again later.
+	// Check, if set, is called when the targets have caught up, before they open to clients. An error leaves the import
+	// unfinished. If the source was written to meanwhile, the result is ignored and Check is called again later.
 	Check func(context.Context) error
-	// Left, if set, is called from several goroutines for keys that are left out or converted. Its error ends the import. They are also counted in the
-	// targets' reports.
+	// Left, if set, is called concurrently for each key that is left out or converted. An error ends the import. These
+	// keys are also counted in the targets' reports.
 	Left func(namespace string, l scan.Left) error
 	// Told is called when the initial copy is complete, and again after each restarted copy.
 	Told func()
@@ -50,9 +53,9 @@ type Source struct {
 const (
 	copyConcurrency = 8                      // how many namespaces are copied at once
 	pollCopying     = time.Second            // how often the log is read during the copy
-	pollEvery       = 200 * time.Millisecond // and afterwards
+	pollEvery       = 200 * time.Millisecond // how often the log is read after the copy
 	idleTime        = time.Second            // how long a source must have written nothing to count as stopped
-	// restartsMax is how many copies in a row may lose the log before the import gives up.
+	// restartsMax is how many times in a row the copy may restart with errLogLost before the import gives up.
 	restartsMax = 3
 )
 
@@ -60,7 +63,7 @@ const (
 // arrived.
 type lateError struct{ error }
 
-// Run returns once the namespaces are open to their clients.
+// Run performs the import, and returns once the namespaces are open to clients.
 func (s *Source) Run(ctx context.Context) error {
 	for fromScratch, late, lost := false, 0, 0; ; {
 		a := s.attempt()
@@ -109,7 +112,7 @@ func (s *Source) dialNamespace(ctx context.Context, namespace string) (*importer
 	return c, nil
 }
 
-// login turns the admin's connection into one of a namespace.
+// login switches an admin connection to a namespace, by looking up the namespace's token and authenticating with it.
 func login(ctx context.Context, c *importer.Conn, namespace string) (refusal error) {
 	for tried := ""; ; {
 		v, err := c.Do(ctx, "NAMESPACE", "GET", namespace)
@@ -124,7 +127,8 @@ func login(ctx context.Context, c *importer.Conn, namespace string) (refusal err
 		}
 		tried = string(token)
 		_, refusal = c.Do(ctx, "AUTH", tried)
-		if _, refused := errors.AsType[importer.ReplyError](refusal); !refused { // otherwise the token may just have been replaced
+		// After a refusal, retry: the token may just have been replaced.
+		if _, refused := errors.AsType[importer.ReplyError](refusal); !refused {
 			return refusal
 		}
 	}
@@ -143,7 +147,7 @@ func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) e
 
 // Status is the progress of an import.
 type Status struct {
-	Copied, Namespaces int64 // the namespaces that are copied, and all
+	Copied, Namespaces int64 // namespaces copied so far, and their total
 	Waiting            int64 // changed keys that have to be read again
 	Following          bool  // everything has been copied once
 	// Lag is how far the targets are behind the source while the import follows a log. It is 0 without a log.

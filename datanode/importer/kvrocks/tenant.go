@@ -24,9 +24,9 @@ type tenant struct {
 
 	position
 	cursor  scan.Cursor
-	marked  time.Time // when the target last got a mark
+	marked  time.Time // when the position was last sent to the target
 	counted int64     // the part of target.Done.Keys that Source.Values includes
-	count   int       // keys to ask for at once: fewer after errors, so that a bad connection makes progress too
+	count   int       // Keys per request. It shrinks after errors, so that a bad connection still makes progress.
 }
 
 // scanCount is the most keys that are asked for at once.
@@ -37,7 +37,7 @@ func (t *tenant) close() {
 	t.target.Close()
 }
 
-// open reads how far an earlier attempt has come.
+// open opens the target and loads the position that an earlier attempt stored there.
 func (t *tenant) open(ctx context.Context) error {
 	if err := t.target.Open(ctx); err != nil {
 		return err
@@ -48,13 +48,14 @@ func (t *tenant) open(ctx context.Context) error {
 	return nil
 }
 
-// start empties the target, and begins a copy that the log continues after the sequence number seen.
+// start empties the target and begins a new copy. Changes after the sequence number seen will come from the log.
 func (t *tenant) start(ctx context.Context, seen uint64) error {
 	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen}
 	return t.begin(ctx, importer.Hold)
 }
 
-// resume continues from the stored position. Keys that the target received beyond it may now come in another order, and are safe to repeat.
+// resume continues from the stored position. Keys that the target received after that position are sent again, possibly
+// in another order, which is safe.
 func (t *tenant) resume(ctx context.Context) error {
 	if t.Whole {
 		t.attempt.copied.Add(1)
@@ -70,7 +71,7 @@ func (t *tenant) begin(ctx context.Context, mode importer.Mode) error {
 	return nil
 }
 
-// rewind has the next copy begin at the first key.
+// rewind makes the next copy start at the first key.
 func (t *tenant) rewind() {
 	if t.Whole {
 		t.attempt.copied.Add(-1)
@@ -78,7 +79,7 @@ func (t *tenant) rewind() {
 	t.At, t.Last, t.Whole, t.cursor = nil, nil, false, scan.Cursor{}
 }
 
-// do calls fn until the source has answered it.
+// do calls fn with a connection to the source, retries after temporary errors, and adapts the batch size.
 func (t *tenant) do(ctx context.Context, fn func() error) error {
 	return t.link.Do(ctx, func(c *importer.Conn) error {
 		t.reader.Conn = c
@@ -106,7 +107,8 @@ func (t *tenant) left(l scan.Left) error {
 	return nil
 }
 
-// copy reads all keys after the position, and between pages those that have changed. When it returns, the target has them.
+// copy copies all keys after the position, and rereads changed keys between pages. When it returns nil, the target has
+// all these keys.
 func (t *tenant) copy(ctx context.Context) error {
 	for !t.Whole {
 		err := t.do(ctx, func() error {
@@ -150,7 +152,8 @@ func (t *tenant) page(ctx context.Context, keys []string) error {
 	}
 	last := []byte(keys[len(keys)-1])
 	if string(last) > string(t.Last) {
-		// The mark comes before the keys: after a resume, changes to any key that the target may have must be read again.
+		// Store the position before sending the keys: after a resume, changes to any key that the target may have must
+		// be read again.
 		t.Last = last
 		if err := t.target.Reached(ctx, t.mark()); err != nil {
 			return &scan.TargetError{Err: err}
@@ -163,7 +166,8 @@ func (t *tenant) page(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// idleMark is how long an idle namespace goes without a new mark. The mark must keep up, since the source keeps its log for a few hours only.
+// idleMark is how often the position of an idle namespace is stored. The position must keep advancing, because the
+// source retains its log for only a few hours.
 const idleMark = time.Minute
 
 // catchUp brings a copied namespace up to the changes that the feed has collected.
@@ -175,7 +179,7 @@ func (t *tenant) catchUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return t.copy(ctx) // if it was emptied
+	return t.copy(ctx) // Copies again if the namespace was flushed; otherwise does nothing.
 }
 
 // reread reads the changed keys again, and reports whether there were any.
@@ -208,7 +212,8 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	return len(c.keys) > 0, nil
 }
 
-// reached gives the target the current mark, together with the notes about the keys before it. With flush it waits until the node has all that.
+// reached sends the current position to the target, with the report notes for the keys before it. With flush set, it
+// waits until the target has applied everything.
 func (t *tenant) reached(ctx context.Context, flush bool) error {
 	defer t.countValues()
 	t.marked = t.attempt.Now()
@@ -219,7 +224,8 @@ func (t *tenant) reached(ctx context.Context, flush bool) error {
 	return t.target.Flush(ctx)
 }
 
-// second reads everything again, and deletes what is gone. It is for a source without a log.
+// second rereads all keys, and deletes from the target those that the source no longer has. It is used for a source
+// without POLLUPDATES.
 func (t *tenant) second(ctx context.Context) error {
 	t.rewind()
 	if err := t.copy(ctx); err != nil {

@@ -7,14 +7,15 @@ import (
 	"errors"
 )
 
-// The families of rows in which a record tells of a key. Others have indexes, and what the server keeps for itself.
+// The Kvrocks column families whose records identify a changed key. The others hold indexes and the server's internal
+// data.
 const (
 	familyMembers = 0
 	familyKeys    = 1
 	familyStreams = 5
 )
 
-// The tags of a batch's records.
+// The record tags of a RocksDB write batch.
 const (
 	tagDeleteDefault      = 0
 	tagPutDefault         = 1
@@ -27,25 +28,25 @@ const (
 
 var errBatch = errors.New("the source's log has a record that isn't known")
 
-// change is what a record says: a key has changed, or many in one range of rows.
+// change is the effect of one log record: either a single key changed, or a range of RocksDB keys was deleted.
 type change struct {
 	namespace, key string
-	from, to       []byte // of rows, where it is a range
+	from, to       []byte // The deleted range of RocksDB keys; to is nil for a single key.
 }
 
-// decoder reads the batches that RocksDB's log has.
+// decoder parses RocksDB write batches.
 type decoder struct {
 	b   []byte
 	bad bool
 }
 
-// batch calls fn for the changes of one that is written as hex digits.
+// batch decodes a hex-encoded write batch, and calls fn for each change.
 func (d *decoder) batch(text []byte, fn func(change)) error {
 	d.b, d.bad = make([]byte, hex.DecodedLen(len(text))), false
 	if _, err := hex.Decode(d.b, text); err != nil || len(d.b) < 12 {
 		return errBatch
 	}
-	d.b = d.b[12:] // its sequence, and how many rows it has written
+	d.b = d.b[12:] // Skip the header: the sequence number and the record count.
 	for len(d.b) > 0 && !d.bad {
 		tag, family := d.b[0], uint64(familyMembers)
 		d.b = d.b[1:]
@@ -107,7 +108,7 @@ func (d *decoder) text() []byte {
 	return text
 }
 
-// key takes the name of a row apart.
+// key extracts the namespace and the Redis key from a RocksDB key.
 func (d *decoder) key(row []byte, family uint64) (c change, ok bool) {
 	if len(row) == 0 || len(row) < 1+int(row[0]) {
 		return c, false
@@ -127,7 +128,7 @@ func (d *decoder) key(row []byte, family uint64) (c change, ok bool) {
 	return c, true
 }
 
-// touches reports whether a range has rows of a namespace.
+// touches reports whether the deleted range overlaps a namespace's keys.
 func (c *change) touches(namespace string) bool {
 	first := append([]byte{byte(len(namespace))}, namespace...)
 	return bytes.Compare(first, c.to) < 0 && (bytes.Compare(c.from, first) <= 0 || bytes.HasPrefix(c.from, first))

@@ -19,18 +19,21 @@ const (
 	bitmapMax    = 512 << 20
 )
 
-// mirrored is the Left.Type of a bitmap in a Kvrocks whose clients use BITFIELD. The import preserves what GET and GETBIT show, and Atoll, like Redis, shows
-// the same bits to BITFIELD. Kvrocks doesn't (see orderBits), and a bitmap doesn't tell which command has written it.
+// mirrored is the Left.Type of a bitmap from a Kvrocks whose clients use BITFIELD. Kvrocks' BITFIELD sees the bits of
+// each byte in the reverse order of GET and GETBIT (see orderBits), whereas Atoll, like Redis, uses one order for all.
+// The import preserves what GET and GETBIT return. It reports every bitmap, because it can't tell which command wrote
+// it.
 const mirrored = "bitmap whose bytes BITFIELD sees mirrored"
 
-// errUnreadable says that no command of this source shows a value.
+// errUnreadable means that the source has no command that can read a value.
 var errUnreadable = errors.New("the source can't show the value")
 
 func bitmapTooLarge(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "max-bitmap-to-string-mb")
 }
 
-// largeBitmap returns the bytes of a bitmap. If it changes meanwhile, the result may be a mixture: the key is then read again, as any changed key is.
+// largeBitmap reads a bitmap in chunks. If the bitmap changes meanwhile, the result may mix old and new bytes, but the
+// key is then read again like any changed key.
 func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	left, err := r.bitCount(ctx, key, 0)
 	if err != nil {
@@ -71,8 +74,9 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	return grow(b, len(b)+zeros), err
 }
 
-// orderBits corrects the words that BITFIELD_RO has returned. Kvrocks stores each byte of a bitmap mirrored, and unlike GET and GETBIT,
-// BITFIELD doesn't undo that. That may be fixed one day, so one bit that tells the two orders apart is checked by GETBIT.
+// orderBits corrects the bit order of the bytes that BITFIELD_RO returned. Kvrocks stores the bits of each byte
+// reversed, and BITFIELD, unlike GET and GETBIT, doesn't undo that. A future version may fix this, so orderBits uses
+// GETBIT to test one bit that differs between the two orders.
 func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
 	for at := 0; at < len(b); at += 8 {
 		word := binary.BigEndian.Uint64(b[at:])
@@ -134,7 +138,7 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 
 // trailingZeros finds by bisection how many bytes follow the last set bit.
 func (r *Reader) trailingZeros(ctx context.Context, key string) (int, error) {
-	empty, filled := 0, 0 // lengths of a tail without bits, and of one with bits (0: none is known yet)
+	empty, filled := 0, 0 // The longest tail known to be all zeros, and the shortest known to have a set bit (0 if none yet).
 	for filled != empty+1 {
 		tail := 2*empty + 1
 		if filled > 0 {

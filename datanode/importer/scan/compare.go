@@ -16,21 +16,22 @@ type Comparison struct {
 	importer.Verified
 	// First holds the first differences.
 	First []importer.Difference
-	// IgnoreUnreadable accepts keys that no command of the source shows, because the import has reported them as left out.
+	// IgnoreUnreadable ignores keys that the source has no command to read, because the import has already reported
+	// them as left out.
 	IgnoreUnreadable bool
 }
 
 const (
-	differencesMax = 100    // in Comparison.First
+	differencesMax = 100    // limit of Comparison.First
 	suspectsMax    = 10_000 // keys that are compared again; any further ones count as different at once
-	// Writes may be on their way to the namespace, so keys that differ are compared again a few times.
+	// Writes may still be in flight to the namespace, so keys that differ are compared again a few times.
 	recheckTimes = 3
 	recheckEvery = time.Second
-	// expirySlack is how far expiries may differ if the source only tells the time that is left.
+	// expirySlack is the tolerance for expiry times if the source only supports relative ones (PTTL).
 	expirySlack = 5 * time.Second
 )
 
-// digest stands for a key's value. The zero value is a key that doesn't exist.
+// digest summarizes a key's value for comparison. The zero value means that the key doesn't exist.
 type digest struct {
 	exists, unreadable bool
 	form               byte
@@ -86,7 +87,7 @@ func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *
 		return err
 	}
 	seed := maphash.MakeSeed()
-	result := *c // unchanged after an error, so that the caller can retry
+	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
 	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed), target: newSide(target, seed)}
 	err = x.source.walk(ctx, func(keys []string) error {
 		err := x.compare(ctx, keys)

@@ -23,15 +23,18 @@ func Page(v any) (next string, keys []string, err error) {
 	return string(cursor), keys, err
 }
 
-// Cursor is a position in a walk over all keys of a database. The zero value is the beginning.
+// Cursor is a position in a scan over all keys of a database. The zero value is the beginning.
 //
-// A Redis cursor names a hash bucket, and needs no care. A Kvrocks cursor names the last key of the previous page: the server seeks to that key and steps
-// over one row. If the key has been deleted or compacted away in between, the row stepped over is a key that nobody has seen, and since nobody has
-// written it, no log names it either.
+// A Redis cursor names a hash bucket, and needs no special handling. A Kvrocks cursor names the last key of the
+// previous page: the server seeks to that key and skips one row. If the key has been deleted or compacted away
+// meanwhile, the skipped row is a key that the scan has not returned. That key wasn't written, so the log doesn't name
+// it either, and it would be lost.
 //
-// So pages of a Kvrocks overlap. Each step asks twice from the same cursor: once for the next cursor, and once for a slightly longer page, whose last keys
-// lie beyond that next cursor. A page is a gapless run of keys, so if the next page contains one of these keys, nothing lies between the two pages. If it
-// contains none, the walk goes back one step. This also covers a cursor that the server has forgotten, and works in any key order, that of a cluster too.
+// Pages from Kvrocks therefore overlap. Each step sends two SCANs with the same cursor: one to get the next cursor, and
+// one for a slightly longer page, whose last keys lie beyond that next cursor. A page is a contiguous run of keys, so
+// if the next page contains one of these last keys, there is no gap between the pages. If it contains none, the scan
+// goes back one step. This also handles a cursor that the server has forgotten, and works for any key order, including
+// that of a cluster.
 type Cursor struct {
 	Done  bool   // all keys have been visited
 	steps []step // the latest last; none at the beginning
@@ -55,7 +58,7 @@ func (r *Reader) Next(ctx context.Context, c *Cursor, count int, visit func(keys
 	if len(c.steps) > 0 {
 		from = c.steps[len(c.steps)-1]
 	}
-	count = max(count, 2) // Kvrocks takes a page that ends with the empty key for the last one
+	count = max(count, 2) // Kvrocks mistakes a page that ends with the empty key for the last page.
 	overlap := 0
 	commands := [][]string{{"SCAN", from.cursor, "COUNT", strconv.Itoa(count)}}
 	if r.kvrocks {

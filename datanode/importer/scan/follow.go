@@ -107,7 +107,7 @@ func (s *Source) complete(ctx context.Context) error {
 		if err == nil {
 			err = extras.Give(ctx, t)
 		}
-		extras.indexes, extras.hidden = nil, "" // counted once
+		extras.indexes, extras.hidden = nil, "" // Report these only for the first target.
 	}
 	for _, t := range s.Targets {
 		if err == nil && t.Check != nil {

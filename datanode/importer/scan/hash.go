@@ -27,7 +27,8 @@ func (r *Reader) timedHash(ctx context.Context, key string) (v importer.Value, e
 	if err != nil {
 		return v, err
 	}
-	// Times are stored relative to a base, plus 1. With the base 1 they are Unix milliseconds, and 0 means none.
+	// RDB stores each field's expiry as its distance from a base time, plus 1. With the base 1, that equals Unix
+	// milliseconds. 0 means no expiry.
 	body, timed := rdb.AppendLength(binary.LittleEndian.AppendUint64(nil, 1), uint64(len(items)/2)), false
 	for page := range slices.Chunk(items, 2*pageSize) {
 		words := []string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(page) / 2)}
@@ -50,7 +51,7 @@ func (r *Reader) timedHash(ctx context.Context, key string) (v importer.Value, e
 			switch {
 			case !ok:
 				return v, unexpected(one)
-			case at == -2: // the field has just gone: a time in the past drops it
+			case at == -2: // The field was just deleted. An expiry in the past makes the target drop it.
 				at = 1
 			}
 			timed = timed || at > 0

@@ -34,8 +34,8 @@ func (i Info) Kvrocks() bool { return i["kvrocks_version"] != "" }
 // Replica reports whether the server is a replica.
 func (i Info) Replica() bool { return i["role"] == "slave" }
 
-// Stale returns an error if the server is a replica that has lost its primary: it looks idle while the primary may take writes. Link.Do retries on
-// that error as on an unreachable server.
+// Stale returns an error if the server is a replica that is disconnected from its primary. Such a replica looks idle
+// although the primary may be accepting writes. Link.Do retries after this error, as it does for an unreachable server.
 func (i Info) Stale() error {
 	if i.Replica() && i["master_link_status"] == "down" {
 		return importer.ReplyError("MASTERDOWN the source is a replica that is not connected to its primary, and may lack writes (if the primary is gone, promote it)")
@@ -82,7 +82,8 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
-// flushes returns a text that changes when databases are flushed or swapped, for which there are no events, or the server gets another role.
+// flushes returns a string that changes when a database is flushed or swapped (which publishes no keyspace events), and
+// when the server restarts or changes its role.
 func (i Info) flushes() string {
 	return fmt.Sprint(i["run_id"], i["role"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))
 }

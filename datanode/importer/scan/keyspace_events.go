@@ -25,11 +25,11 @@ type events struct {
 	log     *slog.Logger
 
 	mu      sync.Mutex
-	conn    *importer.Conn // that is subscribed
+	conn    *importer.Conn // the subscribed connection
 	changed map[dbKey]struct{}
-	missed  bool          // some were perhaps published while nobody listened
-	failed  error         // why it has stopped subscribing
-	pong    chan struct{} // closed when all that was published before a question was heard
+	missed  bool          // events may have been published while there was no subscription
+	failed  error         // the error that made listen give up
+	pong    chan struct{} // closed when the pending PING is answered
 }
 
 // eventClasses are the notification classes that together report every change of a value, except those of consumer
@@ -86,7 +86,8 @@ func (e *events) listen(ctx context.Context) {
 			}
 		}
 		e.mu.Lock()
-		e.missed, e.failed = true, err // only now: a pass that began while nobody listened doesn't make up for the gap
+		// Set missed only after resubscribing: a full pass that began during the gap could still miss changes.
+		e.missed, e.failed = true, err
 		e.mu.Unlock()
 		if err != nil || ctx.Err() != nil {
 			return
@@ -125,7 +126,8 @@ func (e *events) hear() error {
 	}
 }
 
-// placeOf finds the key in a message of __keyevent@0__:set or of __keyspace@0__:key. Whose time has run out there runs out here, too.
+// placeOf extracts the database and key from a message on a channel such as __keyevent@0__:set or __keyspace@0__:key.
+// It ignores "expired" events, because the key expires in the target too.
 func placeOf(channel, text string) (p dbKey, ok bool) {
 	head, rest, ok := strings.Cut(channel, "__:")
 	_, number, named := strings.Cut(head, "@")
@@ -137,7 +139,8 @@ func placeOf(channel, text string) (p dbKey, ok bool) {
 	return dbKey{db, text}, ok && named && err == nil && event != "expired"
 }
 
-// heard waits until all is noted that was published before.
+// heard waits until all events published before the call have been recorded. It does so by a PING on the subscribed
+// connection.
 func (e *events) heard(ctx context.Context) error {
 	e.mu.Lock()
 	if e.pong == nil {
@@ -165,7 +168,7 @@ func (e *events) heard(ctx context.Context) error {
 
 const heardWithin = 10 * time.Second
 
-// take returns what has changed, and whether more has that nobody heard of.
+// take returns and clears the changed keys. missed reports that events may have been lost since the last call.
 func (e *events) take() (changed map[dbKey]struct{}, missed bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -20,9 +20,9 @@ type node struct {
 	selected int // the database of the link's connection
 	readers  map[int]*Reader
 	heard    *events            // nil if the server publishes no events
-	streams  map[dbKey]struct{} // their groups may change without an event
+	streams  map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
 	flushes  string             // Info.flushes before the last full pass
-	lost     bool               // events were lost since then
+	lost     bool               // events were lost since the last full pass began
 }
 
 func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
@@ -96,7 +96,7 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 		}
 		return slices.Compact(slices.Sorted(slices.Values(dbs))), nil
 	}
-	// Kvrocks' INFO shows the counts of the last DBSIZE SCAN, so each database is asked.
+	// Kvrocks' INFO only has the key counts of the last DBSIZE SCAN, so check each database directly.
 	setting, err := n.setting(ctx, "redis-databases")
 	count, _ := strconv.Atoi(setting)
 	for db := 1; db < count && err == nil; db++ {
@@ -111,7 +111,7 @@ func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
 	return slices.Compact(slices.Sorted(slices.Values(append(dbs, 0)))), err
 }
 
-// reader returns the reader of a database, or nil if that is not selected.
+// reader returns the reader for a database, or nil if the database is excluded from the import.
 func (n *node) reader(db int) (*Reader, error) {
 	if r, known := n.readers[db]; known {
 		return r, nil
@@ -137,7 +137,7 @@ func (n *node) reader(db int) (*Reader, error) {
 	return n.readers[db], nil
 }
 
-// watcher notes which keys are streams.
+// watcher wraps a Target and records which of the loaded keys are streams.
 type watcher struct {
 	Target
 	db      int
@@ -151,7 +151,7 @@ func (w *watcher) Load(ctx context.Context, v *importer.Value) error {
 	return w.Target.Load(ctx, v)
 }
 
-// with calls fn with the reader of a database, unless that is not selected.
+// with calls fn with the reader for a database, unless the database is excluded from the import.
 func (n *node) with(ctx context.Context, db int, fn func(*Reader) error) error {
 	r, err := n.reader(db)
 	if r == nil {
@@ -164,7 +164,7 @@ func (n *node) with(ctx context.Context, db int, fn func(*Reader) error) error {
 	})
 }
 
-// changedMax is how many changed keys may wait while the copy goes on.
+// changedMax is how many changed keys may accumulate before a full pass pauses to reread them.
 const changedMax = 100_000
 
 // all reads all keys. With prune it also deletes from the targets the keys that the source no longer has.
@@ -178,7 +178,8 @@ func (n *node) all(ctx context.Context, prune bool) error {
 	if err != nil {
 		return err
 	}
-	if prune && len(n.nodes) > 1 && len(dbs) == 0 { // its slots may have had keys on another node
+	// The target may still have keys from slots that have moved to this empty node.
+	if prune && len(n.nodes) > 1 && len(dbs) == 0 {
 		dbs = []int{0}
 	}
 	for _, db := range dbs {
@@ -223,7 +224,7 @@ func (n *node) changes(ctx context.Context) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	n.lost = n.lost || missed // then everything is read again at the end
+	n.lost = n.lost || missed // Lost events force a full pass at the end.
 	return len(changed), n.keys(ctx, changed)
 }
 
@@ -242,8 +243,9 @@ func (n *node) keys(ctx context.Context, places map[dbKey]struct{}) error {
 	return nil
 }
 
-// finalize reads what no event has reported: the streams if all events arrived, and otherwise everything. It is done if no further event has come.
-// A replica is always read again, since a full sync replaces its keys without an event.
+// finalize reads the changes that events don't report: only the streams if no event was lost, and otherwise all keys. A
+// replica is always read in full, because a full sync replaces its keys without events. finalize reports done if no
+// further event has arrived.
 func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	info, err := n.info(ctx)
 	if err != nil {

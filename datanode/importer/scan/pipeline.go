@@ -8,7 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Pipeline sends commands at once, and calls fn for each answer; an error reply is one, too. After an error the connection is good for nothing.
+// Pipeline sends all commands in one batch, and calls fn with each reply. An error reply is passed to fn as a value. If
+// Pipeline returns an error, the connection must be closed.
 func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn func(i int, v any) error) error {
 	return pipeline(ctx, c, commands, func(i int) error {
 		v, err := reply(c)

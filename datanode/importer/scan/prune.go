@@ -7,7 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Prune deletes from the target the keys that the source no longer has. there is a connection to the target.
+// Prune deletes from the target the keys that the source no longer has. It lists the target's keys through the
+// connection there.
 func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 	if err := selectDB(ctx, there, r.DB); err != nil {
 		return err
@@ -52,7 +53,7 @@ func (r *Reader) absent(ctx context.Context, keys []string) (absent []string, er
 	return absent, err
 }
 
-// PruneTarget is Prune with a connection of its own, once the target has all that it was given.
+// PruneTarget flushes the pending writes to the target, and then runs Prune on a new connection to it.
 func (r *Reader) PruneTarget(ctx context.Context, t *importer.Target) error {
 	if err := t.Flush(ctx); err != nil {
 		return ours(err)

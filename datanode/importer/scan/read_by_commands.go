@@ -35,10 +35,10 @@ var plainTypes = map[string]plainType{
 // errChanged says that a key was deleted, or got another type, while it was read.
 var errChanged = errors.New("the key changes while it is read")
 
-// changedMost bounds how often such a key is read again at once.
+// changedMost limits the immediate retries for a key that fails with errChanged.
 const changedMost = 100
 
-// typed is a key with the answer to TYPE.
+// typed is a key with its type, as TYPE returns it.
 type typed struct{ key, kind string }
 
 // byType reads keys by the commands of their types.
@@ -119,7 +119,7 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 			large = append(large, typed{k.key, "bitmap"})
 		case refusal != nil:
 			return fmt.Errorf("%s %.100q: %w", t.command, k.key, refusal)
-		case len(items) == 0: // no collection is empty: it has just lost its last element
+		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
 			return r.gone(ctx, k.key)
 		default:
 			v, err := r.encode(t.form, items)
@@ -193,7 +193,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	return r.load(ctx, k, as, v, expiry)
 }
 
-// list returns an answer of strings.
+// list sends a command whose reply is an array of strings.
 func (r *Reader) list(ctx context.Context, words ...string) ([]string, error) {
 	v, err := r.ask(ctx, words...)
 	if err != nil {
@@ -218,7 +218,7 @@ func texts(v any) ([]string, error) {
 	return items, nil
 }
 
-// pageSize is how much of a long value is asked for at once.
+// pageSize is the number of elements that one command reads from a large collection.
 const pageSize = 1000
 
 // sortedInts reads Kvrocks' sorted integers as a set.
@@ -238,7 +238,8 @@ func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, er
 	}
 }
 
-// encode writes the reply of a plainType as an RDB file has the value. No string is written as a number.
+// encode converts the reply for a plainType to the value's RDB encoding. It never uses the integer encoding for
+// strings.
 func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
 	v, width := importer.Value{Form: form}, 1
 	if form == rdb.TypeHash || form == rdb.TypeZSet {

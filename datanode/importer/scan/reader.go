@@ -11,19 +11,19 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Target takes what is read.
+// Target receives the values and deletions that a Reader produces.
 type Target interface {
 	Load(context.Context, *importer.Value) error
 	Apply(ctx context.Context, lenient bool, commands ...importer.Command) error
 }
 
-// TargetError is one of the target's, where others are the source's.
+// TargetError marks an error as coming from the target. Unmarked errors come from the source.
 type TargetError struct{ Err error }
 
 func (e *TargetError) Error() string { return e.Err.Error() }
 func (e *TargetError) Unwrap() error { return e.Err }
 
-// ours says of an error that it is the target's.
+// ours wraps a non-nil error in a TargetError.
 func ours(err error) error {
 	if err == nil {
 		return nil
@@ -39,7 +39,8 @@ type Reader struct {
 	Conn   *importer.Conn
 	Target Target
 	DB     int
-	// Relative says that the source has no PEXPIRETIME (before Redis 7 and Kvrocks 2.8). The first read finds that out by itself.
+	// Relative means that the source has no PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
+	// read detects this.
 	Relative bool
 	// Left, if set, is called each time a key is left out or converted. Its error ends the read.
 	Left func(Left) error
@@ -52,18 +53,19 @@ type Reader struct {
 	noFieldExpiries bool // the source has no HPEXPIRETIME
 	canonical       bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
 	large           int  // the recent average size of a value, in bytes
-	bytes           int  // of the values in the current batch
+	bytes           int  // total size of the values in the current batch
 }
 
 const (
-	// batchKeys and batchBytes bound what is asked for at once. The source keeps all of its answers in memory.
+	// batchKeys and batchBytes limit the size of a pipeline, because the source buffers all of its replies in memory.
 	batchKeys  = 1000
 	batchBytes = 4 << 20
-	// askBytes bounds the names in it: a source that has not answered yet may not read on.
+	// askBytes limits the total size of the key names in a pipeline, because the source may stop reading commands until
+	// its replies have been read.
 	askBytes = 32 << 10
 )
 
-// batch returns how many of the keys to ask for.
+// batch returns how many of the keys to read in the next pipeline.
 func (r *Reader) batch(keys []string) int {
 	most := min(len(keys), batchKeys)
 	if r.large > 0 {
@@ -95,7 +97,8 @@ func (r *Reader) probe(ctx context.Context) error {
 	return nil
 }
 
-// Read gives the target the current values of keys, and deletes there those that don't exist. It ignores keys that another node of a cluster serves.
+// Read copies the current values of keys to the target, and deletes from the target the keys that don't exist in the
+// source. It ignores keys that another node of a cluster serves.
 func (r *Reader) Read(ctx context.Context, keys []string) error {
 	if err := r.probe(ctx); err != nil {
 		return err
@@ -150,7 +153,8 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	return r.byType(ctx, refused)
 }
 
-// load gives the target a value. expiry is the reply to the expiryCommand, asked after the value. as names the value's type if it is converted.
+// load sends a value to the target. expiry is the reply to expiryCommand, which was sent after the value was read. If
+// the value was converted, the argument as names its new type.
 func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
 	if k.kind == "bitmap" && r.bitfields {
 		k.kind, as = mirrored, "string"
@@ -203,7 +207,7 @@ func (r *Reader) expiry(v any) (at int64, gone bool, err error) {
 	return max(n, 1), false, nil
 }
 
-// unexpected is the error of an answer that isn't what was asked for.
+// unexpected returns the error for an error reply or a reply of the wrong type.
 func unexpected(v any) error {
 	if e, ok := v.(importer.ReplyError); ok {
 		return e
@@ -221,7 +225,8 @@ func elsewhere(err error) bool {
 	return ok && hasCode(e, "MOVED", "ASK")
 }
 
-// wrongType reports whether an error says that a key is gone or has another type. Kvrocks puts these words behind "ERR".
+// wrongType reports whether an error means that a key is gone or has another type. It searches the whole message,
+// because Kvrocks prefixes these errors with "ERR".
 func wrongType(err error) bool {
 	e, ok := errors.AsType[importer.ReplyError](err)
 	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound"}, func(words string) bool { return strings.Contains(string(e), words) })

@@ -24,7 +24,8 @@ type Link struct {
 	conn *importer.Conn
 }
 
-// Do calls fn until it succeeds, its error is permanent, or the source is given up. fn must be safe to repeat.
+// Do calls fn until it succeeds, fails with a permanent error, or has kept failing for longer than Patience. fn must be
+// safe to repeat.
 func (l *Link) Do(ctx context.Context, fn func(*importer.Conn) error) error {
 	retry := importer.Retry{Peer: "the source", Log: l.Log, Patience: l.Patience}
 	for {
@@ -63,7 +64,8 @@ func (l *Link) Close() {
 	}
 }
 
-// fromConnection reports whether an error is the source's reply or a failure of the connection. Only those may go away by themselves.
+// fromConnection reports whether an error is an error reply of the source or a connection failure. Only such errors are
+// worth retrying.
 func fromConnection(err error) bool {
 	_, ours := errors.AsType[*TargetError](err)
 	_, replied := errors.AsType[importer.ReplyError](err)

@@ -63,10 +63,10 @@ func (t *Tally) Report(target *importer.Target) {
 	t.pending = t.pending[:0]
 }
 
-// Extras is what a source has beside its keys.
+// Extras holds a source's data other than keys: function libraries and search indexes.
 type Extras struct {
 	libraries [][]byte
-	hidden    string // why the source doesn't list its libraries
+	hidden    string // the error with which the source refused FUNCTION LIST
 	indexes   []string
 }
 
@@ -99,7 +99,7 @@ func ReadExtras(ctx context.Context, c *importer.Conn) (e Extras, err error) {
 	return e, nil
 }
 
-// Give loads the libraries into a target, and notes what Atoll can't take.
+// Give loads the function libraries into a target, and adds to its report what can't be imported.
 func (e Extras) Give(ctx context.Context, t *importer.Target) error {
 	if e.hidden != "" {
 		t.NoteLeftOut("any function libraries, since the source refuses FUNCTION LIST", e.hidden)

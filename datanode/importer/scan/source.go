@@ -23,7 +23,8 @@ type Source struct {
 	Targets   []*importer.Target
 	// Route returns the index of the target that a database goes to, and the database there. A negative index leaves the database out.
 	Route func(db int) (target, to int, err error)
-	// Finish ends the import once the source has written nothing for a second, and the targets have everything. Without it the import follows.
+	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
+	// the import keeps following changes.
 	Finish bool
 	// Left, if set, is called for keys that are left out or converted. Its error ends the import. They are also counted in the targets' reports.
 	Left func(Left) error
@@ -44,7 +45,8 @@ type Source struct {
 	tallies []Tally  // by target
 }
 
-// The marks of an import. Cursors and events are lost with the connection, so an interrupted import starts over, unless it only has to open its targets.
+// The progress marks that an import stores in its targets. Cursors and events are lost with the connection, so an
+// interrupted import starts over, unless it only has to open its targets to clients.
 const (
 	markCopy   = "scan"
 	markEnding = "scan ending"
@@ -52,7 +54,7 @@ const (
 
 var errLayout = errors.New("the primaries of the source cluster have changed during the import: run it again")
 
-// Run returns once the targets are open to their clients.
+// Run performs the import, and returns once the targets are open to clients.
 func (s *Source) Run(ctx context.Context) error {
 	ending := false
 	for _, t := range s.Targets {
@@ -85,13 +87,14 @@ func (s *Source) Run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if !info.Kvrocks() || info.cluster() { // otherwise it counts other namespaces too
+		if !info.Kvrocks() || info.cluster() { // A standalone Kvrocks' count includes other namespaces.
 			s.Total.Add(info.Keys())
 		}
 	}
 	s.tallies = make([]Tally, len(s.Targets))
 	for _, t := range s.Targets {
-		if err := t.Begin(ctx, importer.Hold, markCopy+" "+rand.Text()); err != nil { // a position at which no late batch of an earlier attempt begins
+		// The mark is random, so that a delayed batch of an earlier attempt can't match it.
+		if err := t.Begin(ctx, importer.Hold, markCopy+" "+rand.Text()); err != nil {
 			return err
 		}
 		t.Replace = true // from here on the target has only keys of this import

@@ -22,7 +22,7 @@ func (a streamID) compare(b streamID) int {
 
 func (a streamID) String() string { return fmt.Sprintf("%d-%d", a.ms, a.seq) }
 
-// next is the id behind it.
+// next returns the smallest ID greater than a.
 func (a streamID) next() streamID {
 	if a.seq++; a.seq == 0 {
 		a.ms++
@@ -30,7 +30,7 @@ func (a streamID) next() streamID {
 	return a
 }
 
-// raw is the id as rows have it.
+// raw returns the ID's binary form, as in RDB: two big-endian 64-bit integers.
 func (a streamID) raw() []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, a.ms), a.seq)
 }
@@ -47,7 +47,7 @@ func parseID(v any) (id streamID, err error) {
 	return id, nil
 }
 
-// stream reads a stream with its groups, and writes it as DUMP would have.
+// stream reads a stream with its consumer groups, and encodes it as DUMP would.
 func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err error) {
 	info, err := r.table(ctx, "XINFO", "STREAM", key)
 	if err != nil {
@@ -61,7 +61,7 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 	if err != nil {
 		return v, err
 	}
-	if end.compare(last) > 0 { // it has grown since
+	if end.compare(last) > 0 { // Entries were added after XINFO.
 		last = end
 	}
 	v.Form, v.Body = rdb.TypeStream72, nodes
@@ -102,7 +102,7 @@ func nameOf(t map[string]any) string {
 	return string(b)
 }
 
-// table returns an answer of names and values by turns.
+// table sends a command whose reply alternates names and values, and returns them as a map.
 func (r *Reader) table(ctx context.Context, words ...string) (map[string]any, error) {
 	v, err := r.ask(ctx, words...)
 	if err != nil {
@@ -145,7 +145,7 @@ func tableOf(v any) (map[string]any, error) {
 	return t, nil
 }
 
-// entries reads all entries, a node of the stream for each page.
+// entries reads all entries of a stream, and encodes each page as one listpack node.
 func (r *Reader) entries(ctx context.Context, key string) (body []byte, count uint64, first, last streamID, err error) {
 	pages, from := uint64(0), "-"
 	for {
@@ -179,18 +179,18 @@ func (r *Reader) entries(ctx context.Context, key string) (body []byte, count ui
 	return append(rdb.AppendLength(nil, pages), body...), count, first, last, nil
 }
 
-// streamPage is how many entries a node gets.
+// streamPage is the number of entries per XRANGE, and so per listpack node.
 const streamPage = 100
 
 // pack is the listpack of a stream's node.
 type pack struct{ b []byte }
 
-func (p *pack) number(n uint64) { p.text(strconv.FormatInt(int64(n), 10)) } // ids may count down
+func (p *pack) number(n uint64) { p.text(strconv.FormatInt(int64(n), 10)) } // Signed, because ID deltas can be negative.
 
-// text adds a part: its length, the text, and the size of both, to be read from the end.
+// text appends a listpack element: the length, the bytes, and the size of both for backward traversal.
 func (p *pack) text(s string) {
 	if p.b == nil {
-		p.b = make([]byte, 6) // the length, and how many parts there are
+		p.b = make([]byte, 6) // The header: total size and element count.
 	}
 	start := len(p.b)
 	switch n := len(s); {
@@ -219,11 +219,12 @@ func (p *pack) text(s string) {
 func (p *pack) end() []byte {
 	p.b = append(p.b, 0xff)
 	binary.LittleEndian.PutUint32(p.b, uint32(len(p.b)))
-	binary.LittleEndian.PutUint16(p.b[4:], 0xffff) // not counted
+	binary.LittleEndian.PutUint16(p.b[4:], 0xffff) // 0xffff means that the count is unknown.
 	return p.b
 }
 
-// entries adds entries, whose ids count from the first one's. Each has its own fields.
+// entries appends stream entries, with their IDs relative to the first entry's. Each entry lists its own fields instead
+// of using the node's master fields.
 func (p *pack) entries(list []any) (first, last streamID, err error) {
 	for i, one := range list {
 		row, ok := one.([]any)
@@ -238,8 +239,8 @@ func (p *pack) entries(list []any) (first, last streamID, err error) {
 		if i == 0 {
 			first = id
 			p.number(uint64(len(list)))
-			p.number(0) // none is deleted
-			p.number(1) // a field that no entry has
+			p.number(0) // number of deleted entries
+			p.number(1) // one dummy master field
 			p.text("")
 			p.number(0)
 		}

@@ -10,10 +10,10 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// consumers returns the consumers of each group. groups is the reply to XINFO GROUPS, in its order.
+// consumers returns the consumers of each group. groups is the reply to XINFO GROUPS, in its original order.
 //
-// Kvrocks lists after a group's own consumers those of all later groups, and its count in XINFO GROUPS may be too low. So if a list is longer than that
-// count, the next group's list is cut from its end.
+// Kvrocks has two bugs here: XINFO CONSUMERS also lists the consumers of all later groups, and the count in XINFO
+// GROUPS may be too low. So if a list is longer than that count, the next group's list is removed from its end.
 func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]any) (map[string][]map[string]any, error) {
 	byGroup, later := map[string][]map[string]any{}, 0
 	for _, g := range slices.Backward(groups) {
@@ -33,14 +33,15 @@ func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]
 // pendingEntries is the Left.Type of a stream whose source has no XPENDING.
 const pendingEntries = "pending entries of a stream, since the source has no XPENDING"
 
-// group appends a group as an RDB file has it. A consumer that has appeared since consumers was read is known from its pending entries.
+// group appends a consumer group in RDB encoding. A consumer that was created after the consumers were listed is added
+// if it has pending entries.
 func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]any, consumers []map[string]any) ([]byte, error) {
 	name := nameOf(g)
 	last, err := parseID(g["last-delivered-id"])
 	if err != nil {
 		return nil, err
 	}
-	read := ^uint64(0) // nobody knows
+	read := ^uint64(0) // unknown
 	if n, ok := g["entries-read"].(int64); ok {
 		read = uint64(n)
 	}
@@ -88,7 +89,8 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	return b, nil
 }
 
-// stamp returns a time that was computed from an idle time. No two reads agree on it, so a comparison leaves it out.
+// stamp returns a timestamp that was computed from an idle time, or 0 in a comparison, because the result differs
+// between any two reads.
 func (r *Reader) stamp(ms int64) uint64 {
 	if r.canonical {
 		return 0
@@ -104,7 +106,8 @@ type delivered struct {
 	count    int64
 }
 
-// longAgo tells the two meanings of XPENDING's third number apart: Redis says how many milliseconds ago it was, older versions of Kvrocks when.
+// longAgo distinguishes the two meanings of the third field of an XPENDING entry. Redis returns the idle time in
+// milliseconds, and older Kvrocks versions return the delivery time in Unix milliseconds.
 const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 
 func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 )
 
-// bitmapTooLarge is how GET and DUMP refuse a bitmap above max-bitmap-to-string-mb.
+// bitmapTooLarge is the error of GET and DUMP for a bitmap above max-bitmap-to-string-mb.
 const bitmapTooLarge = "ERR Operation aborted: The size of the bitmap string exceeds the configuration item max-bitmap-to-string-mb"
 
 func (s *Server) tooLarge(v *Value) bool {
@@ -49,7 +49,8 @@ func bitCount(c *client, v *Value, args []string) {
 	c.integer(int64(n))
 }
 
-// bitField is BITFIELD_RO key, and any number of GET u32 offset with offsets of whole bytes. Unlike in Redis, each byte is mirrored.
+// bitField implements BITFIELD_RO key with any number of "GET u32 offset" at byte-aligned offsets. As in Kvrocks, and
+// unlike in Redis, the bits of each byte are reversed.
 func bitField(c *client, v *Value, args []string) {
 	c.array((len(args) - 2) / 3)
 	for i := 4; i < len(args); i += 3 {

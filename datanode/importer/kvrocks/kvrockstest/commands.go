@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// command is one that the server knows.
+// command is an entry of the fake server's command table.
 type command struct {
-	args  int // at least, with the name
+	args  int // minimum number of arguments, including the name
 	admin bool
-	since int // the version that has brought it
+	since int // first version with the command, such as 210 for 2.10
 	run   func(s *Server, c *client, args []string)
 }
 
-// commands returns them by name.
+// commands returns the command table, indexed by lower-case name.
 func commands() map[string]command {
 	table := map[string]command{
 		"ping":           {1, false, 0, func(_ *Server, c *client, _ []string) { c.simple("PONG") }},
@@ -178,7 +178,8 @@ func (s *Server) namespaceCommand(c *client, args []string) {
 	}
 }
 
-// scan answers the keys in order, with a cursor that is an entry of the server's one ring.
+// scan implements SCAN. It returns keys in order. As in Kvrocks, a cursor refers to an entry in a ring buffer that all
+// clients share.
 func (s *Server) scan(c *client, args []string) {
 	most, after := 20, ""
 	for i := 2; i+1 < len(args); i += 2 {
@@ -224,7 +225,7 @@ func (s *Server) exists(c *client, args []string) {
 	c.integer(n)
 }
 
-// onKey is for commands of one key, args[1]; it answers for keys that aren't there.
+// onKey adapts a command that reads the key args[1], and sends the reply for a missing key itself.
 func onKey(run func(*Server, *client, row, []string)) func(*Server, *client, []string) {
 	return func(s *Server, c *client, args []string) {
 		r, ok := c.in.row(args[1])
@@ -283,7 +284,7 @@ func dump(s *Server, c *client, r row, _ []string) {
 	c.bulk(string(b))
 }
 
-// ofKind is for commands of keys of one type.
+// ofKind adapts a command for keys of one type, and handles missing keys and keys of other types.
 func ofKind(kind string, run func(*client, *Value, []string)) func(*Server, *client, []string) {
 	return func(_ *Server, c *client, args []string) {
 		r, ok := c.in.row(args[1])
@@ -302,7 +303,7 @@ func ofKind(kind string, run func(*client, *Value, []string)) func(*Server, *cli
 	}
 }
 
-// items answers all of a collection.
+// items replies with all elements of a collection.
 func items(c *client, v *Value, _ []string) { c.bulks(v.items...) }
 
 func scored(c *client, v *Value, _ []string) {
@@ -316,7 +317,8 @@ func scored(c *client, v *Value, _ []string) {
 	}
 }
 
-// sortedInts answers SIRANGEBYVALUE key from +inf LIMIT 0 n, whose from is -inf or ( and a number.
+// sortedInts implements SIRANGEBYVALUE key from +inf LIMIT 0 n, where from is "-inf" or an exclusive bound such as
+// "(5".
 func sortedInts(c *client, v *Value, args []string) {
 	most, _ := strconv.Atoi(args[6])
 	after, err := strconv.ParseUint(strings.TrimPrefix(args[2], "("), 10, 64)

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// batch is one of RocksDB's log: a sequence, how many rows it has written, and the records.
+// batch is a RocksDB write batch: its first sequence number, its number of writes, and its encoded records.
 type batch struct {
 	sequence uint64
 	count    uint32
@@ -17,7 +17,7 @@ func (b *batch) bytes() []byte {
 	return append(binary.LittleEndian.AppendUint32(head, b.count), b.records...)
 }
 
-// The tags of records, and the families that keys lie in.
+// RocksDB's record tags, and Kvrocks' column families.
 const (
 	tagPut         = 5
 	tagDelete      = 4
@@ -34,7 +34,7 @@ func appendString(b []byte, s []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(s))), s...)
 }
 
-// record adds one that writes a row.
+// record appends a put or delete record for a column family.
 func (b *batch) record(tag byte, family uint64, parts ...[]byte) {
 	if b.records = append(b.records, tag); family != 0 {
 		b.records = binary.AppendUvarint(b.records, family)
@@ -47,22 +47,23 @@ func (b *batch) record(tag byte, family uint64, parts ...[]byte) {
 	b.count++
 }
 
-// note adds a text, which is no row.
+// note appends a log data record, which doesn't count as a write.
 func (b *batch) note(text string) { b.records = appendString(append(b.records, tagLog), []byte(text)) }
 
-// rowKey is a key's name in family 1.
+// rowKey returns the RocksDB key of a Redis key in familyKeys.
 func (s *Server) rowKey(namespace, key string) []byte {
 	return append(append([]byte{byte(len(namespace))}, namespace...), key...)
 }
 
-// memberKey is the name of one of its rows in families 0 and 5.
+// memberKey returns the RocksDB key of a collection's member in familyMembers or familyStreams.
 func (s *Server) memberKey(namespace, key, member string) []byte {
 	b := s.rowKey(namespace, "")
 	b = binary.BigEndian.AppendUint32(b, uint32(len(key)))
 	return append(binary.BigEndian.AppendUint64(append(b, key...), 7), member...)
 }
 
-// written has the log tell of a value as Kvrocks' commands do.
+// written appends to the log the batch that Kvrocks writes for a changed value. known means that only existing members
+// changed.
 func (s *Server) written(namespace, key string, v *Value, expireMS int64, known bool) {
 	b, row := &batch{}, binary.BigEndian.AppendUint64([]byte{0x80 + v.number()}, uint64(expireMS))
 	if v.kind == "string" {
@@ -77,7 +78,7 @@ func (s *Server) written(namespace, key string, v *Value, expireMS int64, known 
 		family = familyStreams
 	}
 	b.record(tagPut, family, s.memberKey(namespace, key, "member"), []byte("value"))
-	if !known { // a new value of a known member changes nothing else
+	if !known { // Updating an existing member leaves the key's metadata row unchanged.
 		b.record(tagPut, familyKeys, s.rowKey(namespace, key), append(row, make([]byte, 16)...))
 	}
 	s.append(b)
@@ -91,7 +92,7 @@ func (s *Server) append(b *batch) {
 	s.log = append(s.log, b)
 }
 
-// since returns the batches behind a sequence, or why there are none.
+// since returns up to most batches after a sequence number, or else the text of Kvrocks' error reply.
 func (s *Server) since(after uint64, most int, strict bool) ([]*batch, string) {
 	next := after + 1
 	switch {

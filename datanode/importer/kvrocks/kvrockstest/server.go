@@ -1,6 +1,7 @@
-// Package kvrockstest gives tests a Kvrocks. Start runs the real server if ATOLL_KVROCKS names its program. Otherwise it runs Server, a stand-in that
-// answers what the import asks and the write commands that tests use, with the real server's faults. TestConformance compares the two reply by reply:
-// whatever is added to the stand-in needs a line there.
+// Package kvrockstest provides a Kvrocks server for tests. Start runs the real server if ATOLL_KVROCKS names its
+// executable. Otherwise it runs Server, a stand-in that implements the commands of the import and the write commands
+// that tests use, including the real server's bugs. TestConformance compares the two reply by reply, so every addition
+// to the stand-in needs a line there.
 package kvrockstest
 
 import (
@@ -13,16 +14,17 @@ import (
 	"time"
 )
 
-// Default is the namespace of whoever has the password.
+// Default is the namespace of clients that log in with the admin password.
 const Default = "__namespace"
 
-// Server is the stand-in. Set its exported fields before it is first used.
+// Server is an in-process stand-in for Kvrocks. Set its exported fields before its first use.
 type Server struct {
 	Password string // requirepass
 	Version  string // 2.15.0 if it is empty
-	Slots    bool   // keys are stored with the slots of a cluster
+	Slots    bool   // the server reports that cluster mode is enabled
 	Logs     int    // how many batches the log keeps; 0: all
-	// Answer, if set, is asked before each command is executed: it may take its time, answer an error instead, or cut the connection.
+	// Answer, if set, is called before each command to inject faults. It may block, or return a Fault that replaces the
+	// reply with an error or closes the connection.
 	Answer func(namespace string, args []string) Fault
 
 	listener net.Listener
@@ -39,11 +41,11 @@ type Server struct {
 	cursor     uint64
 	commands   map[string]int
 	table      map[string]command
-	settings   map[string]string // of the configuration file
-	libraries  []string          // code of functions
+	settings   map[string]string // configuration values
+	libraries  []string          // source code of the function libraries
 }
 
-// Fault is what happens in place of a command.
+// Fault is an injected failure that replaces a command. The zero value lets the command run.
 type Fault struct {
 	Error string // an error reply, code first
 	Cut   bool
@@ -53,7 +55,7 @@ type namespace struct {
 	name, token string
 	keys        []string // in order
 	rows        map[string]row
-	indexes     []string // for search
+	indexes     []string // names of search indexes
 }
 
 type row struct {
@@ -61,7 +63,8 @@ type row struct {
 	expireMS int64 // Unix milliseconds; 0: never
 }
 
-// cursorsMax is how many cursors there are for all clients together; an older one that was overwritten begins anew.
+// cursorsMax is the size of the ring of SCAN cursors that all clients share. A scan whose cursor was overwritten
+// restarts from the beginning.
 const cursorsMax = 16384
 
 type cursor struct {
@@ -87,10 +90,10 @@ func New(tb testing.TB) *Server {
 	return s
 }
 
-// Addr is where it listens.
+// Addr returns the server's address.
 func (s *Server) Addr() string { return s.listener.Addr().String() }
 
-// Cut ends all connections.
+// Cut closes all client connections.
 func (s *Server) Cut() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +116,7 @@ func (s *Server) Add(name, token string) {
 	s.namespaces = append(s.namespaces, &namespace{name: name, token: token, rows: map[string]row{}})
 }
 
-// find returns a namespace, which there must be.
+// find returns the named namespace, which must exist.
 func (s *Server) find(name string) *namespace {
 	i := slices.IndexFunc(s.namespaces, func(n *namespace) bool { return n.name == name })
 	return s.namespaces[i]
@@ -128,7 +131,7 @@ func (s *Server) Put(namespace, key string, v Value, expireMS int64) {
 	s.written(namespace, key, &v, expireMS, was.value.kind == v.kind && was.expireMS == expireMS && len(was.value.items) == len(v.items))
 }
 
-// Load writes a key that the log doesn't tell of any more.
+// Load writes a key and discards the log, as if the write were older than the log's retention.
 func (s *Server) Load(namespace, key string, v Value, expireMS int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -165,7 +168,7 @@ func (s *Server) remove(n *namespace, key string) {
 	}
 }
 
-// Forget deletes a key of which the log says nothing, as if it had never been there.
+// Forget deletes a key without logging the deletion.
 func (s *Server) Forget(namespace, key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,7 +195,8 @@ func (s *Server) flush(n *namespace) {
 	s.append(b)
 }
 
-// Replace makes it another process, whose log has other numbers: a replica that was promoted, or an older backup.
+// Replace simulates another process taking over the address, such as a promoted replica or a restored backup. The
+// process ID changes, and the log restarts at the given sequence number.
 func (s *Server) Replace(sequence uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -222,7 +226,7 @@ func (s *Server) accept() {
 // client is one connection.
 type client struct {
 	*writer
-	in    *namespace // nil: it has not logged in
+	in    *namespace // the client's namespace; nil before it has logged in
 	admin bool
 }
 

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// programVariable names the program of a real Kvrocks.
+// programVariable is the environment variable with the path of a real Kvrocks executable.
 const programVariable = "ATOLL_KVROCKS"
 
 // Options configure a server. Both the real one and the stand-in follow them.

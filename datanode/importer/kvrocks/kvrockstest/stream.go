@@ -9,14 +9,14 @@ import (
 	"time"
 )
 
-// ID is one of a stream's entry.
+// ID is the ID of a stream entry.
 type ID struct{ MS, Seq uint64 }
 
 func (a ID) compare(b ID) int { return cmp.Or(cmp.Compare(a.MS, b.MS), cmp.Compare(a.Seq, b.Seq)) }
 
 func (a ID) String() string { return fmt.Sprintf("%d-%d", a.MS, a.Seq) }
 
-// Stream is what XADD and groups have made.
+// Stream is a stream with its consumer groups.
 type Stream struct {
 	Entries    []Entry // by id
 	Last       ID
@@ -25,28 +25,28 @@ type Stream struct {
 	Groups     []Group // by name
 }
 
-// Entry has fields and values by turns.
+// Entry is a stream entry. Fields alternates names and values.
 type Entry struct {
 	ID     ID
 	Fields []string
 }
 
-// Group is one of a stream's.
+// Group is a consumer group of a stream.
 type Group struct {
 	Name      string
 	Last      ID
-	Read      int64 // -1: nobody knows
+	Read      int64 // entries-read; -1 if unknown
 	Consumers []Consumer
 	Pending   []Pending // by id
 }
 
-// Consumer is one of a group's.
+// Consumer is a member of a consumer group.
 type Consumer struct {
 	Name string
 	Idle int64 // ms
 }
 
-// Pending was delivered, and not acknowledged.
+// Pending is an entry that was delivered to a consumer but not acknowledged.
 type Pending struct {
 	ID          ID
 	Consumer    string
@@ -54,10 +54,10 @@ type Pending struct {
 	Count       int64
 }
 
-// StreamOf is a stream as a value.
+// StreamOf returns a stream value.
 func StreamOf(s Stream) Value { return Value{kind: "stream", stream: &s} }
 
-// rangeStart reads the start of a range; out says that the id itself is none of it.
+// rangeStart parses the start of an ID range. out is true for an exclusive start.
 func rangeStart(text string) (id ID, out bool) {
 	if text == "-" {
 		return ID{}, false
@@ -139,7 +139,7 @@ func (s *Stream) groups(w *writer) {
 	}
 }
 
-// group finds one by name.
+// group returns the named consumer group, or an empty group if there is none.
 func (s *Stream) group(name string) *Group {
 	i := slices.IndexFunc(s.Groups, func(g Group) bool { return g.Name == name })
 	if i < 0 {

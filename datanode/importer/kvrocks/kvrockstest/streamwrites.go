@@ -45,10 +45,12 @@ func streamAck(c *client, v *Value, args []string) {
 	c.integer(int64(before - len(g.Pending)))
 }
 
-// compareNames is the order of groups and consumers: their rows begin with the name's length.
+// compareNames orders groups and consumers as Kvrocks does: by length first, because their RocksDB keys begin with the
+// name's length.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
 
-// streamGroup has, after the key, CREATE key group id or CREATECONSUMER key group consumer.
+// streamGroup implements XGROUP CREATE key group id and XGROUP CREATECONSUMER key group consumer. keyAt has inserted
+// the key as args[1].
 func streamGroup(c *client, v *Value, args []string) {
 	s := v.stream
 	if strings.EqualFold(args[2], "createconsumer") {
@@ -71,7 +73,7 @@ func (g *Group) join(consumer string) {
 	}
 }
 
-// streamRead has, after the key, GROUP group consumer COUNT n STREAMS key >.
+// streamRead implements XREADGROUP GROUP group consumer COUNT n STREAMS key >. keyAt has inserted the key as args[1].
 func streamRead(c *client, v *Value, args []string) {
 	g := v.stream.group(args[3])
 	g.join(args[4])
@@ -80,6 +82,6 @@ func streamRead(c *client, v *Value, args []string) {
 	c.bulk(args[1])
 	for _, e := range v.stream.entries(c.writer, "("+g.Last.String(), int(number(args[6]))) {
 		g.Pending, g.Last = append(g.Pending, Pending{e.ID, args[4], time.Now().UnixMilli(), 1}), e.ID
-		g.Read++ // from -1, so Kvrocks counts one too few
+		g.Read++ // As in Kvrocks, the count starts at -1, so it is one too low.
 	}
 }

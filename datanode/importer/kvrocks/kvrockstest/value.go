@@ -11,22 +11,22 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// kinds are the types in the order of their numbers in rows, by the names that TYPE has for them; 0 is none.
+// kinds holds the names that TYPE returns, indexed by Kvrocks' stored type number.
 var kinds = []string{"none", "string", "hash", "list", "set", "zset", "bitmap", "sortedint", "stream", "MBbloom--", "ReJSON-RL", "hyperloglog", "TDIS-TYPE", "timeseries"}
 
-// Value is what a key has. The functions below make them.
+// Value is the value of a key. The functions below construct values.
 type Value struct {
 	kind   string
-	text   string   // of a string, a bitmap and a document
-	items  []string // of all others; of a hash fields and values by turns
+	text   string   // for a string, bitmap or JSON document
+	items  []string // for a collection; a hash alternates fields and values
 	scores []float64
 	stream *Stream
 }
 
-// Text is a string.
+// Text returns a string value.
 func Text(s string) Value { return Value{kind: "string", text: s} }
 
-// Hash has fields with their values.
+// Hash returns a hash value.
 func Hash(fields map[string]string) Value {
 	v := Value{kind: "hash"}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
@@ -35,15 +35,15 @@ func Hash(fields map[string]string) Value {
 	return v
 }
 
-// List has elements in their order.
+// List returns a list value.
 func List(elements ...string) Value { return Value{kind: "list", items: elements} }
 
-// Set has members.
+// Set returns a set value.
 func Set(members ...string) Value {
 	return Value{kind: "set", items: slices.Sorted(slices.Values(members))}
 }
 
-// ZSet has members with their scores.
+// ZSet returns a sorted set with the given members and scores.
 func ZSet(members map[string]float64) Value {
 	v := Value{kind: "zset"}
 	names := slices.SortedFunc(maps.Keys(members), func(a, b string) int { return cmp.Or(cmp.Compare(members[a], members[b]), cmp.Compare(a, b)) })
@@ -53,13 +53,13 @@ func ZSet(members map[string]float64) Value {
 	return v
 }
 
-// Bitmap is one of SETBIT's, by its bytes.
+// Bitmap returns a bitmap value (the type that SETBIT creates) with the given bytes.
 func Bitmap(bits string) Value { return Value{kind: "bitmap", text: bits} }
 
-// Document is one of JSON.SET's.
+// Document returns a JSON document value (the type that JSON.SET creates).
 func Document(text string) Value { return Value{kind: "ReJSON-RL", text: text} }
 
-// SortedInts is one of SIADD's.
+// SortedInts returns a sortedint value (the type that SIADD creates).
 func SortedInts(ids ...uint64) Value {
 	v := Value{kind: "sortedint"}
 	slices.Sort(ids)
@@ -69,12 +69,12 @@ func SortedInts(ids ...uint64) Value {
 	return v
 }
 
-// Opaque is a value of a type that no command shows: MBbloom--, hyperloglog, TDIS-TYPE or timeseries.
+// Opaque returns a value of a type whose content no command can read: MBbloom--, hyperloglog, TDIS-TYPE or timeseries.
 func Opaque(kind string) Value { return Value{kind: kind} }
 
 func (v *Value) number() byte { return byte(slices.Index(kinds, v.kind)) }
 
-// dump returns what DUMP answers, ok is false where it refuses.
+// dump returns the DUMP payload of the value. ok is false if this Kvrocks version can't dump its type.
 func (v *Value) dump(version int) (b []byte, ok bool) {
 	switch {
 	case v.kind == "string", v.kind == "bitmap" && version >= 210:
@@ -121,7 +121,8 @@ func appendLength(b []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, 0x80), uint32(n))
 }
 
-// appendText writes whatever parses as a 32-bit number as that number, as Kvrocks does: "007" becomes 7.
+// appendText appends an RDB string. Like Kvrocks, it encodes any text that parses as a 32-bit integer as that integer,
+// so "007" becomes 7.
 func appendText(b []byte, s string) []byte {
 	n, err := strconv.ParseInt(s, 10, 32)
 	switch {
@@ -135,9 +136,10 @@ func appendText(b []byte, s string) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, 0xc2), uint32(n))
 }
 
-// ziplist is one of a single element: its length, where the last element is, how many there are, the element and the end.
+// ziplist encodes a ziplist with a single element: total size, offset of the last entry, entry count, the entry, and
+// the end marker.
 func ziplist(element string) string {
-	part := []byte{0} // the size of the one before
+	part := []byte{0} // the previous entry's length
 	switch n := len(element); {
 	case n < 1<<6:
 		part = append(part, byte(n))

@@ -7,7 +7,7 @@ import (
 	"strconv"
 )
 
-// writer writes RESP2; what fails shows at the next Flush.
+// writer writes RESP2 replies. Write errors are reported by the next Flush.
 type writer struct{ *bufio.Writer }
 
 func (w *writer) line(kind byte, rest string) { _, _ = fmt.Fprintf(w, "%c%s\r\n", kind, rest) }

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// The commands that write. They know only the forms that tests use, and trust their arguments.
+// writeCommands returns the table of write commands. They support only the forms that tests use, and don't validate
+// their arguments.
 
 func writeCommands() map[string]command {
 	return map[string]command{
