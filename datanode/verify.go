@@ -137,7 +137,7 @@ func (v *verifier) checkStrayFiles() error {
 	for _, e := range entries {
 		name := e.Name()
 		if strings.TrimSuffix(name, ".tmp") != membership.IdentityFile && !tenant.Owns(name) && !replication.Owns(name) {
-			v.report(name, "it belongs to nothing", false)
+			v.report(name, "unexpected file or directory", false)
 		}
 	}
 	return nil

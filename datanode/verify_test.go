@@ -94,7 +94,7 @@ func TestVerifyDirectory(t *testing.T) {
 		{"CURRENT", file("CURRENT", flip(16)), "CURRENT", "damaged", []string{"*"}},
 		{"no CURRENT", remove("CURRENT"), "CURRENT", "missing", []string{"*"}},
 		{"primary.json", file("primary.json", func([]byte) []byte { return []byte(`{"format":9}`) }), "primary.json", "format 9", nil},
-		{"a stray file", file("notes.txt", func([]byte) []byte { return []byte("x") }), "notes.txt", "belongs to nothing", nil},
+		{"a stray file", file("notes.txt", func([]byte) []byte { return []byte("x") }), "notes.txt", "unexpected file or directory", nil},
 		{"an interrupted discard", file(discardFile, func([]byte) []byte { return nil }), discardFile, "was interrupted", []string{"*"}},
 		{"a header of the log", file("generations/1/log/0000000000000001.log", flip(22)), "0000000000000001.log", "header is broken", []string{"*"}},
 		{"an entry of the log", file("generations/1/log/0000000000000002.log", flip(150)), "0000000000000002.log", "broken at offset 0", []string{"*"}},

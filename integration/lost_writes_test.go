@@ -128,7 +128,7 @@ func TestLostWrites(t *testing.T) {
 		}
 		return nil
 	})
-	a.WaitLog("this node alone had writes that the cluster has lost")
+	a.WaitLog("this node has writes that the cluster lost")
 	if log := a.Log(); !strings.Contains(log, "acme=8 shop=2") {
 		t.Error("the log doesn't say what was lost of whom")
 	}

@@ -260,7 +260,7 @@ func TestRestoreFromBackups(t *testing.T) {
 	write(0, 1)
 
 	_, stderr, err := s.CLI("ns", "restore", "acme", "--at", "2h", "--into", "none")
-	if err == nil || !strings.Contains(stderr, "can't be had back") {
+	if err == nil || !strings.Contains(stderr, "can't be restored") {
 		t.Errorf("before the first backup: %v, %s", err, stderr)
 	}
 	future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)

@@ -44,7 +44,7 @@ func TestRestoreMemory(t *testing.T) {
 	const most = 12 << 20
 	b := withRunMemory(t, most)
 	s := b.Session(t, commandtest.AWriteSecret)
-	const tooLarge = "ERR the write is too large, nothing was written: the memory of this node lets one run hold 12582912 bytes\r\n"
+	const tooLarge = "ERR the write is too large, nothing was written: this node's memory limits one batch of commands to 12582912 bytes\r\n"
 	importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"})
 	for _, test := range []struct{ name, dump, measure, want string }{
 		{"string", sealed(10, "\x00", lengthened(strings.Repeat("x", 3<<20))), "STRLEN", ":3145728"},

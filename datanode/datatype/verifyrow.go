@@ -43,7 +43,7 @@ func CheckRow(r store.Row) error {
 func checkTimes(r store.Row) error {
 	next, last, err := packedTimes(r.Data)
 	if err == nil && (next != r.NextMS || last != r.LastMS) {
-		err = fmt.Errorf("%w: fields run out from %d on and end at %d, and the row says %d and %d", errCorrupt, next, last, r.NextMS, r.LastMS)
+		err = fmt.Errorf("%w: the fields' expiry bounds are %d and %d, but the key row records %d and %d", errCorrupt, next, last, r.NextMS, r.LastMS)
 	}
 	return err
 }

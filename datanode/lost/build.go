@@ -189,10 +189,10 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 	case ctx.Err() != nil, diskfile.IsNoSpace(err), errors.Is(err, save.ErrBusy):
 		return err
 	default:
-		m.cfg.Logger.Error("this node alone had writes that the cluster has lost, and can't list them; a save has them", "dir", m.cfg.Saves.Path(saved), "err", err)
+		m.cfg.Logger.Error("this node has writes that the cluster lost; they can't be listed, but are preserved in a save", "dir", m.cfg.Saves.Path(saved), "err", err)
 		return nil
 	}
-	m.cfg.Logger.Warn("this node alone had writes that the cluster has lost, and keeps them: atoll lost list", "keys", about.Keys,
+	m.cfg.Logger.Warn("this node has writes that the cluster lost; they are preserved: see atoll lost list", "keys", about.Keys,
 		"namespaces", m.formatCounts(about), "entries", t.last-t.fork.Index, "dir", m.cfg.Saves.Path(name), "all_listed", whole, "reason", reason)
 	return m.dropSourceSave(about, saved)
 }

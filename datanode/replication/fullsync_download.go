@@ -216,7 +216,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 		f.staged.complete = false // Opening changes the files, so the manifest must durably say "complete" first.
 		return err
 	}
-	f.m.cfg.Logger.Info("took the files of a snapshot", "snapshot_id", f.staged.header.GetSnapshotId(),
+	f.m.cfg.Logger.Info("received the snapshot files", "snapshot_id", f.staged.header.GetSnapshotId(),
 		"bytes", t.received, "resumed_bytes", t.resumed, "took", f.m.cfg.Now().Sub(began))
 	return errAgain
 }

@@ -77,7 +77,7 @@ func (o *source) janitor(ctx context.Context) {
 		o.mu.Lock()
 		for id, c := range o.checkpoints {
 			if short {
-				o.m.cfg.Logger.Warn("dropped the checkpoint of a full sync: the disk is short of room", "snapshot_id", id, "readers", c.readers)
+				o.m.cfg.Logger.Warn("dropped the checkpoint of a full sync: disk space is low", "snapshot_id", id, "readers", c.readers)
 			}
 			if short || (c.readers == 0 && now.Sub(c.idle) > o.m.cfg.SnapshotIdle) || now.Sub(c.made) > checkpointMaxAge {
 				list = append(list, c)

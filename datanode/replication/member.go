@@ -129,7 +129,7 @@ type Status struct {
 
 // NewMember returns a Member. Call Open and then Run to start it.
 func NewMember(c Config) *Member {
-	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has yet to keep the last entries that the full sync has brought"}
+	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has not yet committed the last entries received in the full sync"}
 	began := time.Now()
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
@@ -276,7 +276,7 @@ func (m *Member) Run(ctx context.Context) error {
 			}
 			pause := backoff.Next()
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
-				m.cfg.Logger.Warn("can't take up the role yet", "err", err, "times", times, "retry_in", pause)
+				m.cfg.Logger.Warn("can't switch to the assigned role yet", "err", err, "times", times, "retry_in", pause)
 			}
 			again = time.After(pause)
 		} else {

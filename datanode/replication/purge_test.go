@@ -40,7 +40,7 @@ func (l *roleLines) Enabled(context.Context, slog.Level) bool { return true }
 
 func (l *roleLines) Handle(_ context.Context, r slog.Record) error {
 	switch {
-	case strings.HasPrefix(r.Message, "can't take up the role"):
+	case strings.HasPrefix(r.Message, "can't switch to the assigned role"):
 		l.role.Add(1)
 	case strings.HasPrefix(r.Message, "can't purge"):
 		l.purge.Add(1)

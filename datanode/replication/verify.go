@@ -48,7 +48,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err != nil {
-			say(d.Path(generation.StoresDir, name), "it belongs to nothing", false)
+			say(d.Path(generation.StoresDir, name), "unexpected file or directory", false)
 		}
 	}
 	n, err := d.Current()
@@ -70,7 +70,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	}
 	for _, name := range inside {
 		if !store.Owns(name) && strings.TrimSuffix(name, ".tmp") != manifestFile {
-			say(c.FS.PathJoin(dir, name), "it belongs to nothing", false)
+			say(c.FS.PathJoin(dir, name), "unexpected file or directory", false)
 		}
 	}
 	return store.Verify(ctx, c.Options(dir), c.Check)

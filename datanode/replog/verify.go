@@ -113,7 +113,7 @@ func (l *Log) reportUnknownFiles(say func(Finding)) error {
 			continue
 		}
 		if err != nil || len(base) != 16 || n != base+".log" && n != base+".log.tmp" {
-			say(Finding{File: l.opts.FS.PathJoin(l.opts.Dir, n), Offset: -1, What: "it belongs to nothing"})
+			say(Finding{File: l.opts.FS.PathJoin(l.opts.Dir, n), Offset: -1, What: "unexpected file or directory"})
 		}
 	}
 	return nil

@@ -189,7 +189,7 @@ func TestManifestSyncRecordFsyncFails(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var flushing sync.WaitGroup
 	flushing.Go(func() { _, _ = s.Flush(ctx) })
-	if err := <-ends; !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "note the manifest") {
+	if err := <-ends; !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "record the synced manifest size") {
 		t.Errorf("the process ends with %v", err)
 	}
 	cancel()

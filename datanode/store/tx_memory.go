@@ -65,7 +65,7 @@ func (tx *Tx) reserve(n int) {
 func (o *Options) txBytesMax() int { return o.RunsBytes / 4 * 3 }
 
 func errTxMemory(most int) error {
-	return fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)
+	return fmt.Errorf("%w: this node's memory limits one batch of commands to %d bytes", ErrTooLarge, most)
 }
 
 // refusable reports whether exceeding a memory limit may abort the transaction at this point.

@@ -100,7 +100,7 @@ func (v *verifier) tables() error {
 				v.report(replog.Finding{File: path, Offset: -1, What: err.Error()})
 			}
 		case !pebblecheck.IsPebbleFile(name):
-			v.report(replog.Finding{File: path, Offset: -1, What: "it belongs to nothing"})
+			v.report(replog.Finding{File: path, Offset: -1, What: "unexpected file or directory"})
 		}
 	}
 	return nil

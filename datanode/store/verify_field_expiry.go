@@ -13,7 +13,7 @@ import (
 func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	rows, _ := a.sum(kindTime, key, r.Version)
 	if rows != 2*r.Timed {
-		a.report("%s says that %d fields run out, and has %d rows for that", quote(key), r.Timed, rows)
+		a.report("%s records %d expiring fields, but has %d expiry rows", quote(key), r.Timed, rows)
 		return
 	}
 	prefix := appendSubPrefix(nil, a.ks.prefix, kindTime, key, r.Version)

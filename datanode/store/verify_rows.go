@@ -220,7 +220,7 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
 		a.orphaned = true
-		a.report("keyspace %d has rows, but is no database's and isn't marked for deletion", ks.number)
+		a.report("keyspace %d has rows, but is not used by any database and isn't marked for deletion", ks.number)
 	}
 	return a
 }

@@ -224,7 +224,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "groups of a wrong size"},
 		{"a field's lost time", func(db *pebble.DB) error {
 			return db.Delete(c.Row(ns, 0, store.SubTime, []byte("fields"), 4, timeOf("f1")), pebble.NoSync)
-		}, "says that 2 fields run out, and has 3 rows"},
+		}, "records 2 expiring fields, but has 3 expiry rows"},
 		{"lost times of fields", func(db *pebble.DB) error {
 			p := prefix(8)
 			return db.DeleteRange(p, c.PrefixEnd(p), pebble.NoSync)
@@ -253,7 +253,7 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 		}, "have no key row"},
 		{"nobody's keyspace", func(db *pebble.DB) error {
 			return db.Set(c.Key(ns, 99, []byte("k")), []byte("\x01v"), pebble.NoSync)
-		}, "is no database's"},
+		}, "is not used by any database"},
 		{"an unknown kind", func(db *pebble.DB) error { return db.Set(prefix(9, "x"), nil, pebble.NoSync) }, "unknown kind 9"},
 		{"a system row", func(db *pebble.DB) error { return db.Set([]byte{0, 0x42}, nil, pebble.NoSync) }, "system row"},
 	} {

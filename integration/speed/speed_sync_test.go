@@ -18,7 +18,7 @@ import (
 )
 
 // syncSteps are what a joining node logs on its way, in order.
-var syncSteps = []string{"atoll runs", "joined the cluster", "a full sync is needed", "took the files of a snapshot", "the full sync is done"}
+var syncSteps = []string{"atoll runs", "joined the cluster", "a full sync is needed", "received the snapshot files", "the full sync is done"}
 
 var logTime = regexp.MustCompile(`time=(\S+)`)
 

@@ -118,7 +118,7 @@ func (a *api) runBackup(ctx context.Context, _ *struct{}) (*reply[adminapi.Backu
 
 // BackupInput names a backup.
 type BackupInput struct {
-	Backup string `path:"backup" doc:"its name; latest: the newest one"`
+	Backup string `path:"backup" doc:"the backup's name, or latest for the newest backup"`
 }
 
 // name returns the backup's name as data nodes expect it, where "" means the newest backup.
@@ -149,7 +149,7 @@ func (a *api) verifyBackup(ctx context.Context, in *BackupInput) (*reply[adminap
 func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string) (node string, got *atollpb.BackupsResponse, err error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {
-		return "", nil, newProblem(adminapi.CodePrecondition, "nobody has said where backups go: atoll backup schedule --to PLACE")
+		return "", nil, newProblem(adminapi.CodePrecondition, "no backup location is configured: atoll backup schedule --to PLACE")
 	}
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {

@@ -41,7 +41,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
 		case identityFile, boltFile, snapshotsDir, reserveFile:
 		default:
-			v.find(e.Name(), errors.New("it belongs to nothing"))
+			v.find(e.Name(), errors.New("unexpected file or directory"))
 		}
 	}
 	v.identity(nodeID)

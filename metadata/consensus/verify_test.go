@@ -218,7 +218,7 @@ func TestStrangerInTheDirectory(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "notes.txt"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, found := check(t, dir); len(found) != 1 || !strings.Contains(found[0].What, "belongs to nothing") {
+	if _, found := check(t, dir); len(found) != 1 || !strings.Contains(found[0].What, "unexpected file or directory") {
 		t.Errorf("found %+v", found)
 	}
 }

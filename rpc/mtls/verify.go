@@ -37,7 +37,7 @@ func Verify(dir, nodeID string, say func(file, what string)) error {
 				say(path, err.Error())
 			}
 		default:
-			say(path, "it belongs to nothing")
+			say(path, "unexpected file or directory")
 		}
 	}
 	return nil

@@ -36,7 +36,7 @@ func recountTimes(tx *store.Tx, db store.DB, key []byte, row store.Row) (size ui
 		last = 0
 	}
 	if n := uint64(len(of)); n != row.Timed || uint64(at) != n || first != row.NextMS || last != row.LastMS {
-		return size, fmt.Errorf("it says that %d fields run out, from %d on and all by %d; that is true of %d, %d and %d", row.Timed, row.NextMS, row.LastMS, n, first, last)
+		return size, fmt.Errorf("the key row records %d expiring fields with expiry bounds %d and %d, but the actual values are %d, %d and %d", row.Timed, row.NextMS, row.LastMS, n, first, last)
 	}
 	return size, nil
 }

@@ -44,7 +44,7 @@ const (
 )
 
 // ErrNotRestorable means that the data of the requested point in time can't be restored.
-var ErrNotRestorable = errors.New("this moment can't be had back")
+var ErrNotRestorable = errors.New("this point in time can't be restored")
 
 // PointInTime is a prepared restore of the data at a target time. The caller must call Close. Only one may exist at a
 // time, because all use the same directory.

@@ -282,7 +282,7 @@ func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	if had == 0 {
 		return a.prune(0)
 	}
-	a.m.cfg.Logger.Warn("removed automatic saves: the disk is short of room", "removed", had-left, "left", left)
+	a.m.cfg.Logger.Warn("removed automatic saves: disk space is low", "removed", had-left, "left", left)
 	return nil
 }
 

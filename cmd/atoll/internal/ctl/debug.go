@@ -128,7 +128,7 @@ func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) {
 				continue // This is a separate data directory, left by replace-data.
 			}
-			r.add(part, -1, "it belongs to nothing", nil)
+			r.add(part, -1, "unexpected file or directory", nil)
 		}
 		if ctx.Err() != nil {
 			return r, ctx.Err()

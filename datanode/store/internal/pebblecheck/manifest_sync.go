@@ -128,7 +128,7 @@ func (n *ManifestSyncs) write() error {
 	}
 	if !n.exists {
 		if err := manifestSlots.Create(n.fs, n.dir, n.last.number, n.last.size); err != nil {
-			return fmt.Errorf("note the manifest: %w", err)
+			return fmt.Errorf("record the synced manifest size: %w", err)
 		}
 		n.exists, n.slots, n.recorded = true, [2]manifestSync{n.last, n.last}, n.last
 		return nil
@@ -140,7 +140,7 @@ func (n *ManifestSyncs) write() error {
 	}
 	n.slots[slot] = manifestSync{} // Treat the slot as torn until the write has succeeded.
 	if err := errors.Join(manifestSlots.Overwrite(f, slot, n.last.number, n.last.size), f.Close()); err != nil {
-		return fmt.Errorf("note the manifest: %w", err)
+		return fmt.Errorf("record the synced manifest size: %w", err)
 	}
 	n.slots[slot], n.recorded = n.last, n.last
 	return nil
