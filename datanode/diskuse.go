@@ -73,14 +73,14 @@ func (n *Node) diskMetrics() []prometheus.Collector {
 				emit(u.SavesBytes, "saves")
 				emit(u.OtherBytes, "other")
 			}
-		}, metric.Of("atoll_disk_used_bytes", "Disk space of the node's directory by part: data, log, lost_writes, saves or other. A file that parts share counts in the first.",
+		}, metric.Of("atoll_disk_used_bytes", "Disk space used by the data directory, by part: data, log, lost_writes, saves or other. A file shared by several parts counts toward the first.",
 			func(bytes uint64) float64 { return float64(bytes) })),
 		metric.New(nil, func(emit func(*atollpb.DiskUse, ...string)) {
 			if u := last(); u != nil {
 				emit(u)
 			}
 		},
-			metric.Of("atoll_disk_free_bytes", "Free space on the filesystem of the node's directory.", func(u *atollpb.DiskUse) float64 { return float64(u.FreeBytes) }),
-			metric.Of("atoll_disk_capacity_bytes", "Size of the filesystem of the node's directory.", func(u *atollpb.DiskUse) float64 { return float64(u.CapacityBytes) })),
+			metric.Of("atoll_disk_free_bytes", "Free space on the filesystem that holds the data directory.", func(u *atollpb.DiskUse) float64 { return float64(u.FreeBytes) }),
+			metric.Of("atoll_disk_capacity_bytes", "Size of the filesystem that holds the data directory.", func(u *atollpb.DiskUse) float64 { return float64(u.CapacityBytes) })),
 	}
 }

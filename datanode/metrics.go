@@ -35,7 +35,7 @@ func (n *Node) stateMetrics() prometheus.Collector {
 		for _, state := range []string{"loading", "syncing", "serving", "read-only"} {
 			emit(state == now, state)
 		}
-	}, metric.Of("atoll_node_state", "1 for the state that the node is in, as in atoll node list, 0 for the others.", metric.Bool))
+	}, metric.Of("atoll_node_state", "1 for the node's current state, as shown by atoll node list, and 0 for the other states.", metric.Bool))
 }
 
 func (n *Node) importMetrics() prometheus.Collector {
@@ -43,13 +43,13 @@ func (n *Node) importMetrics() prometheus.Collector {
 		if s := n.member.Store(); s != nil {
 			emit(float64(len(s.Importing())))
 		}
-	}, metric.Of("atoll_namespaces_importing", "Namespaces that refuse writes until their import ends; atoll status names them.", func(n float64) float64 { return n }))
+	}, metric.Of("atoll_namespaces_importing", "Namespaces that refuse writes until their import ends. atoll status lists them.", func(n float64) float64 { return n }))
 }
 
 func (n *Node) restoreMetrics() prometheus.Collector {
 	return metric.New(nil, func(emit func(time.Time, ...string)) { emit(n.member.RestoreWindow()) },
 		metric.Of("atoll_restore_window_start_timestamp_seconds",
-			"Unix time of the earliest moment that the node's automatic saves can restore; 0 while there is none.", func(t time.Time) float64 {
+			"Unix time of the earliest point that the node's scheduled saves can restore. 0 if there is none.", func(t time.Time) float64 {
 				if t.IsZero() {
 					return 0
 				}
@@ -69,29 +69,29 @@ func (n *Node) storeMetrics() prometheus.Collector {
 		of("atoll_store_keys", "Keys of all namespaces.", func(r store.Stats) float64 { return float64(r.Total.Keys) }),
 		of("atoll_store_expiring_keys", "Keys with an expiry.", func(r store.Stats) float64 { return float64(r.Total.Expires) }),
 		of("atoll_store_bytes", "Bytes of keys and values of all namespaces, before compression.", func(r store.Stats) float64 { return float64(r.Total.Bytes) }),
-		of("atoll_store_aside_bytes", "Bytes of keys and values that no client sees: flushed databases that can be brought back, and restores under way.", func(r store.Stats) float64 { return float64(r.AsideBytes) }),
-		of("atoll_store_damaged", "1 once damaged data was found: the node takes no writes.", func(r store.Stats) float64 { return metric.Bool(r.Damaged) }),
-		of("atoll_store_lost", "1 while the data directory isn't the one that was opened, since it was removed or replaced: the node takes no writes.", func(r store.Stats) float64 { return metric.Bool(r.Lost) }),
-		of("atoll_store_disk_full", "1 while writes are refused for want of disk space, but for those that free some.", func(r store.Stats) float64 { return metric.Bool(r.DiskFull) }),
-		of("atoll_rowcache_hits_total", "Reads of rows that the row cache answered.", func(r store.Stats) float64 { return float64(r.RowHits) }),
-		of("atoll_rowcache_misses_total", "Reads of rows that it didn't.", func(r store.Stats) float64 { return float64(r.RowMisses) }),
-		of("atoll_rowcache_bytes", "Memory of the row cache.", func(r store.Stats) float64 { return float64(r.RowBytes) }),
-		of("atoll_writebuffer_bytes", "Memory of the newest rows, which Pebble doesn't have yet.", func(r store.Stats) float64 { return float64(r.WriteBufferBytes) }),
-		of("atoll_writebuffers", "Write buffers: one that fills, and those on their way into Pebble.", func(r store.Stats) float64 { return float64(r.WriteBuffers) }),
-		of("atoll_pebble_block_cache_bytes", "Memory of the block cache in use.", func(r store.Stats) float64 { return float64(r.BlockCache.Size) }),
-		of("atoll_pebble_block_cache_hits_total", "Reads of blocks that the block cache answered.", func(r store.Stats) float64 { return float64(r.BlockCache.Hits) }),
-		of("atoll_pebble_block_cache_misses_total", "Reads of blocks that went to the file.", func(r store.Stats) float64 { return float64(r.BlockCache.Misses) }),
-		of("atoll_pebble_compactions_total", "Compactions that have ended.", func(r store.Stats) float64 { return float64(r.Compact.Count) }),
-		of("atoll_pebble_compactions_failed_total", "Compactions that met an error.", func(r store.Stats) float64 { return float64(r.Compact.FailedCount) }),
-		of("atoll_pebble_compactions", "Compactions under way.", func(r store.Stats) float64 { return float64(r.Compact.NumInProgress) }),
-		of("atoll_pebble_compaction_seconds_total", "Time that compactions took altogether.", func(r store.Stats) float64 { return r.Compact.Duration.Seconds() }),
-		of("atoll_pebble_compaction_debt_bytes", "Bytes that have yet to be compacted, as Pebble estimates.", func(r store.Stats) float64 { return float64(r.Compact.EstimatedDebt) }),
-		of("atoll_pebble_flushes_total", "Write buffers that have become tables.", func(r store.Stats) float64 { return float64(r.Ingest.Count) }),
-		of("atoll_pebble_l0_sublevels", "Sublevels of level 0; writes are held up at many.", func(r store.Stats) float64 { return float64(r.Levels[0].Sublevels) }),
-		of("atoll_pebble_l0_tables", "Tables of level 0.", func(r store.Stats) float64 { return float64(r.Levels[0].TablesCount) }),
-		of("atoll_pebble_read_amplification", "Places that a read may have to look at.", func(r store.Stats) float64 { return float64(r.ReadAmp()) }),
-		of("atoll_pebble_memtables", "Memtables; they stay empty, since write buffers take their place.", func(r store.Stats) float64 { return float64(r.MemTable.Count) }),
-		of("atoll_pebble_memtable_bytes", "Memory of the memtables, which stay empty.", func(r store.Stats) float64 { return float64(r.MemTable.Size) }),
-		of("atoll_pebble_disk_bytes", "Bytes of the store's files, without the log.", func(r store.Stats) float64 { return float64(r.DiskSpaceUsage()) }),
+		of("atoll_store_aside_bytes", "Bytes of keys and values that are invisible to clients: flushed databases that can still be recovered, and restores in progress.", func(r store.Stats) float64 { return float64(r.AsideBytes) }),
+		of("atoll_store_damaged", "1 once corrupt data has been found. The node then refuses writes.", func(r store.Stats) float64 { return metric.Bool(r.Damaged) }),
+		of("atoll_store_lost", "1 while the data directory is not the one that the node opened, because it was removed or replaced. The node then refuses writes.", func(r store.Stats) float64 { return metric.Bool(r.Lost) }),
+		of("atoll_store_disk_full", "1 while writes are refused for lack of disk space. Writes that free space are still accepted.", func(r store.Stats) float64 { return metric.Bool(r.DiskFull) }),
+		of("atoll_rowcache_hits_total", "Row reads served from the row cache.", func(r store.Stats) float64 { return float64(r.RowHits) }),
+		of("atoll_rowcache_misses_total", "Row reads that missed the row cache.", func(r store.Stats) float64 { return float64(r.RowMisses) }),
+		of("atoll_rowcache_bytes", "Memory used by the row cache.", func(r store.Stats) float64 { return float64(r.RowBytes) }),
+		of("atoll_writebuffer_bytes", "Memory used by write buffers, which hold the rows not yet flushed to Pebble.", func(r store.Stats) float64 { return float64(r.WriteBufferBytes) }),
+		of("atoll_writebuffers", "Number of write buffers: the active one and those being flushed to Pebble.", func(r store.Stats) float64 { return float64(r.WriteBuffers) }),
+		of("atoll_pebble_block_cache_bytes", "Memory used by the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Size) }),
+		of("atoll_pebble_block_cache_hits_total", "Block reads served from the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Hits) }),
+		of("atoll_pebble_block_cache_misses_total", "Block reads that missed the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Misses) }),
+		of("atoll_pebble_compactions_total", "Compactions that have finished.", func(r store.Stats) float64 { return float64(r.Compact.Count) }),
+		of("atoll_pebble_compactions_failed_total", "Compactions that failed.", func(r store.Stats) float64 { return float64(r.Compact.FailedCount) }),
+		of("atoll_pebble_compactions", "Compactions in progress.", func(r store.Stats) float64 { return float64(r.Compact.NumInProgress) }),
+		of("atoll_pebble_compaction_seconds_total", "Total time spent in compactions.", func(r store.Stats) float64 { return r.Compact.Duration.Seconds() }),
+		of("atoll_pebble_compaction_debt_bytes", "Pebble's estimate of the bytes that still need to be compacted.", func(r store.Stats) float64 { return float64(r.Compact.EstimatedDebt) }),
+		of("atoll_pebble_flushes_total", "Write buffers flushed to sstables.", func(r store.Stats) float64 { return float64(r.Ingest.Count) }),
+		of("atoll_pebble_l0_sublevels", "Number of L0 sublevels. Writes stall when there are too many.", func(r store.Stats) float64 { return float64(r.Levels[0].Sublevels) }),
+		of("atoll_pebble_l0_tables", "Number of sstables in L0.", func(r store.Stats) float64 { return float64(r.Levels[0].TablesCount) }),
+		of("atoll_pebble_read_amplification", "Number of levels and L0 sublevels that a read may have to search.", func(r store.Stats) float64 { return float64(r.ReadAmp()) }),
+		of("atoll_pebble_memtables", "Number of Pebble memtables. They stay empty because write buffers replace them.", func(r store.Stats) float64 { return float64(r.MemTable.Count) }),
+		of("atoll_pebble_memtable_bytes", "Memory used by Pebble's memtables, which stay empty.", func(r store.Stats) float64 { return float64(r.MemTable.Size) }),
+		of("atoll_pebble_disk_bytes", "Size of the store's files, excluding the log.", func(r store.Stats) float64 { return float64(r.DiskSpaceUsage()) }),
 	)
 }

@@ -148,5 +148,5 @@ func (n *Node) problemMetrics() prometheus.Collector {
 		for _, k := range diagnosis.Kinds() {
 			emit(counts[k.Code], k.Code, k.Severity)
 		}
-	}, metric.Of("atoll_problems", "Problems that atoll status lists, by code and severity; reported by the leader.", func(n float64) float64 { return n }))
+	}, metric.Of("atoll_problems", "Problems that atoll status lists, by code and severity. Reported by the metadata leader.", func(n float64) float64 { return n }))
 }

@@ -54,7 +54,7 @@ func saveMetrics(member func() *Member) prometheus.Collector {
 		if m := member(); !m.Saves().Last.IsZero() {
 			emit(m.cfg.Now().Sub(m.Saves().Last))
 		}
-	}, of("atoll_save_age_seconds", "Time since the node's newest save was made; missing where there is none.", time.Duration.Seconds))
+	}, of("atoll_save_age_seconds", "Time since the node's newest save was made. Absent if there is no save.", time.Duration.Seconds))
 }
 
 // Metrics returns the replication and log collectors. They call member at each scrape.
@@ -62,35 +62,35 @@ func Metrics(member func() *Member) []prometheus.Collector {
 	type row = metric.Row[*metricSample]
 	of := metric.Of[*metricSample]
 	rows := []row{
-		of("atoll_replication_primary", "1 on the primary of the group.", func(r *metricSample) float64 { return metric.Bool(r.primary) }),
+		of("atoll_replication_primary", "1 if this node is the group's primary.", func(r *metricSample) float64 { return metric.Bool(r.primary) }),
 		of("atoll_replication_epoch", "Epoch of the last written entry.", func(r *metricSample) float64 { return float64(r.log.LastEpoch) }),
 		of("atoll_replication_written_index", "Index of the last entry in the log.", func(r *metricSample) float64 { return float64(r.log.Last) }),
-		of("atoll_replication_synced_index", "Index of the last entry that is fsynced.", func(r *metricSample) float64 { return float64(r.log.SyncedIndex) }),
-		of("atoll_replication_commit_index", "Index of the last entry that a replica may show, as this node knows.", func(r *metricSample) float64 { return float64(r.log.Committed) }),
-		of("atoll_replication_applied_index", "Index of the last entry that reads show.", func(r *metricSample) float64 { return float64(r.applied.Index) }),
-		of("atoll_replication_source_up", "1 on a replica that follows the primary.", func(r *metricSample) float64 { return metric.Bool(r.status.SourceUp) }),
-		of("atoll_replication_source_silence_seconds", "Time since a replica last heard the primary; 0 on the primary.", (*metricSample).silence),
-		of("atoll_replication_syncing", "1 while a full sync is taken.", func(r *metricSample) float64 { return metric.Bool(r.status.Syncing) }),
-		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has begun to take.", func(r *metricSample) float64 { return float64(r.syncs.started.Load()) }),
-		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has taken to the end.", func(r *metricSample) float64 { return float64(r.syncs.ended.Load()) }),
-		of("atoll_replication_full_syncs_failed_total", "Transfers of a full sync that broke off; the next one goes on where it did.", func(r *metricSample) float64 { return float64(r.syncs.failed.Load()) }),
-		of("atoll_replication_diverged_saves", "Saves of data that only this node had when the primary's replaced it; they stay until an operator removes them.", func(r *metricSample) float64 { return float64(r.diverged) }),
-		of("atoll_replication_lost_keys", "Keys of writes that the cluster has lost, which this node keeps and nobody has written back.", func(r *metricSample) float64 { return float64(r.lost) }),
-		of("atoll_replication_compared_ranges_total", "Ranges of rows that this replica has compared with the primary's.", func(r *metricSample) float64 { return float64(r.compared) }),
-		of("atoll_replication_differing_ranges", "Ranges of rows that differed from the primary's, in this round of comparisons or the last one.", func(r *metricSample) float64 { return float64(r.differing) }),
-		of("atoll_log_first_index", "Index of the oldest entry that is kept.", func(r *metricSample) float64 { return float64(r.log.First) }),
-		of("atoll_log_last_index", "Index of the newest entry.", func(r *metricSample) float64 { return float64(r.log.Last) }),
-		of("atoll_log_written_bytes", "Offset of the log's end, in bytes of its history.", func(r *metricSample) float64 { return float64(r.log.EndOffset) }),
-		of("atoll_log_unsynced_bytes", "Bytes of the log that the disk may not have yet.", func(r *metricSample) float64 {
+		of("atoll_replication_synced_index", "Index of the last fsynced log entry.", func(r *metricSample) float64 { return float64(r.log.SyncedIndex) }),
+		of("atoll_replication_commit_index", "Commit index as known to this node: the last log entry that a replica may apply.", func(r *metricSample) float64 { return float64(r.log.Committed) }),
+		of("atoll_replication_applied_index", "Index of the last log entry that is visible to reads.", func(r *metricSample) float64 { return float64(r.applied.Index) }),
+		of("atoll_replication_source_up", "1 if this node is a replica that is following the primary.", func(r *metricSample) float64 { return metric.Bool(r.status.SourceUp) }),
+		of("atoll_replication_source_silence_seconds", "Time since this replica last heard from the primary. 0 on the primary.", (*metricSample).silence),
+		of("atoll_replication_syncing", "1 while this node is receiving a full sync.", func(r *metricSample) float64 { return metric.Bool(r.status.Syncing) }),
+		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has started as the receiver.", func(r *metricSample) float64 { return float64(r.syncs.started.Load()) }),
+		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has completed as the receiver.", func(r *metricSample) float64 { return float64(r.syncs.ended.Load()) }),
+		of("atoll_replication_full_syncs_failed_total", "Full sync transfers that were interrupted. The next transfer resumes where the last one stopped.", func(r *metricSample) float64 { return float64(r.syncs.failed.Load()) }),
+		of("atoll_replication_diverged_saves", "Saves of data that only this node had before the primary's data replaced it. They remain until an operator removes them.", func(r *metricSample) float64 { return float64(r.diverged) }),
+		of("atoll_replication_lost_keys", "Keys whose writes the cluster lost, which this node has preserved and which have not been written back.", func(r *metricSample) float64 { return float64(r.lost) }),
+		of("atoll_replication_compared_ranges_total", "Row ranges that this replica has compared with the primary.", func(r *metricSample) float64 { return float64(r.compared) }),
+		of("atoll_replication_differing_ranges", "Row ranges that differed from the primary in the current or previous round of comparisons.", func(r *metricSample) float64 { return float64(r.differing) }),
+		of("atoll_log_first_index", "Index of the oldest retained log entry.", func(r *metricSample) float64 { return float64(r.log.First) }),
+		of("atoll_log_last_index", "Index of the newest log entry.", func(r *metricSample) float64 { return float64(r.log.Last) }),
+		of("atoll_log_written_bytes", "Byte offset of the end of the log, counted over its whole history.", func(r *metricSample) float64 { return float64(r.log.EndOffset) }),
+		of("atoll_log_unsynced_bytes", "Bytes written to the log but not yet fsynced.", func(r *metricSample) float64 {
 			return float64(r.log.EndOffset - min(r.log.EndOffset, r.log.SyncedOffset))
 		}),
 		of("atoll_log_fsyncs_total", "Fsyncs of the log.", func(r *metricSample) float64 { return float64(r.log.Syncs) }),
-		of("atoll_log_fsync_seconds_total", "Time that fsyncs of the log took altogether.", func(r *metricSample) float64 { return r.log.SyncTime.Seconds() }),
+		of("atoll_log_fsync_seconds_total", "Total time spent in fsyncs of the log.", func(r *metricSample) float64 { return r.log.SyncTime.Seconds() }),
 	}
 	followers := []metric.Row[followerSample]{
-		metric.Of("atoll_replication_sink_lag_entries", "Entries of this node's log that the replica doesn't show yet.", func(l followerSample) float64 { return l.behind(l.Applied) }),
+		metric.Of("atoll_replication_sink_lag_entries", "Entries in this node's log that the replica has not applied yet.", func(l followerSample) float64 { return l.behind(l.Applied) }),
 		metric.Of("atoll_replication_sink_unwritten_entries", "Entries of this node's log that the replica has not written yet.", func(l followerSample) float64 { return l.behind(l.Written) }),
-		metric.Of("atoll_replication_sink_silence_seconds", "Time since the replica was last heard; it answers at least four times a second.", func(l followerSample) float64 { return l.now.Sub(l.Heard).Seconds() }),
+		metric.Of("atoll_replication_sink_silence_seconds", "Time since the last message from the replica. A replica responds at least four times a second.", func(l followerSample) float64 { return l.now.Sub(l.Heard).Seconds() }),
 	}
 	return []prometheus.Collector{
 		saveMetrics(member),

@@ -20,18 +20,18 @@ func Metrics(views func() *Views) []prometheus.Collector {
 		s := views()
 		emit(reading{s.Current(), s.Silence()})
 	},
-		of("atoll_view_revision", "Revision of the node's view; 0 before it has one.", func(r reading) float64 {
+		of("atoll_view_revision", "Revision of the node's view of the metadata. 0 until it has a view.", func(r reading) float64 {
 			if r.view == nil {
 				return 0
 			}
 			return float64(r.view.Revision())
 		}),
-		of("atoll_view_namespaces", "Namespaces of the view.", func(r reading) float64 {
+		of("atoll_view_namespaces", "Namespaces in the node's view of the metadata.", func(r reading) float64 {
 			if r.view == nil {
 				return 0
 			}
 			return float64(r.view.Len())
 		}),
-		of("atoll_view_silence_seconds", "Time since a metadata node was last heard, or since the start.", func(r reading) float64 { return r.silence.Seconds() }),
+		of("atoll_view_silence_seconds", "Time since the last contact with a metadata node, or since startup if there has been none.", func(r reading) float64 { return r.silence.Seconds() }),
 	)}
 }

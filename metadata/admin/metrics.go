@@ -17,8 +17,8 @@ type Metrics struct {
 // NewMetrics returns counters of requests by operation, such as "GET /v1/namespaces", and status.
 func NewMetrics() *Metrics {
 	return &Metrics{
-		requests:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "atoll_admin_requests_total", Help: "Requests of the admin API by operation and status; what matches no operation is other."}, []string{"operation", "status"}),
-		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "atoll_admin_request_duration_seconds", Help: "Time of a request of the admin API, but for streams.", Buckets: []float64{.002, .01, .05, .25, 1, 5, 30}}, []string{"operation"}),
+		requests:  prometheus.NewCounterVec(prometheus.CounterOpts{Name: "atoll_admin_requests_total", Help: "Admin API requests by operation and status. A request that matches no operation is labelled other."}, []string{"operation", "status"}),
+		durations: prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "atoll_admin_request_duration_seconds", Help: "Duration of admin API requests, excluding streams.", Buckets: []float64{.002, .01, .05, .25, 1, 5, 30}}, []string{"operation"}),
 	}
 }
 

@@ -42,10 +42,10 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		}
 		emit(r)
 	},
-		of("atoll_control_nodes", "Data nodes that are registered; told by the leader.", func(r reading) float64 { return float64(r.registered) }),
-		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s; told by the leader.", func(r reading) float64 { return float64(r.live) }),
-		of("atoll_control_serving_nodes", "Live data nodes that serve, and take writes or pass them on; told by the leader.", func(r reading) float64 { return float64(r.serving) }),
-		of("atoll_control_primary_serving", "1 while the group's primary is live and serves, whether it is scraped or not; told by the leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.led == r.groups) }),
+		of("atoll_control_nodes", "Registered data nodes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.registered) }),
+		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s. Reported by the metadata leader.", func(r reading) float64 { return float64(r.live) }),
+		of("atoll_control_serving_nodes", "Live data nodes that are serving and that accept or forward writes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.serving) }),
+		of("atoll_control_primary_serving", "1 while the group's primary is live and serving, whether or not the primary is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.led == r.groups) }),
 	)}
 }
 
@@ -62,7 +62,7 @@ func clocks(controller func() *Controller) prometheus.Collector {
 				emit(t.Sub(now), r.NodeId)
 			}
 		}
-	}, metric.Of("atoll_control_clock_offset_seconds", "How far the clock of a live data node is ahead of the leader's; told by the leader.", time.Duration.Seconds))
+	}, metric.Of("atoll_control_clock_offset_seconds", "How far a live data node's clock is ahead of the metadata leader's. Reported by the metadata leader.", time.Duration.Seconds))
 }
 
 func groups(controller func() *Controller) prometheus.Collector {
@@ -77,11 +77,11 @@ func groups(controller func() *Controller) prometheus.Collector {
 			}
 		}
 	},
-		metric.Of("atoll_group_stuck", "1 while the group has no primary that answers, and no other node can take its place; told by the leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
-		metric.Of("atoll_group_failover_seconds", "From noticing that the last failover was due to its decision; 0: none under this leader.", func(s *GroupState) float64 {
+		metric.Of("atoll_group_stuck", "1 while the group has no responding primary and no other node can replace it. Reported by the metadata leader.", func(s *GroupState) float64 { return metric.Bool(s.Stuck != "") }),
+		metric.Of("atoll_group_failover_seconds", "Time from detecting the need for the last failover to deciding it. 0 if there has been none under this metadata leader.", func(s *GroupState) float64 {
 			return (time.Duration(s.GetLast().GetDecidedUs()) * time.Microsecond).Seconds()
 		}),
-		metric.Of("atoll_group_failover_lost_entries", "Entries that only the former primary had at the last automatic or planned failover under this leader; a lower bound if it had died. None of them was guaranteed.", func(s *GroupState) float64 { return float64(s.GetLast().GetLost()) }),
+		metric.Of("atoll_group_failover_lost_entries", "Log entries that only the former primary had at the last automatic or planned failover under this metadata leader. A lower bound if that primary died. None of these writes was guaranteed to survive.", func(s *GroupState) float64 { return float64(s.GetLast().GetLost()) }),
 	)
 }
 
@@ -108,8 +108,8 @@ func inSync(controller func() *Controller) prometheus.Collector {
 			emit(r, strconv.FormatUint(uint64(g.Id), 10))
 		}
 	},
-		metric.Of("atoll_group_in_sync_members", "Members of the in-sync set that reported in the last 3 s; reported by the leader.", func(r inSyncReading) float64 { return float64(r.live) }),
-		metric.Of("atoll_group_min_insync", "Members that a replicated or durable write needs; reported by the leader.", func(r inSyncReading) float64 { return float64(r.needed) }),
+		metric.Of("atoll_group_in_sync_members", "Members of the in-sync set that reported in the last 3 s. Reported by the metadata leader.", func(r inSyncReading) float64 { return float64(r.live) }),
+		metric.Of("atoll_group_min_insync", "Minimum number of in-sync members that a replicated or durable write requires. Reported by the metadata leader.", func(r inSyncReading) float64 { return float64(r.needed) }),
 	)
 }
 
@@ -119,5 +119,5 @@ func failovers(controller func() *Controller) prometheus.Collector {
 		for _, cause := range []Cause{Gone, Silent, Restarted, Refused, Planned} {
 			emit(c.failoverCounts.of(cause), string(cause))
 		}
-	}, metric.Of("atoll_group_failovers_total", "New primaries that this process has brought about as the metadata leader, by cause: gone, silent, restarted, refused (a failover that was begun before) or planned.", func(n float64) float64 { return n }))
+	}, metric.Of("atoll_group_failovers_total", "Primary changes that this process made as the metadata leader, by cause: gone, silent, restarted, refused (completing a failover that was started earlier) or planned.", func(n float64) float64 { return n }))
 }

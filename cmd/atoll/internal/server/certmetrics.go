@@ -41,8 +41,8 @@ func certificateMetrics(read func() certificates) prometheus.Collector {
 			}
 		}
 	},
-		metric.Of("atoll_tls_not_before_seconds", "When the certificate begins, in Unix time: that of the cluster port, of the cluster's authority, or of the RESP or HTTP port.",
+		metric.Of("atoll_tls_not_before_seconds", "Unix time at which the certificate becomes valid. Covers the certificates of the cluster port, the cluster's certificate authority, and the RESP and HTTP ports.",
 			func(c *x509.Certificate) float64 { return float64(c.NotBefore.Unix()) }),
-		metric.Of("atoll_tls_not_after_seconds", "When the certificate ends, in Unix time.",
+		metric.Of("atoll_tls_not_after_seconds", "Unix time at which the certificate expires.",
 			func(c *x509.Certificate) float64 { return float64(c.NotAfter.Unix()) }))
 }

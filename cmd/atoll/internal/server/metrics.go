@@ -34,7 +34,7 @@ func newRegistry(certs func() certificates, meta *metadata.Node, data *datanode.
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 		metric.New([]string{"version", "goversion"}, func(emit func(bool, ...string)) { emit(true, cli.Version, runtime.Version()) },
-			metric.Of("atoll_build_info", "1, with the program's version.", metric.Bool)),
+			metric.Of("atoll_build_info", "Always 1. The labels give the version of the program.", metric.Bool)),
 		certificateMetrics(certs),
 	}
 	if meta != nil {

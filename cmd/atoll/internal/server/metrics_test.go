@@ -72,11 +72,11 @@ func metricsReference(t *testing.T) string {
 	common := map[string]bool{}
 	b.WriteString(`# Metrics
 
-Made from the descriptors of the registry by ` + "`go test ./cmd/atoll/internal/server -run TestMetricsReference -update`" + `.
+Generated from the registry's descriptors by ` + "`go test ./cmd/atoll/internal/server -run TestMetricsReference -update`" + `.
 
 With ` + "`metrics-addr`" + ` a process serves these at ` + "`/metrics`" + ` in Prometheus' form, with those of the Go runtime (` + "`go_*`" + `) and of the
-process (` + "`process_*`" + `). Counters begin anew with a process. ` + "`namespace`" + ` is a namespace's name, or ` + "`_other`" + ` for all that have no
-label of their own: see ` + "`metrics-namespaces`" + ` in [CONFIG.md](../cmd/atoll/CONFIG.md). A renamed namespace goes on under its new name.
+process (` + "`process_*`" + `). Counters reset when a process restarts. ` + "`namespace`" + ` is a namespace's name, or ` + "`_other`" + ` for all that have no
+label of their own: see ` + "`metrics-namespaces`" + ` in [CONFIG.md](../cmd/atoll/CONFIG.md). A renamed namespace continues under its new name.
 `)
 	for _, part := range []struct {
 		title string
@@ -87,7 +87,7 @@ label of their own: see ` + "`metrics-namespaces`" + ` in [CONFIG.md](../cmd/ato
 		if err != nil {
 			t.Fatal(err)
 		}
-		fmt.Fprintf(&b, "\n## %s\n\n| metric | kind | labels | what |\n|---|---|---|---|\n", part.title)
+		fmt.Fprintf(&b, "\n## %s\n\n| metric | kind | labels | description |\n|---|---|---|---|\n", part.title)
 		all := describe(t, r)
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			if common[name] {
