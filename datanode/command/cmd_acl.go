@@ -26,16 +26,16 @@ func aclSpec() family.Spec {
 	tokens := refuse("ACL changes nothing: users are tokens, which `atoll token` and the admin API create and revoke")
 	noFile := refuse("ACL knows no file: users are tokens, which the metadata service keeps; see `atoll token`")
 	return family.Spec{Name: "acl", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "6.0.0",
-		Summary: "Subcommands about users, which are tokens.", Subs: []family.Spec{
-			sub("cat", -2, plain, "6.0.0", "Lists the categories, or the commands of one.", aclCat),
+		Summary: "Subcommands for users, which are tokens in Atoll.", Subs: []family.Spec{
+			sub("cat", -2, plain, "6.0.0", "Lists the command categories, or the commands in one category.", aclCat),
 			sub("deluser", -3, shown, "6.0.0", "Refused: tokens are revoked with `atoll token`.", tokens),
-			sub("dryrun", -4, shown, "7.0.0", "Says whether a token may run a command.", aclDryRun),
+			sub("dryrun", -4, shown, "7.0.0", "Checks whether a token may run a command.", aclDryRun),
 			sub("genpass", -2, plain, "6.0.0", "Returns a random secret.", aclGenPass),
 			sub("getuser", 3, shown, "6.0.0", "Describes a token.", aclGetUser),
-			sub("list", 2, shown, "6.0.0", "Lists the tokens of the namespace as rules.", aclList),
-			sub("load", 2, shown, "6.0.0", "Refused: there is no file of users.", noFile),
-			sub("log", -2, shown, "6.0.0", "Returns denied commands: none are kept.", aclLog),
-			sub("save", 2, shown, "6.0.0", "Refused: there is no file of users.", noFile),
+			sub("list", 2, shown, "6.0.0", "Lists the namespace's tokens as ACL rules.", aclList),
+			sub("load", 2, shown, "6.0.0", "Refused: Atoll has no ACL file.", noFile),
+			sub("log", -2, shown, "6.0.0", "Returns an empty list, because denied commands aren't logged.", aclLog),
+			sub("save", 2, shown, "6.0.0", "Refused: Atoll has no ACL file.", noFile),
 			sub("setuser", -3, shown, "6.0.0", "Refused: tokens are created with `atoll token`.", tokens),
 			sub("users", 2, shown, "6.0.0", "Lists the ids of the namespace's tokens.", aclUsers),
 			sub("whoami", 2, plain, "6.0.0", "Returns the id of the session's token.", aclWhoAmI),

@@ -37,15 +37,15 @@ func clusterSpecs() []family.Spec {
 	const replicates = family.FlagAdmin | family.FlagNoScript | family.FlagStale | family.FlagSession
 	noCluster := func(name string, more family.Flags) family.Spec {
 		return family.Spec{Name: name, Arity: 1, Flags: family.FlagFast | more, Scope: family.ScopeTenant, Group: "cluster",
-			Since: "3.0.0", Summary: "Refused: Redis Cluster is not spoken.", Run: onSession(func(c *Ctx) { c.Fail(errNoCluster) })}
+			Since: "3.0.0", Summary: "Refused: Redis Cluster is not supported.", Run: onSession(func(c *Ctx) { c.Fail(errNoCluster) })}
 	}
 	return []family.Spec{
 		{Name: "namespace", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
-			Summary: "Subcommands about namespaces.", Subs: []family.Spec{
+			Summary: "Subcommands for namespaces.", Subs: []family.Spec{
 				{Name: "add", Arity: 4, Flags: remote, Scope: family.ScopeAdmin, Since: "1.0.0",
 					Summary: "Creates a namespace with a read-write token.", Run: onSession(namespaceAdd)},
 				{Name: "set", Arity: 4, Flags: remote, Scope: family.ScopeAdmin, Since: "1.0.0",
-					Summary: "Replaces a namespace's tokens by one.", Run: onSession(namespaceSet)},
+					Summary: "Replaces all tokens of a namespace with a single token.", Run: onSession(namespaceSet)},
 				{Name: "del", Arity: 3, Flags: remote, Scope: family.ScopeAdmin, Since: "1.0.0",
 					Summary: "Deletes a namespace with its data.", Run: onSession(namespaceDel)},
 				{Name: "get", Arity: 3, Flags: family.FlagAdmin | conn, Scope: family.ScopeAdmin, Since: "1.0.0",
@@ -57,9 +57,9 @@ func clusterSpecs() []family.Spec {
 		{Name: "replicaof", Arity: 3, Flags: replicates, Scope: family.ScopeAdmin, Group: "server", Since: "5.0.0",
 			Summary: "Confirms that this node is a replica of a registered primary.", Run: onSession(replicaOf)},
 		{Name: "slaveof", Arity: 3, Flags: replicates, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "The old name of REPLICAOF.", Run: onSession(replicaOf)},
+			Summary: "Old name of REPLICAOF.", Run: onSession(replicaOf)},
 		{Name: "cluster", Arity: -2, Scope: family.ScopeTenant, Group: "cluster",
-			Since: "3.0.0", Summary: "Refused: Redis Cluster is not spoken.", Run: onSession(clusterCommand)},
+			Since: "3.0.0", Summary: "Refused: Redis Cluster is not supported.", Run: onSession(clusterCommand)},
 		noCluster("readonly", family.FlagLoading|family.FlagStale),
 		noCluster("readwrite", family.FlagLoading|family.FlagStale),
 		noCluster("asking", 0),

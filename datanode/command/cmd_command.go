@@ -17,11 +17,11 @@ func commandSubs() []family.Spec {
 	}
 	return []family.Spec{
 		sub("count", 2, "2.8.13", "Counts the commands.", commandCount),
-		sub("info", -2, "2.8.13", "Tells commands' arity, flags, keys and categories.", commandInfo),
+		sub("info", -2, "2.8.13", "Returns the arity, flags, keys and categories of commands.", commandInfo),
 		sub("list", -2, "7.0.0", "Lists the commands' names.", commandList),
-		sub("docs", -2, "7.0.0", "Tells what commands do, and which Redis has them first.", commandDocs),
+		sub("docs", -2, "7.0.0", "Describes what commands do, and which Redis version introduced them.", commandDocs),
 		sub("getkeys", -4, "2.8.13", "Finds the keys in a command line.", commandGetKeys(false)),
-		sub("getkeysandflags", -4, "7.0.0", "Finds the keys in a command line, and says how it uses them.", commandGetKeys(true)),
+		sub("getkeysandflags", -4, "7.0.0", "Finds the keys in a command line, and reports how the command accesses each.", commandGetKeys(true)),
 		family.Help("5.0.0"),
 	}
 }

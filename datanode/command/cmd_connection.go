@@ -22,19 +22,19 @@ func connectionSpecs() []family.Spec {
 	const conn = family.FlagFast | family.FlagLoading | family.FlagStale
 	return []family.Spec{
 		{Name: "auth", Arity: -2, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
-			Since: "1.0.0", Summary: "Logs the connection in with a token.", Run: onSession(auth)},
+			Since: "1.0.0", Summary: "Authenticates the connection with a token.", Run: onSession(auth)},
 		{Name: "hello", Arity: -1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession, Scope: family.ScopeConnection, Group: "connection",
-			Since: "6.0.0", Summary: "Chooses the protocol; can log in and name the connection too.", Run: onSession(hello)},
+			Since: "6.0.0", Summary: "Selects the protocol version, and optionally authenticates and names the connection.", Run: onSession(hello)},
 		{Name: "select", Arity: 2, Flags: conn | family.FlagSession, Scope: family.ScopeTenant, Group: "connection",
 			Since: "1.0.0", Summary: "Switches the connection to another database of the namespace.", Run: onSession(selectDB)},
 		{Name: "ping", Arity: -1, Flags: family.FlagFast | family.FlagSubscribed, Scope: family.ScopeTenant, Group: "connection",
-			Since: "1.0.0", Summary: "Answers PONG, or what it was sent.", Run: onSession(ping)},
+			Since: "1.0.0", Summary: "Replies with PONG, or with the given message.", Run: onSession(ping)},
 		{Name: "echo", Arity: 2, Flags: conn, Scope: family.ScopeTenant, Group: "connection",
-			Since: "1.0.0", Summary: "Sends its argument back.", Run: onSession(echo)},
+			Since: "1.0.0", Summary: "Replies with its argument.", Run: onSession(echo)},
 		{Name: "quit", Arity: -1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
-			Since: "1.0.0", Summary: "Answers OK and hangs up.", Run: onSession(quit)},
+			Since: "1.0.0", Summary: "Replies OK and closes the connection.", Run: onSession(quit)},
 		{Name: "reset", Arity: 1, Flags: conn | family.FlagNoAuth | family.FlagNoScript | family.FlagSession | family.FlagInMulti | family.FlagSubscribed, Scope: family.ScopeConnection, Group: "connection",
-			Since: "6.2.0", Summary: "Puts the connection back to how it began.", Run: onSession(reset)},
+			Since: "6.2.0", Summary: "Restores the connection's initial state.", Run: onSession(reset)},
 	}
 }
 

@@ -29,15 +29,15 @@ func scriptSpecs() []family.Spec {
 	}
 	return []family.Spec{
 		spec("eval", "2.6.0", "Runs a Lua script.", "2# RW access update", 0),
-		spec("evalsha", "2.6.0", "Runs a script that was sent before, by its SHA-1.", "2# RW access update", 0),
-		spec("eval_ro", "7.0.0", "Runs a Lua script that writes nothing.", "2# RO access", family.FlagReadOnly),
-		spec("evalsha_ro", "7.0.0", "Runs a script that was sent before, and writes nothing.", "2# RO access", family.FlagReadOnly),
-		{Name: "script", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "2.6.0", Summary: "Keeps, lists and ends scripts.", Subs: []family.Spec{
-			sub("debug", 3, "3.2.0", "Has the next script refused: there is no debugger.", 0, scriptDebug),
-			sub("exists", -3, "2.6.0", "Tells which scripts this node knows.", 0, scriptExists),
-			sub("flush", -2, "2.6.0", "Forgets the namespace's scripts.", family.FlagShared, scriptFlush),
-			sub("kill", 2, "2.6.0", "Ends the script that has run longest; what it has written never happened.", family.FlagShared, scriptKill),
-			sub("load", 3, "2.6.0", "Keeps a script without running it.", family.FlagStale, scriptLoad),
+		spec("evalsha", "2.6.0", "Runs a cached script, identified by its SHA-1.", "2# RW access update", 0),
+		spec("eval_ro", "7.0.0", "Runs a Lua script that may not write.", "2# RO access", family.FlagReadOnly),
+		spec("evalsha_ro", "7.0.0", "Runs a cached script that may not write, identified by its SHA-1.", "2# RO access", family.FlagReadOnly),
+		{Name: "script", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "2.6.0", Summary: "Subcommands that cache, check and kill scripts.", Subs: []family.Spec{
+			sub("debug", 3, "3.2.0", "Makes the next script fail if debugging is turned on, because Atoll has no debugger.", 0, scriptDebug),
+			sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists),
+			sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush),
+			sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, scriptKill),
+			sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad),
 			family.Help("5.0.0"),
 		}},
 	}

@@ -15,7 +15,7 @@ func failoverSpecs() []family.Spec {
 	return []family.Spec{{
 		Name: "failover", Arity: -1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagStale | family.FlagNetwork,
 		Scope: family.ScopeAdmin, Group: "server", Since: "6.2.0",
-		Summary: "Has another node of the group lead, and answers once it does.", Run: onSession(failover),
+		Summary: "Makes another node of the group the primary, and replies when the switchover is complete.", Run: onSession(failover),
 	}}
 }
 

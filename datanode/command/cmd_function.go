@@ -24,20 +24,20 @@ func functionSpecs() []family.Spec {
 	sub := func(name string, arity int, flags family.Flags, summary string, run func(*Ctx)) family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags | family.FlagNoScript, Scope: family.ScopeTenant, Since: "7.0.0", Summary: summary, Run: onSession(run)}
 	}
-	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Adds the libraries that FUNCTION DUMP has packed.", functionRestore)
+	restore := sub("restore", -3, changes|family.FlagDenyOOM, "Loads the libraries that FUNCTION DUMP serialized.", functionRestore)
 	restore.Unsent = restoreFunctionsUnsent
 	return []family.Spec{
 		scriptSpec("fcall", "7.0.0", "Calls a function.", "2# RW access update", 0, fcall),
-		scriptSpec("fcall_ro", "7.0.0", "Calls a function that writes nothing.", "2# RO access", family.FlagReadOnly, fcall),
-		{Name: "function", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "7.0.0", Summary: "Keeps, lists and ends functions.", Subs: []family.Spec{
+		scriptSpec("fcall_ro", "7.0.0", "Calls a function that may not write.", "2# RO access", family.FlagReadOnly, fcall),
+		{Name: "function", Arity: -2, Scope: family.ScopeTenant, Group: "scripting", Since: "7.0.0", Summary: "Subcommands that load, list and kill functions.", Subs: []family.Spec{
 			sub("delete", 3, changes, "Deletes a library with its functions.", functionDelete),
-			sub("dump", 2, family.FlagReadOnly, "Packs all libraries into bytes that FUNCTION RESTORE takes, here and in Redis.", functionDump),
+			sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", functionDump),
 			sub("flush", -2, changes, "Deletes all libraries.", functionFlush),
-			sub("kill", 2, family.FlagSession|family.FlagShared, "Ends the function that has run longest; what it has written never happened.", functionKill),
+			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", functionKill),
 			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", functionList),
 			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", functionLoad),
 			restore,
-			sub("stats", 2, family.FlagSession|family.FlagCounts, "Tells which function runs, and how many there are.", functionStats),
+			sub("stats", 2, family.FlagSession|family.FlagCounts, "Reports the running function and the number of functions.", functionStats),
 			family.Help("7.0.0"),
 		}},
 	}

@@ -56,13 +56,13 @@ func importSpecs() []family.Spec {
 			Since: "none", Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		{Name: "import", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Takes over the data of another server, for atoll import.", Subs: []family.Spec{
-			sub("apply", -6, "Executes commands of the source that lead from one position to another, all of them or none.", importApply),
-			sub("begin", -5, "Begins an import, or begins it anew.", importBegin),
-			sub("end", -3, "Ends an import: its position is forgotten, and clients may write.", importEnd),
+		{Name: "import", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "none", Summary: "Subcommands that atoll import uses to copy data from another server.", Subs: []family.Spec{
+			sub("apply", -6, "Atomically executes commands from the source and advances the import's position.", importApply),
+			sub("begin", -5, "Starts or restarts an import.", importBegin),
+			sub("end", -3, "Ends an import, discards its position and allows clients to write.", importEnd),
 			family.Help("none"),
-			sub("load", -8, "Writes values that lead from one position to another, all of them or none.", importLoad),
-			sub("state", 2, "Lists the imports that are under way, with their positions and whether they hold the namespace.", importState),
+			sub("load", -8, "Atomically writes values from the source and advances the import's position.", importLoad),
+			sub("state", 2, "Lists the imports in progress, with their positions and whether they lock the namespace.", importState),
 		}},
 	}
 }

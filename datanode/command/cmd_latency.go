@@ -139,14 +139,14 @@ func latencySpec() family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return family.Spec{Name: "latency", Arity: -2, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
-		Summary: "Subcommands about what took long.", Subs: []family.Spec{
-			sub("doctor", 2, "2.8.13", "Sums up in words what took long.", latencyDoctor),
+		Summary: "Subcommands for latency monitoring.", Subs: []family.Spec{
+			sub("doctor", 2, "2.8.13", "Summarizes latency events in plain text.", latencyDoctor),
 			sub("graph", 3, "2.8.13", "Draws the samples of an event.", latencyGraph),
-			sub("histogram", -2, "7.0.0", "Counts commands by how long they took.", latencyHistogram),
+			sub("histogram", -2, "7.0.0", "Returns histograms of command execution times.", latencyHistogram),
 			sub("history", 3, "2.8.13", "Lists the samples of an event.", latencyHistory),
-			sub("latest", 2, "2.8.13", "Shows the newest sample of each event, and its worst.", latencyLatest),
+			sub("latest", 2, "2.8.13", "Shows the newest and the highest sample of each event.", latencyLatest),
 			{Name: "reset", Arity: -2, Flags: flags | family.FlagShared, Scope: family.ScopeTenant, Since: "2.8.13",
-				Summary: "Forgets the samples of events.", Run: onSession(latencyReset)},
+				Summary: "Clears the latency samples of events.", Run: onSession(latencyReset)},
 			family.Help("2.8.13"),
 		}}
 }

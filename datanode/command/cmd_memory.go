@@ -14,11 +14,11 @@ const keyOverhead = 32
 
 func memorySpec() family.Spec {
 	return family.Spec{Name: "memory", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
-		Summary: "Subcommands about memory and the size of keys.", Subs: []family.Spec{
-			{Name: "doctor", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeTenant, Since: "4.0.0", Summary: "Says in words how the memory is doing.", Run: onSession(memoryDoctor)},
-			{Name: "malloc-stats", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeAdmin, Since: "4.0.0", Summary: "Lists the Go runtime's figures.", Run: onSession(memoryMallocStats)},
-			{Name: "purge", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeAdmin, Since: "4.0.0", Summary: "Gives memory back to the system.", Run: onSession(memoryPurge)},
-			{Name: "stats", Arity: 2, Flags: family.FlagSession | family.FlagCounts, Scope: family.ScopeTenant, Since: "4.0.0", Summary: "Lists figures about memory and rows.", Run: onSession(memoryStats)},
+		Summary: "Subcommands for memory use and key sizes.", Subs: []family.Spec{
+			{Name: "doctor", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeTenant, Since: "4.0.0", Summary: "Describes the node's memory use in plain text.", Run: onSession(memoryDoctor)},
+			{Name: "malloc-stats", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeAdmin, Since: "4.0.0", Summary: "Lists the Go runtime's memory statistics.", Run: onSession(memoryMallocStats)},
+			{Name: "purge", Arity: 2, Flags: family.FlagSession, Scope: family.ScopeAdmin, Since: "4.0.0", Summary: "Releases unused memory to the operating system.", Run: onSession(memoryPurge)},
+			{Name: "stats", Arity: 2, Flags: family.FlagSession | family.FlagCounts, Scope: family.ScopeTenant, Since: "4.0.0", Summary: "Lists memory and row statistics.", Run: onSession(memoryStats)},
 			{Name: "usage", Arity: -3, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Keys: family.At("2 RO"), Since: "4.0.0",
 				Summary: "Estimates the bytes that a key and its value take on disk.", Run: memoryUsage},
 			family.Help("4.0.0"),

@@ -85,13 +85,13 @@ func transactionSpecs() []family.Spec {
 			Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return []family.Spec{
-		spec("multi", "1.2.0", "Opens a transaction: what follows is queued.", family.FlagFast|family.FlagInMulti, multi),
-		spec("exec", "1.2.0", "Runs what was queued as one, unless a watched key has changed.", family.FlagInMulti, exec),
-		spec("discard", "2.0.0", "Drops what was queued, and closes the transaction.", family.FlagFast|family.FlagInMulti, discard),
+		spec("multi", "1.2.0", "Opens a transaction. Later commands are queued until EXEC.", family.FlagFast|family.FlagInMulti, multi),
+		spec("exec", "1.2.0", "Runs the queued commands atomically, unless a watched key has changed.", family.FlagInMulti, exec),
+		spec("discard", "2.0.0", "Ends the transaction without running its queued commands.", family.FlagFast|family.FlagInMulti, discard),
 		spec("unwatch", "2.2.0", "Stops watching keys.", family.FlagFast, unwatch),
 		{Name: "watch", Arity: -2, Flags: flags | family.FlagFast | family.FlagWatch | family.FlagInMulti, Scope: family.ScopeTenant, Group: "transactions",
 			Keys: family.At("1..-1 RO"), Since: "2.2.0",
-			Summary: "Has the next EXEC run nothing if one of these keys changes before it.", Run: onSession(watch)},
+			Summary: "Makes the next EXEC abort if any of these keys changes before it.", Run: onSession(watch)},
 	}
 }
 

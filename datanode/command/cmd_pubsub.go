@@ -29,19 +29,19 @@ func pubsubSpecs() []family.Spec {
 	const subscribes = family.FlagPubSub | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession | family.FlagSubscribed
 	const looks = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagSession
 	return family.Group("pubsub", []family.Spec{
-		{Name: "subscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Has the connection receive what is sent to channels.", Run: onSession(subscribing(toChannel))},
-		{Name: "unsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Ends subscriptions to channels, or to all of them.", Run: onSession(unsubscribing(toChannel))},
-		{Name: "psubscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Has the connection receive what is sent to channels that match patterns.", Run: onSession(subscribing(toPattern))},
-		{Name: "punsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Ends subscriptions to patterns, or to all of them.", Run: onSession(unsubscribing(toPattern))},
-		{Name: "ssubscribe", Arity: -2, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Has the connection receive what is sent to shard channels.", Run: onSession(subscribing(toShard))},
-		{Name: "sunsubscribe", Arity: -1, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Ends subscriptions to shard channels, or to all of them.", Run: onSession(unsubscribing(toShard))},
-		{Name: "publish", Arity: 3, Flags: publishes, Since: "2.0.0", Summary: "Sends a message to those who listen to a channel.", Run: onSession(publish)},
-		{Name: "spublish", Arity: 3, Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to those who listen to a shard channel.", Run: onSession(publish)},
-		{Name: "pubsub", Arity: -2, Since: "2.8.0", Summary: "Subcommands about who listens to what.", Subs: []family.Spec{
-			{Name: "channels", Arity: -2, Flags: looks, Since: "2.8.0", Summary: "Lists the channels that somebody listens to.", Run: onSession(listChannels(toChannel))},
+		{Name: "subscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels.", Run: onSession(subscribing(toChannel))},
+		{Name: "unsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given channels, or from all channels.", Run: onSession(unsubscribing(toChannel))},
+		{Name: "psubscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels that match patterns.", Run: onSession(subscribing(toPattern))},
+		{Name: "punsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given patterns, or from all patterns.", Run: onSession(unsubscribing(toPattern))},
+		{Name: "ssubscribe", Arity: -2, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Subscribes the connection to shard channels.", Run: onSession(subscribing(toShard))},
+		{Name: "sunsubscribe", Arity: -1, Flags: subscribes, Keys: family.At("1..-1 not_key"), Since: "7.0.0", Summary: "Unsubscribes from the given shard channels, or from all shard channels.", Run: onSession(unsubscribing(toShard))},
+		{Name: "publish", Arity: 3, Flags: publishes, Since: "2.0.0", Summary: "Sends a message to a channel's subscribers.", Run: onSession(publish)},
+		{Name: "spublish", Arity: 3, Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
+		{Name: "pubsub", Arity: -2, Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
+			{Name: "channels", Arity: -2, Flags: looks, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(toChannel))},
 			{Name: "numsub", Arity: -2, Flags: looks, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(toChannel))},
-			{Name: "numpat", Arity: 2, Flags: looks, Since: "2.8.0", Summary: "Counts the patterns that somebody listens to.", Run: onSession(countPatterns)},
-			{Name: "shardchannels", Arity: -2, Flags: looks, Since: "7.0.0", Summary: "Lists the shard channels that somebody listens to.", Run: onSession(listChannels(toShard))},
+			{Name: "numpat", Arity: 2, Flags: looks, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
+			{Name: "shardchannels", Arity: -2, Flags: looks, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(toShard))},
 			{Name: "shardnumsub", Arity: -2, Flags: looks, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(toShard))},
 			family.Help("6.2.0"),
 		}},

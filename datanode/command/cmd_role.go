@@ -19,7 +19,7 @@ func roleSpecs() []family.Spec {
 	return []family.Spec{{
 		Name: "role", Arity: 1, Flags: family.FlagFast | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession,
 		Scope: family.ScopeTenant, Group: "server", Since: "2.8.12",
-		Summary: "Tells whether this node is the primary or a replica, and where the others are.", Run: onSession(role),
+		Summary: "Reports whether this node is the primary or a replica, with the addresses of its replicas or its primary.", Run: onSession(role),
 	}}
 }
 

@@ -13,20 +13,20 @@ func processSpecs() []family.Spec {
 	const admin = family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale
 	return []family.Spec{
 		{Name: "shutdown", Arity: -1, Flags: admin | family.FlagSession | family.FlagNoMulti, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Stops the process as a signal does: its writes are in the log.", Run: onSession(shutdown)},
+			Summary: "Stops the process, as a signal would. Its writes are already in the log.", Run: onSession(shutdown)},
 		{Name: "debug", Arity: -2, Flags: admin | family.FlagSession, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Refused, but for SLEEP.", Run: onSession(refuse("DEBUG is refused, but for DEBUG SLEEP")), Subs: []family.Spec{
+			Summary: "Refused, except for DEBUG SLEEP.", Run: onSession(refuse("DEBUG is refused, but for DEBUG SLEEP")), Subs: []family.Spec{
 				{Name: "sleep", Arity: 3, Flags: admin | family.FlagNetwork | family.FlagNoMulti, Scope: family.ScopeAdmin, Since: "1.0.0",
-					Summary: "Keeps the connection waiting for a while.", Run: onSession(debugSleep)},
+					Summary: "Blocks this connection for the given time.", Run: onSession(debugSleep)},
 			}},
 		{Name: "bgsave", Arity: -1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagNetwork, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Makes a save in the background: a local copy of this node's data that atoll server --from opens.", Run: onSession(bgSave)},
+			Summary: "Starts a save in the background. A save is a local copy of this node's data that atoll server --from can open.", Run: onSession(bgSave)},
 		{Name: "save", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagNetwork | family.FlagNoMulti, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Makes a save, and waits for it; no other connection does.", Run: onSession(save)},
+			Summary: "Makes a save and waits for it, without blocking other connections.", Run: onSession(save)},
 		{Name: "bgrewriteaof", Arity: 1, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
-			Summary: "Refused: the log is cut by log-retain.", Run: onSession(refuse("BGREWRITEAOF is refused: the log is cut by itself, see log-retain and log-retain-age"))},
+			Summary: "Refused: the log is trimmed automatically according to log-retain.", Run: onSession(refuse("BGREWRITEAOF is refused: the log is cut by itself, see log-retain and log-retain-age"))},
 		{Name: "lastsave", Arity: 1, Flags: family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
-			Summary: "Returns when this node's newest save was made, or when the node has started.", Run: onSession(lastSave)},
+			Summary: "Returns the time of this node's newest save, or the node's start time if it has none.", Run: onSession(lastSave)},
 	}
 }
 

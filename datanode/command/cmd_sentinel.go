@@ -38,15 +38,15 @@ func sentinelSpecs() []family.Spec {
 	}
 	return []family.Spec{{
 		Name: "sentinel", Arity: -2, Scope: family.ScopeConnection, Group: "sentinel", Since: "2.8.4",
-		Summary: "Subcommands by which clients of Redis Sentinel find the primary.", Subs: []family.Spec{
-			asks("ckquorum", 3, "2.8.4", "Tells whether the node hears of the metadata service, which moves the primary.", sentinelQuorum),
-			asks("get-master-addr-by-name", 3, "2.8.4", "Tells the primary's address, whatever the name.", sentinelAddress),
+		Summary: "Subcommands that Redis Sentinel clients use to find the primary.", Subs: []family.Spec{
+			asks("ckquorum", 3, "2.8.4", "Checks whether this node is in contact with the metadata service, which performs failovers.", sentinelQuorum),
+			asks("get-master-addr-by-name", 3, "2.8.4", "Returns the primary's address, for any name.", sentinelAddress),
 			asks("master", 3, "2.8.4", "Describes the primary.", sentinelMaster),
-			asks("masters", 2, "2.8.4", "Describes the primary, once for each name in sentinel-names and for the own namespace's.", sentinelMasters),
-			asks("myid", 2, "6.2.0", "Tells the id by which the others know this node.", func(c *Ctx) { c.Out.BulkString(runID(c.ex.node.Facts().NodeID)) }),
+			asks("masters", 2, "2.8.4", "Describes the primary, once for each name in sentinel-names and for the name of the connection's namespace.", sentinelMasters),
+			asks("myid", 2, "6.2.0", "Returns the id by which the other nodes know this node.", func(c *Ctx) { c.Out.BulkString(runID(c.ex.node.Facts().NodeID)) }),
 			asks("replicas", 3, "5.0.0", "Describes the replicas.", sentinelReplicas),
 			asks("sentinels", 3, "2.8.4", "Describes the other nodes, which answer these commands too.", sentinelOthers),
-			asks("slaves", 3, "2.8.0", "The old name of SENTINEL REPLICAS.", sentinelReplicas),
+			asks("slaves", 3, "2.8.0", "Old name of SENTINEL REPLICAS.", sentinelReplicas),
 			family.Help("6.2.0"),
 		},
 	}}

@@ -15,21 +15,21 @@ func serverSpecs() []family.Spec {
 	const quick = family.FlagLoading | family.FlagStale | family.FlagFast
 	return []family.Spec{
 		{Name: "time", Arity: 1, Flags: quick, Scope: family.ScopeTenant, Group: "server", Since: "2.6.0",
-			Summary: "Tells this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
+			Summary: "Returns this node's time, in seconds and microseconds.", Run: onSession(serverTime)},
 		{Name: "info", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
-			Summary: "Describes the node and the own namespace, in sections.", Run: onSession(info)},
+			Summary: "Describes the node and the connection's namespace, in sections.", Run: onSession(info)},
 		{Name: "command", Arity: -1, Flags: family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.8.13",
-			Summary: "Describes the commands, all or by its subcommands.", Run: onSession(commandAll), Subs: commandSubs()},
+			Summary: "Describes all commands. Its subcommands give specific details.", Run: onSession(commandAll), Subs: commandSubs()},
 		{Name: "config", Arity: -2, Scope: family.ScopeTenant, Group: "server",
-			Since: "2.0.0", Summary: "Subcommands about settings.", Subs: []family.Spec{
+			Since: "2.0.0", Summary: "Subcommands for settings.", Subs: []family.Spec{
 				{Name: "get", Arity: -3, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant,
 					Since: "2.0.0", Summary: "Shows settings whose names match patterns.", Run: onSession(configGet)},
 				{Name: "set", Arity: -4, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagNetwork | family.FlagNoMulti | family.FlagShared, Scope: family.ScopeTenant,
-					Since: "2.0.0", Summary: "Sets which events of keys the own namespace is told; and, by an admin, what may change while a node runs.", Run: onSession(configSet)},
+					Since: "2.0.0", Summary: "Sets the namespace's keyspace notifications. Admins can also change the node's runtime settings.", Run: onSession(configSet)},
 				{Name: "rewrite", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeAdmin,
-					Since: "2.8.0", Summary: "Refused: a node is started with flags, and writes no file of them.", Run: onSession(configRewrite)},
+					Since: "2.8.0", Summary: "Refused: a node is configured at startup and does not write a configuration file.", Run: onSession(configRewrite)},
 				{Name: "resetstat", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession | family.FlagShared, Scope: family.ScopeTenant,
-					Since: "2.0.0", Summary: "Resets what INFO counts of the namespace on this node.", Run: onSession(configResetStat)},
+					Since: "2.0.0", Summary: "Resets the namespace's INFO counters on this node.", Run: onSession(configResetStat)},
 				family.Help("5.0.0"),
 			}},
 		aclSpec(),
@@ -39,9 +39,9 @@ func serverSpecs() []family.Spec {
 		latencySpec(),
 		memorySpec(),
 		{Name: "module", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
-			Summary: "Subcommands about modules, of which there are none.", Subs: []family.Spec{
+			Summary: "Subcommands for modules. Atoll has no modules.", Subs: []family.Spec{
 				{Name: "list", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeTenant, Since: "4.0.0",
-					Summary: "Lists the modules: none.", Run: onSession(func(c *Ctx) { c.Out.Array(0) })},
+					Summary: "Returns an empty list, because Atoll has no modules.", Run: onSession(func(c *Ctx) { c.Out.Array(0) })},
 				family.Help("5.0.0"),
 			}},
 	}

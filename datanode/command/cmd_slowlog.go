@@ -203,9 +203,9 @@ func slowlogSpec() family.Spec {
 		return family.Spec{Name: name, Arity: arity, Flags: flags, Scope: family.ScopeTenant, Since: since, Summary: summary, Run: onSession(run)}
 	}
 	return family.Spec{Name: "slowlog", Arity: -2, Flags: family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "2.2.12",
-		Summary: "Subcommands about the commands that took long.", Subs: []family.Spec{
-			sub("get", -2, "2.2.12", "Lists the newest entries: 10, or as many as a count says, and all with -1.", slowlogGet),
-			sub("len", 2, "2.2.12", "Counts the entries.", slowlogLen),
+		Summary: "Subcommands for the slow log.", Subs: []family.Spec{
+			sub("get", -2, "2.2.12", "Lists the newest slow log entries: 10 by default, or the given count, or all for -1.", slowlogGet),
+			sub("len", 2, "2.2.12", "Counts the slow log entries.", slowlogLen),
 			{Name: "reset", Arity: 2, Flags: flags | family.FlagShared, Scope: family.ScopeTenant, Since: "2.2.12",
 				Summary: "Empties the slow log of the namespace.", Run: onSession(slowlogReset)},
 			family.Help("6.2.0"),

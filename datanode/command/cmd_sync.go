@@ -48,11 +48,11 @@ func exportSpecs() []family.Spec {
 	const streams = flags | family.FlagNoMulti | family.FlagNetwork | family.FlagStreams
 	return []family.Spec{
 		{Name: "sync", Arity: 1, Flags: streams, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
-			Summary: "Sends the namespace as an RDB file, and nothing after it.", Run: onSession(func(c *Ctx) { c.export(false) })},
+			Summary: "Sends the namespace as an RDB file, with no replication stream after it.", Run: onSession(func(c *Ctx) { c.export(false) })},
 		{Name: "psync", Arity: -3, Flags: streams, Scope: family.ScopeTenant, Group: "server", Since: "2.8.0",
-			Summary: "Sends the namespace as an RDB file, and nothing after it.", Run: onSession(func(c *Ctx) { c.export(true) })},
+			Summary: "Sends the namespace as an RDB file, with no replication stream after it.", Run: onSession(func(c *Ctx) { c.export(true) })},
 		{Name: "replconf", Arity: -1, Flags: flags | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeTenant, Group: "server", Since: "3.0.0",
-			Summary: "Says what the next SYNC is to send.", Run: onSession(replconf)},
+			Summary: "Sets options for the next SYNC.", Run: onSession(replconf)},
 	}
 }
 

@@ -17,7 +17,7 @@ const errTooFewInSync = Error("NOREPLICAS too few in-sync members answer, so rep
 func writableSpecs() []family.Spec {
 	return []family.Spec{
 		{Name: writableName, Arity: 1, Flags: family.FlagNoScript | family.FlagFast | family.FlagNetwork, Scope: family.ScopeTenant, Group: "server", Since: "none",
-			Summary: "Answers OK where a write would be taken now, or else its error. Writes nothing.", Run: onSession(writable)},
+			Summary: "Replies OK if a write would be accepted now, or else with the error that it would get. Writes nothing.", Run: onSession(writable)},
 	}
 }
 

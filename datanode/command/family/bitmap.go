@@ -12,7 +12,7 @@ func bitmapSpecs() []Spec {
 		{Name: "bitfield_ro", Arity: -2, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "6.0.0", Summary: "Reads integers of any width inside a string.", Run: onData(bitfieldCommand)},
 		{Name: "bitop", Arity: -4, Flags: flagsGrow, Keys: At("2 OW update; 3..-1 RO access"), Since: "2.6.0", Summary: "Combines strings bit by bit with AND, OR, XOR or NOT, and stores the result.", Run: onData(bitopCommand), Unsent: bitopUnsent},
 		{Name: "bitpos", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.7", Summary: "Finds the first 0 or 1 bit of a string.", Run: onData(bitposCommand)},
-		{Name: "getbit", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.2.0", Summary: "Returns the bit at an offset; beyond the end it is 0.", Run: onData(getbitCommand)},
+		{Name: "getbit", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.2.0", Summary: "Returns the bit at an offset, or 0 if the offset is past the end.", Run: onData(getbitCommand)},
 		{Name: "setbit", Arity: 4, Flags: flagsGrow, Keys: At("1 RW access update"), Since: "2.2.0", Summary: "Writes the bit at an offset and returns the old one.", Run: onData(setbitCommand), Unsent: setbitUnsent},
 	}
 }

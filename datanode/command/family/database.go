@@ -12,11 +12,11 @@ func databaseSpecs() []Spec {
 		// DBSIZE must be a batch of its own, because the counters don't include a batch's uncommitted writes.
 		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
 			Help("none"),
-			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. Kvrocks recounts its keys on it; DBSIZE is always exact here.", Run: func(c *Ctx) { c.Out.OK() }},
+			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. In Kvrocks it recounts the keys, but Atoll's DBSIZE is always exact.", Run: func(c *Ctx) { c.Out.OK() }},
 		}},
 		{Name: "flushall", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
 		{Name: "flushdb", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
-		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Brings back what FLUSHALL or FLUSHDB has deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
+		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Recovers the data that FLUSHALL or FLUSHDB deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
 		{Name: "swapdb", Arity: 3, Flags: FlagWrite | FlagFast | FlagExclusive, Since: "4.0.0", Summary: "Exchanges the contents of two databases, for all clients at once.", Run: onData(swapdbCommand)},
 	}
 }

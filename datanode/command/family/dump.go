@@ -7,8 +7,8 @@ import (
 
 func dumpSpecs() []Spec {
 	return []Spec{
-		{Name: "dump", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Packs a key's value into bytes that RESTORE takes, here and in Redis.", Run: onData(dumpCommand)},
-		{Name: "restore", Arity: -4, Flags: flagsGrow, Keys: At("1 OW update"), Since: "2.6.0", Summary: "Unpacks what DUMP has returned into a key.", Run: onData(restoreCommand), Unsent: restoreUnsent},
+		{Name: "dump", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Serializes a key's value in a format that RESTORE accepts, in Atoll and in Redis.", Run: onData(dumpCommand)},
+		{Name: "restore", Arity: -4, Flags: flagsGrow, Keys: At("1 OW update"), Since: "2.6.0", Summary: "Creates a key from a value that DUMP serialized.", Run: onData(restoreCommand), Unsent: restoreUnsent},
 	}
 }
 

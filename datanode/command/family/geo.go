@@ -9,7 +9,7 @@ import (
 
 func geoSpecs() []Spec {
 	return []Spec{
-		{Name: "geoadd", Arity: -5, Flags: flagsGrow, Keys: At("1 RW update"), Names: At("2..-1"), Since: "3.2.0", Summary: "Places members at longitudes and latitudes, new ones or old.", Run: onData(geoaddCommand)},
+		{Name: "geoadd", Arity: -5, Flags: flagsGrow, Keys: At("1 RW update"), Names: At("2..-1"), Since: "3.2.0", Summary: "Adds members at the given longitudes and latitudes, or moves existing members.", Run: onData(geoaddCommand)},
 		{Name: "geodist", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Measures how far two members are apart.", Run: onData(geodistCommand)},
 		{Name: "geohash", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Encodes members' positions as geohash strings.", Run: onData(geohashCommand)},
 		{Name: "geopos", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "3.2.0", Summary: "Returns members' longitudes and latitudes.", Run: onData(geoposCommand)},

@@ -12,7 +12,7 @@ func hashExSpecs() []Spec {
 	return []Spec{
 		{Name: "hgetdel", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Members: At("4..-1"), Since: "8.0.0", Summary: "Reads fields and deletes them.", Run: onData(hgetdelCommand)},
 		{Name: "hgetex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "8.0.0", Summary: "Reads fields and changes when they expire.", Run: onData(hgetexCommand), Grows: hgetexGrows},
-		{Name: "hsetex", Arity: -6, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("FIELDS>2%2#"), Since: "8.0.0", Summary: "Writes fields; options make them expire, or write only on a condition.", Run: onData(hsetexCommand)},
+		{Name: "hsetex", Arity: -6, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("FIELDS>2%2#"), Since: "8.0.0", Summary: "Writes fields, optionally with an expiry or a condition.", Run: onData(hsetexCommand)},
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 
 func hllSpecs() []Spec {
 	return []Spec{
-		{Name: "pfadd", Arity: -2, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.8.9", Summary: "Notes elements in a HyperLogLog, and says whether they changed it.", Run: onData(pfaddCommand), Unsent: pfaddUnsent},
-		{Name: "pfcount", Arity: -2, Flags: flagsRead | FlagNotes, Keys: At("1..-1 RW access"), Since: "2.8.9", Summary: "Estimates how many different elements HyperLogLogs have seen together.", Run: onData(pfcountCommand)},
-		{Name: "pfdebug", Arity: 3, Flags: flagsGrow | FlagAdmin, Keys: At("2 RW access"), Since: "2.8.9", Summary: "Shows how a HyperLogLog is kept, for tests.", Run: onData(pfdebugCommand), Unsent: pfdebugUnsent},
-		{Name: "pfmerge", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access insert; 2..-1 RO access"), Since: "2.8.9", Summary: "Joins HyperLogLogs into one.", Run: onData(pfmergeCommand), Unsent: pfmergeUnsent, CountsKeys: true},
+		{Name: "pfadd", Arity: -2, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.8.9", Summary: "Adds elements to a HyperLogLog, and reports whether it changed.", Run: onData(pfaddCommand), Unsent: pfaddUnsent},
+		{Name: "pfcount", Arity: -2, Flags: flagsRead | FlagNotes, Keys: At("1..-1 RW access"), Since: "2.8.9", Summary: "Estimates the number of distinct elements across one or more HyperLogLogs.", Run: onData(pfcountCommand)},
+		{Name: "pfdebug", Arity: 3, Flags: flagsGrow | FlagAdmin, Keys: At("2 RW access"), Since: "2.8.9", Summary: "Shows the internal representation of a HyperLogLog, for tests.", Run: onData(pfdebugCommand), Unsent: pfdebugUnsent},
+		{Name: "pfmerge", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access insert; 2..-1 RO access"), Since: "2.8.9", Summary: "Merges HyperLogLogs into one.", Run: onData(pfmergeCommand), Unsent: pfmergeUnsent, CountsKeys: true},
 		{Name: "pfselftest", Arity: 1, Flags: FlagAdmin, Since: "2.8.9", Summary: "Tests the arithmetic of HyperLogLogs on this node.", Run: pfselftestCommand},
 	}
 }

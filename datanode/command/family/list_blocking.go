@@ -7,10 +7,10 @@ import "github.com/atolldb/atoll/datanode/store"
 func listBlockSpecs() []Spec {
 	const pops = FlagWrite | FlagBlocking
 	return []Spec{
-		{Name: "blmove", Arity: 6, Flags: pops | FlagDenyOOM, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "LMOVE that waits while the source is empty.", Run: onData(blmoveCommand)},
-		{Name: "blmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "LMPOP that waits while all lists are empty.", Run: onData(blmpopCommand)},
-		{Name: "blpop", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "2.0.0", Summary: "Takes the head of the first list that has one, or waits for it.", Run: onData(blpopCommand)},
-		{Name: "brpop", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "2.0.0", Summary: "Takes the tail of the first list that has one, or waits for it.", Run: onData(brpopCommand)},
+		{Name: "blmove", Arity: 6, Flags: pops | FlagDenyOOM, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "Like LMOVE, but blocks while the source is empty.", Run: onData(blmoveCommand)},
+		{Name: "blmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "Like LMPOP, but blocks while all lists are empty.", Run: onData(blmpopCommand)},
+		{Name: "blpop", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "2.0.0", Summary: "Pops the head of the first non-empty list, blocking while all are empty.", Run: onData(blpopCommand)},
+		{Name: "brpop", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "2.0.0", Summary: "Pops the tail of the first non-empty list, blocking while all are empty.", Run: onData(brpopCommand)},
 		{Name: "brpoplpush", Arity: 4, Flags: pops | FlagDenyOOM, Keys: At("1 RW access delete; 2 RW insert"), Since: "2.2.0", Summary: "Old form of BLMOVE, from tail to head.", Run: onData(brpoplpushCommand)},
 	}
 }

@@ -4,11 +4,11 @@ import "github.com/atolldb/atoll/datanode/datatype"
 
 func objectSpecs() []Spec {
 	return []Spec{
-		{Name: "encoding", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Names the encoding that Redis would use for the value.", Run: onDataWithoutEvents(objectEncodingCommand)},
-		{Name: "freq", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "4.0.0", Summary: "Fails on a key, as in a Redis that doesn't count accesses.", Run: onDataWithoutEvents(objectFreqCommand)},
+		{Name: "encoding", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Returns the encoding that Redis would use for the value.", Run: onDataWithoutEvents(objectEncodingCommand)},
+		{Name: "freq", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "4.0.0", Summary: "Fails for an existing key, as Redis does when it doesn't track access frequency.", Run: onDataWithoutEvents(objectFreqCommand)},
 		Help("6.2.0"),
-		{Name: "idletime", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Answers 0 for a key: times of reads aren't kept.", Run: onDataWithoutEvents(objectIdletimeCommand)},
-		{Name: "refcount", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Answers 1 for a key: no value is shared.", Run: onDataWithoutEvents(objectRefcountCommand)},
+		{Name: "idletime", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Returns 0 for an existing key, because access times aren't tracked.", Run: onDataWithoutEvents(objectIdletimeCommand)},
+		{Name: "refcount", Arity: 3, Flags: flagsRead, Keys: At("2 RO"), Since: "2.2.3", Summary: "Returns 1 for an existing key, because values are never shared.", Run: onDataWithoutEvents(objectRefcountCommand)},
 	}
 }
 

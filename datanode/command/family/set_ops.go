@@ -7,10 +7,10 @@ import (
 
 func setOperationSpecs() []Spec {
 	return []Spec{
-		{Name: "sdiff", Arity: -2, Flags: flagsRead, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Lists the members of the first set that no other has.", Run: onData(sdiffCommand)},
+		{Name: "sdiff", Arity: -2, Flags: flagsRead, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Lists the members of the first set that are in none of the others.", Run: onData(sdiffCommand)},
 		{Name: "sdiffstore", Arity: -3, Flags: flagsGrow, Keys: At("1 OW update; 2..-1 RO access"), Since: "1.0.0", Summary: "Stores what SDIFF would return.", Run: onData(sdiffstoreCommand), Unsent: storeFirst, CountsKeys: true},
 		{Name: "sinter", Arity: -2, Flags: flagsRead, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Lists the members that all sets have.", Run: onData(sinterCommand)},
-		{Name: "sintercard", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "7.0.0", Summary: "Counts the members that all sets have, on request up to a limit.", Run: onData(sintercardCommand)},
+		{Name: "sintercard", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "7.0.0", Summary: "Counts the members that all sets have, optionally up to a limit.", Run: onData(sintercardCommand)},
 		{Name: "sinterstore", Arity: -3, Flags: flagsGrow, Keys: At("1 RW update; 2..-1 RO access"), Since: "1.0.0", Summary: "Stores what SINTER would return.", Run: onData(sinterstoreCommand), Unsent: storeSmallest, CountsKeys: true},
 		{Name: "sunion", Arity: -2, Flags: flagsRead, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Lists the members that any of the sets has.", Run: onData(sunionCommand)},
 		{Name: "sunionstore", Arity: -3, Flags: flagsGrow, Keys: At("1 OW update; 2..-1 RO access"), Since: "1.0.0", Summary: "Stores what SUNION would return.", Run: onData(sunionstoreCommand), Unsent: storeAll, CountsKeys: true},

@@ -11,8 +11,8 @@ import (
 
 func sortSpecs() []Spec {
 	return []Spec{
-		{Name: "sort", Arity: -2, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").FoundBy(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set, by itself or by other keys; can store the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true},
-		{Name: "sort_ro", Arity: -2, Flags: flagsRead, Keys: At("1 RO access; ? RO access").FoundBy(sortKeys), Since: "7.0.0", Summary: "SORT that can't store.", Run: onData(sortCommand), More: sortFlags},
+		{Name: "sort", Arity: -2, Flags: flagsGrow, Keys: At("1 RO access; ? RO access; ? OW update").FoundBy(sortKeys), Since: "1.0.0", Summary: "Sorts a list, set or sorted set by its elements or by other keys, and optionally stores the result.", Run: onData(sortCommand), More: sortFlags, Unsent: sortUnsent, CountsKeys: true},
+		{Name: "sort_ro", Arity: -2, Flags: flagsRead, Keys: At("1 RO access; ? RO access").FoundBy(sortKeys), Since: "7.0.0", Summary: "Like SORT, but without the STORE option.", Run: onData(sortCommand), More: sortFlags},
 	}
 }
 

@@ -7,19 +7,19 @@ import (
 
 func streamGroupSpecs() []Spec {
 	return []Spec{
-		{Name: "xack", Arity: -4, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Strikes entries off a group's pending ones, since they are done.", Run: onData(xackCommand)},
-		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteMany, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Hands a consumer what others have left pending for too long.", Run: onData(xautoclaimCommand)},
-		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Hands a consumer pending entries by id.", Run: onData(xclaimCommand)},
+		{Name: "xack", Arity: -4, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Acknowledges entries, which removes them from a group's pending list.", Run: onData(xackCommand)},
+		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteMany, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Transfers entries that have been pending for too long to a consumer.", Run: onData(xautoclaimCommand)},
+		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Transfers pending entries to a consumer, by id.", Run: onData(xclaimCommand)},
 		{Name: "xgroup", Arity: -2, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
-			{Name: "create", Arity: -5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3"), Since: "5.0.0", Summary: "Adds a consumer group to a stream, which it can make too.", Run: onData(xgroupCreateCommand)},
+			{Name: "create", Arity: -5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3"), Since: "5.0.0", Summary: "Adds a consumer group to a stream, and optionally creates the stream.", Run: onData(xgroupCreateCommand)},
 			{Name: "createconsumer", Arity: 5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3..4"), Since: "6.2.0", Summary: "Adds a consumer to a group.", Run: onData(xgroupCreateconsumerCommand), Unsent: createconsumerUnsent},
-			{Name: "delconsumer", Arity: 5, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a consumer, and forgets what is pending for it.", Run: onData(xgroupDelconsumerCommand)},
+			{Name: "delconsumer", Arity: 5, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a consumer and discards its pending entries.", Run: onData(xgroupDelconsumerCommand)},
 			{Name: "destroy", Arity: 4, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a group with its consumers.", Run: onData(xgroupDestroyCommand)},
 			Help("5.0.0"),
-			{Name: "setid", Arity: -5, Flags: flagsWrite, Keys: At("2 RW update"), Since: "5.0.0", Summary: "Sets the id behind which a group reads on.", Run: onData(xgroupSetidCommand)},
+			{Name: "setid", Arity: -5, Flags: flagsWrite, Keys: At("2 RW update"), Since: "5.0.0", Summary: "Sets the id after which a group continues to read.", Run: onData(xgroupSetidCommand)},
 		}},
-		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Tells which entries a group has read and not acknowledged.", Run: onData(xpendingCommand)},
-		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").FoundBy(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads for a consumer what its group has not read yet, or what is pending; can wait.", Run: onData(xreadgroupCommand), Waits: streamsWait},
+		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
+		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").FoundBy(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
 	}
 }
 

@@ -7,7 +7,7 @@ func xinfoSpecs() []Spec {
 		{Name: "consumers", Arity: 4, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes each consumer of a group.", Run: onData(xinfoConsumersCommand)},
 		{Name: "groups", Arity: 3, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes each consumer group of a stream.", Run: onData(xinfoGroupsCommand)},
 		Help("5.0.0"),
-		{Name: "stream", Arity: -3, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes a stream, on request with all its entries and groups.", Run: onData(xinfoStreamCommand)},
+		{Name: "stream", Arity: -3, Flags: flagsRead, Keys: At("2 RO access"), Since: "5.0.0", Summary: "Describes a stream, optionally with all its entries and groups.", Run: onData(xinfoStreamCommand)},
 	}
 }
 

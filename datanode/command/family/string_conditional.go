@@ -4,10 +4,10 @@ package family
 // locks without scripts.
 func conditionSpecs() []Spec {
 	return []Spec{
-		{Name: "cad", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Kvrocks' form of DELIFEQ, which answers -1 for a missing key.", Run: onData(cadCommand)},
-		{Name: "cas", Arity: -4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "none", Summary: "Kvrocks' form of SET with IFEQ, which answers with a number.", Run: onData(casCommand)},
-		{Name: "delex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RM delete variable_flags"), Since: "8.4.0", Summary: "Deletes a key, on request only if its string has a value, or has another one.", Run: onData(delexCommand), UsesOf: delexUses},
-		{Name: "delifeq", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Deletes a key if its string has a value, as who gives back a lock does.", Run: onData(delifeqCommand)},
+		{Name: "cad", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Kvrocks' form of DELIFEQ, which returns -1 for a missing key.", Run: onData(cadCommand)},
+		{Name: "cas", Arity: -4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "none", Summary: "Kvrocks' form of SET with IFEQ, which returns an integer.", Run: onData(casCommand)},
+		{Name: "delex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RM delete variable_flags"), Since: "8.4.0", Summary: "Deletes a key, optionally only if its string equals, or differs from, a given value.", Run: onData(delexCommand), UsesOf: delexUses},
+		{Name: "delifeq", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Deletes a key if its string equals a given value, for example to release a lock.", Run: onData(delifeqCommand)},
 	}
 }
 

@@ -9,19 +9,19 @@ import (
 
 func zsetSpecs() []Spec {
 	return []Spec{
-		{Name: "zadd", Arity: -4, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("2..-1"), Members: At("3..-1%2"), Since: "1.2.0", Summary: "Adds members with scores, or changes the scores of old ones.", Run: onData(zaddCommand)},
+		{Name: "zadd", Arity: -4, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("2..-1"), Members: At("3..-1%2"), Since: "1.2.0", Summary: "Adds members with scores, or updates the scores of existing members.", Run: onData(zaddCommand)},
 		{Name: "zcard", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "1.2.0", Summary: "Counts the members of a sorted set.", Run: onData(zcardCommand)},
 		{Name: "zcount", Arity: 4, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Counts the members between two scores.", Run: onData(zcountCommand)},
-		{Name: "zincrby", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("3"), Members: At("3"), Since: "1.2.0", Summary: "Adds to a member's score, which begins at 0.", Run: onData(zincrbyCommand)},
-		{Name: "zlexcount", Arity: 4, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.8.9", Summary: "Counts the members between two names.", Run: onData(zlexcountCommand)},
-		{Name: "zmscore", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Returns several members' scores; nil stands for a missing one.", Run: onData(zmscoreCommand)},
-		{Name: "zpopmax", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Takes out the members with the highest scores.", Run: onData(zpopmaxCommand)},
-		{Name: "zpopmin", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Takes out the members with the lowest scores.", Run: onData(zpopminCommand)},
-		{Name: "zrandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortWithoutCount, Since: "6.2.0", Summary: "Picks members at random, on request with their scores.", Run: onData(zrandmemberCommand)},
-		{Name: "zrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Tells how many members come before one.", Run: onData(zrankCommand)},
-		{Name: "zrem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.2.0", Summary: "Removes members of a sorted set; its key goes with the last one.", Run: onData(zremCommand)},
-		{Name: "zrevrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Tells how many members come after one.", Run: onData(zrevrankCommand)},
-		{Name: "zscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists members and scores of a sorted set part by part, with a cursor.", Run: onData(zscanCommand)},
+		{Name: "zincrby", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("3"), Members: At("3"), Since: "1.2.0", Summary: "Adds to a member's score. A missing member starts at 0.", Run: onData(zincrbyCommand)},
+		{Name: "zlexcount", Arity: 4, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.8.9", Summary: "Counts the members in a lexicographic range.", Run: onData(zlexcountCommand)},
+		{Name: "zmscore", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Returns several members' scores, with nil for each missing member.", Run: onData(zmscoreCommand)},
+		{Name: "zpopmax", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Pops the members with the highest scores.", Run: onData(zpopmaxCommand)},
+		{Name: "zpopmin", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Pops the members with the lowest scores.", Run: onData(zpopminCommand)},
+		{Name: "zrandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortWithoutCount, Since: "6.2.0", Summary: "Picks members at random, optionally with their scores.", Run: onData(zrandmemberCommand)},
+		{Name: "zrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Returns a member's rank, counted from the lowest score.", Run: onData(zrankCommand)},
+		{Name: "zrem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.2.0", Summary: "Removes members from a sorted set, and deletes the key if none remain.", Run: onData(zremCommand)},
+		{Name: "zrevrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Returns a member's rank, counted from the highest score.", Run: onData(zrevrankCommand)},
+		{Name: "zscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a sorted set's members and scores incrementally, with a cursor.", Run: onData(zscanCommand)},
 		{Name: "zscore", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2"), Since: "1.2.0", Summary: "Returns a member's score.", Run: onData(zscoreCommand)},
 	}
 }

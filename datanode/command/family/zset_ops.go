@@ -11,12 +11,12 @@ import (
 
 func zsetOperationSpecs() []Spec {
 	return []Spec{
-		{Name: "zdiff", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "6.2.0", Summary: "Lists the members of the first sorted set that no other has.", Run: onData(zdiffCommand)},
+		{Name: "zdiff", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "6.2.0", Summary: "Lists the members of the first sorted set that are in none of the others.", Run: onData(zdiffCommand)},
 		{Name: "zdiffstore", Arity: -4, Flags: flagsGrow, Keys: At("1 OW update; 2# RO access"), Since: "6.2.0", Summary: "Stores what ZDIFF would return.", Run: onData(zdiffstoreCommand), Unsent: numberedUnsent, CountsKeys: true},
 		{Name: "zinter", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "6.2.0", Summary: "Lists the members that all sorted sets have, and combines their scores.", Run: onData(zinterCommand)},
-		{Name: "zintercard", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "7.0.0", Summary: "Counts the members that all sorted sets have, on request up to a limit.", Run: onData(zintercardCommand)},
+		{Name: "zintercard", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "7.0.0", Summary: "Counts the members that all sorted sets have, optionally up to a limit.", Run: onData(zintercardCommand)},
 		{Name: "zinterstore", Arity: -4, Flags: flagsGrow, Keys: At("1 OW update; 2# RO access"), Since: "2.0.0", Summary: "Stores what ZINTER would return.", Run: onData(zinterstoreCommand), Unsent: numberedUnsent, CountsKeys: true},
-		{Name: "zmpop", Arity: -4, Flags: flagsWrite, Keys: At("1# RW access delete"), Since: "7.0.0", Summary: "Takes the lowest or highest members out of the first sorted set that has any.", Run: onData(zmpopCommand)},
+		{Name: "zmpop", Arity: -4, Flags: flagsWrite, Keys: At("1# RW access delete"), Since: "7.0.0", Summary: "Pops the lowest- or highest-scoring members of the first non-empty sorted set.", Run: onData(zmpopCommand)},
 		{Name: "zrangestore", Arity: -5, Flags: flagsGrow, Keys: At("1 OW update; 2 RO access"), Since: "6.2.0", Summary: "Stores what ZRANGE would return.", Run: onData(zrangestoreCommand), Unsent: storeFirst, CountsKeys: true},
 		{Name: "zunion", Arity: -3, Flags: flagsRead, Keys: At("1# RO access"), Since: "6.2.0", Summary: "Lists the members that any of the sorted sets has, and combines their scores.", Run: onData(zunionCommand)},
 		{Name: "zunionstore", Arity: -4, Flags: flagsGrow, Keys: At("1 OW update; 2# RO access"), Since: "2.0.0", Summary: "Stores what ZUNION would return.", Run: onData(zunionstoreCommand), Unsent: numberedUnsent, CountsKeys: true},

@@ -4,10 +4,10 @@ import "github.com/atolldb/atoll/datanode/datatype"
 
 func zrangeSpecs() []Spec {
 	return []Spec{
-		{Name: "zrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.2.0", Summary: "Lists members by rank, score or name, in either direction.", Run: onData(zrangeCommand)},
+		{Name: "zrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.2.0", Summary: "Lists members by rank, score or lexicographic range, in either direction.", Run: onData(zrangeCommand)},
 		{Name: "zrangebylex", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.9", Summary: "Old form of ZRANGE with BYLEX.", Run: onData(zrangebylexCommand)},
 		{Name: "zrangebyscore", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.5", Summary: "Old form of ZRANGE with BYSCORE.", Run: onData(zrangebyscoreCommand)},
-		{Name: "zremrangebylex", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "2.8.9", Summary: "Removes the members between two names.", Run: onData(zremrangebylexCommand)},
+		{Name: "zremrangebylex", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "2.8.9", Summary: "Removes the members in a lexicographic range.", Run: onData(zremrangebylexCommand)},
 		{Name: "zremrangebyrank", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "2.0.0", Summary: "Removes the members between two ranks.", Run: onData(zremrangebyrankCommand)},
 		{Name: "zremrangebyscore", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "1.2.0", Summary: "Removes the members between two scores.", Run: onData(zremrangebyscoreCommand)},
 		{Name: "zrevrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.2.0", Summary: "Old form of ZRANGE with REV.", Run: onData(zrevrangeCommand)},
