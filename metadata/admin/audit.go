@@ -20,11 +20,11 @@ func (a *api) registerAudit(h huma.API) {
 }
 
 type listAuditInput struct {
-	After     uint64 `query:"after" doc:"revision after which the page begins"`
-	Limit     int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"records in a page"`
-	Last      int    `query:"last" minimum:"1" maximum:"10000" doc:"only so many, the newest of those that the other parameters let through"`
-	Namespace string `query:"namespace" doc:"only changes of this namespace and its tokens: a name, or an id, also of a deleted one"`
-	Actor     string `query:"actor" doc:"only changes by this token or node: an id, or a token's label"`
+	After     uint64 `query:"after" doc:"return records after this revision"`
+	Limit     int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
+	Last      int    `query:"last" minimum:"1" maximum:"10000" doc:"return only this many records: the newest that match the other parameters"`
+	Namespace string `query:"namespace" doc:"return only changes to this namespace and its tokens; a name or an id, which may be that of a deleted namespace"`
+	Actor     string `query:"actor" doc:"return only changes made by this token or node; an id or a token's label"`
 }
 
 func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminapi.AuditList], error) {

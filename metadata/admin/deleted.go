@@ -25,7 +25,7 @@ type deleteNamespaceInput struct {
 	ChangeParams
 	TrialParams
 	MatchParams
-	Now bool `query:"now" doc:"no grace: its data is deleted at once, and nothing brings it back"`
+	Now bool `query:"now" doc:"skip the grace period: the data is deleted immediately and can't be recovered"`
 }
 
 func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*reply[adminapi.DeletedNamespaceReply], error) {

@@ -29,8 +29,8 @@ func (a *api) registerLost(h huma.API) {
 type listLostInput struct {
 	NodeInput
 	PageParams
-	Namespace string `query:"namespace" doc:"only keys of this one"`
-	Values    bool   `query:"values" doc:"with the beginning of each value; needs format version 3"`
+	Namespace string `query:"namespace" doc:"return only keys of this namespace"`
+	Values    bool   `query:"values" doc:"include the beginning of each value; requires format version 3"`
 }
 
 func (a *api) listLost(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {

@@ -97,9 +97,9 @@ func etagOf(ctx context.Context, n *adminapi.Namespace) string {
 
 type listNamespacesInput struct {
 	PageParams
-	Label []string `query:"label,explode" maxItems:"64" doc:"key=value: only namespaces with that label; several: with each of them" example:"[\"env=prod\"]"`
-	State string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"only namespaces in that state, or those that an import holds; absent: those that are not deleted"`
-	Usage bool     `query:"usage" doc:"true: with what the live nodes told of each"`
+	Label []string `query:"label,explode" maxItems:"64" doc:"return only namespaces with this key=value label; if repeated, all labels must match" example:"[\"env=prod\"]"`
+	State string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"return only namespaces in this state, or those locked by an import; by default, all that are not deleted"`
+	Usage bool     `query:"usage" doc:"if true, include each namespace's usage as reported by the live nodes"`
 }
 
 func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*reply[adminapi.NamespaceList], error) {

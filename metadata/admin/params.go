@@ -26,8 +26,8 @@ type tagged[T any] struct {
 
 // PageParams are the parameters of every list.
 type PageParams struct {
-	After string `query:"after" doc:"next of the page before; absent: from the beginning"`
-	Limit int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"records in a page"`
+	After string `query:"after" doc:"the next value of the previous page; omit it to start from the beginning"`
+	Limit int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
 }
 
 // fill builds a page of at most limit records, skipping the rows for which describe returns false. If more records
@@ -62,19 +62,19 @@ func (p PageParams) number() (uint64, error) {
 // ChangeParams are the parameters of every request that changes something. Like the other structs that inputs embed, it
 // is exported because Huma ignores unexported embedded structs.
 type ChangeParams struct {
-	Wait           string `query:"wait" enum:"applied" doc:"applied: answer when every live data node has applied the change"`
-	WaitMs         int    `query:"wait_ms" minimum:"1" maximum:"60000" default:"5000" doc:"milliseconds that wait lasts at most"`
-	IdempotencyKey string `header:"Idempotency-Key" minLength:"16" maxLength:"128" doc:"a retry of the same request with the same key has one effect, and shows the same made secret; another request with it is refused. Whoever has the caller's token and the key can have the secret again: keep the key as secret as the token" example:"4b1f0a52-6d0e-4f4e-9d0e-6a8f6b1f0a52"`
+	Wait           string `query:"wait" enum:"applied" doc:"if applied, respond only after every live data node has applied the change"`
+	WaitMs         int    `query:"wait_ms" minimum:"1" maximum:"60000" default:"5000" doc:"maximum duration of the wait, in milliseconds"`
+	IdempotencyKey string `header:"Idempotency-Key" minLength:"16" maxLength:"128" doc:"retries of the same request with the same key take effect once and return the same generated secret; a different request with that key is refused. Anyone with the caller's token and this key can retrieve the secret again, so keep the key as secret as the token" example:"4b1f0a52-6d0e-4f4e-9d0e-6a8f6b1f0a52"`
 }
 
 // TrialParams are the parameters of a change that supports dry runs.
 type TrialParams struct {
-	DryRun bool `query:"dry_run" doc:"true: the change is checked, and answered as if it had been made, but not made; a new token is left out"`
+	DryRun bool `query:"dry_run" doc:"if true, validate the change and respond as if it had been made, without making it; the response omits any new token"`
 }
 
 // MatchParams make a change conditional on the ETag that the caller last saw.
 type MatchParams struct {
-	IfMatch string `header:"If-Match" doc:"the ETag of an earlier answer: the change is refused with 412 when its subject has changed since; *: any" example:"\"42\""`
+	IfMatch string `header:"If-Match" doc:"the ETag of an earlier response; the change is refused with 412 if the resource has changed since; * matches any version" example:"\"42\""`
 }
 
 // refuseUnread rejects input that the operation would ignore or misread: an unexpected body or If-Match header, a

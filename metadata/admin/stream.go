@@ -34,8 +34,8 @@ func (a *api) registerStreams(h huma.API) {
 }
 
 type streamInput struct {
-	After       uint64 `query:"after" doc:"revision after which the stream begins; absent or 0: with what is to come"`
-	LastEventID string `header:"Last-Event-ID" doc:"the id of the last event that was read: wins over after"`
+	After       uint64 `query:"after" doc:"start the stream after this revision; if absent or 0, stream only future changes"`
+	LastEventID string `header:"Last-Event-ID" doc:"id of the last event received; takes precedence over the after parameter"`
 }
 
 // event is one server-sent event.

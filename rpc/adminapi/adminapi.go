@@ -32,11 +32,11 @@ const (
 
 // Change holds the response fields that are common to all requests that modify the metadata.
 type Change struct {
-	Revision         uint64   `json:"revision" doc:"of the metadata state that contains the effect"`
-	Repeated         bool     `json:"repeated,omitempty" doc:"an earlier request with the same Idempotency-Key had the effect"`
-	DryRun           bool     `json:"dry_run,omitempty" doc:"nothing was changed: it was only asked what would be"`
-	LaggingNodes     []string `json:"lagging_nodes,omitempty" doc:"with wait=applied: every registered node that has not applied the revision in time"`
-	UnreachableNodes []string `json:"unreachable_nodes,omitempty" doc:"those of lagging_nodes that have not reported recently: nothing waited for them"`
+	Revision         uint64   `json:"revision" doc:"revision of the metadata state that contains the change"`
+	Repeated         bool     `json:"repeated,omitempty" doc:"the change was already made by an earlier request with the same Idempotency-Key"`
+	DryRun           bool     `json:"dry_run,omitempty" doc:"the request was a dry run, so nothing was changed"`
+	LaggingNodes     []string `json:"lagging_nodes,omitempty" doc:"with wait=applied, the registered nodes that did not apply the revision in time"`
+	UnreachableNodes []string `json:"unreachable_nodes,omitempty" doc:"the nodes in lagging_nodes that have not reported recently; the request did not wait for them"`
 }
 
 // Position is a place in a group's log.
@@ -49,54 +49,54 @@ type Position struct {
 // Node is one data node: its registration, and what it last reported to the leader.
 type Node struct {
 	ID           string      `json:"id"`
-	Incarnation  string      `json:"incarnation" doc:"new for each wiped or first-started disk"`
+	Incarnation  string      `json:"incarnation" doc:"identifies the node's data directory; a new or wiped directory gets a new incarnation"`
 	RESPAddr     string      `json:"resp_addr"`
 	ClusterAddr  string      `json:"cluster_addr"`
 	Version      string      `json:"version"`
 	RegisteredAt time.Time   `json:"registered_at"`
 	Group        uint32      `json:"group,omitempty"`
 	Role         string      `json:"role,omitempty" doc:"primary or replica"`
-	NeverLeads   bool        `json:"never_leads,omitempty" doc:"it becomes the primary only where an operator names it"`
-	Draining     bool        `json:"draining,omitempty" doc:"it is about to be stopped, and doesn't come into the in-sync set before its next start"`
-	Live         bool        `json:"live" doc:"it has reported recently"`
-	Report       *NodeReport `json:"report,omitempty" doc:"absent until the present leader has heard of the node"`
+	NeverLeads   bool        `json:"never_leads,omitempty" doc:"the node becomes the primary only if an operator names it"`
+	Draining     bool        `json:"draining,omitempty" doc:"the node is about to be stopped, and doesn't join the in-sync set until its next start"`
+	Live         bool        `json:"live" doc:"the node has reported recently"`
+	Report       *NodeReport `json:"report,omitempty" doc:"the node's latest report; absent until the current metadata leader has heard from the node"`
 }
 
 // NodeReport is the status that a data node last reported about itself.
 type NodeReport struct {
-	AgeMs        int64    `json:"age_ms" doc:"since the leader received it"`
+	AgeMs        int64    `json:"age_ms" doc:"milliseconds since the metadata leader received the report"`
 	State        string   `json:"state" enum:"unknown,loading,syncing,serving,read-only"`
 	Note         string   `json:"note,omitempty"`
 	ViewRevision uint64   `json:"view_revision"`
-	Written      Position `json:"written" doc:"end of its log"`
+	Written      Position `json:"written" doc:"position of the end of the node's log"`
 	SyncedIndex  uint64   `json:"synced_index"`
 	CommitIndex  uint64   `json:"commit_index"`
 	AppliedIndex uint64   `json:"applied_index"`
 	Keys         uint64   `json:"keys"`
 	Bytes        uint64   `json:"bytes"`
-	LostKeys     uint64   `json:"lost_keys,omitempty" doc:"keys of writes that a failover has lost, which the node keeps"`
+	LostKeys     uint64   `json:"lost_keys,omitempty" doc:"number of keys whose writes were lost in a failover and are preserved on the node"`
 
-	RestoreWindowStart  *time.Time `json:"restore_window_start,omitempty" doc:"the earliest moment that its automatic saves can restore; absent: there is none"`
-	ImportingNamespaces int        `json:"importing_namespaces,omitempty" doc:"how many namespaces an import holds"`
-	Disk                *DiskUse   `json:"disk,omitempty" doc:"absent: not measured yet, or the node runs an earlier release"`
+	RestoreWindowStart  *time.Time `json:"restore_window_start,omitempty" doc:"the earliest point in time that the node's scheduled saves can restore; absent if there is none"`
+	ImportingNamespaces int        `json:"importing_namespaces,omitempty" doc:"number of namespaces locked by an import"`
+	Disk                *DiskUse   `json:"disk,omitempty" doc:"disk usage; absent if it has not been measured yet, or the node runs an earlier release"`
 }
 
 // DiskUse is the disk space that a data node's directory takes, by part. A file that several parts share counts once, in the first of them.
 type DiskUse struct {
-	DataBytes       uint64 `json:"data_bytes" doc:"the storage engine's files"`
-	LogBytes        uint64 `json:"log_bytes" doc:"the replication log"`
-	LostWritesBytes uint64 `json:"lost_writes_bytes" doc:"what was set aside when the primary's data replaced the node's"`
-	SavesBytes      uint64 `json:"saves_bytes" doc:"manual and automatic saves, with the older log that only they need"`
-	OtherBytes      uint64 `json:"other_bytes" doc:"the view, and temporary files of full syncs and restores"`
-	FreeBytes       uint64 `json:"free_bytes" doc:"of the filesystem"`
-	CapacityBytes   uint64 `json:"capacity_bytes" doc:"of the filesystem"`
+	DataBytes       uint64 `json:"data_bytes" doc:"size of the storage engine's files"`
+	LogBytes        uint64 `json:"log_bytes" doc:"size of the replication log"`
+	LostWritesBytes uint64 `json:"lost_writes_bytes" doc:"size of the data preserved when the primary's data replaced the node's"`
+	SavesBytes      uint64 `json:"saves_bytes" doc:"size of manual and scheduled saves, including the older log entries that only they need"`
+	OtherBytes      uint64 `json:"other_bytes" doc:"size of the node's view of the metadata, and of temporary files of full syncs and restores"`
+	FreeBytes       uint64 `json:"free_bytes" doc:"free space on the filesystem"`
+	CapacityBytes   uint64 `json:"capacity_bytes" doc:"size of the filesystem"`
 }
 
 // NodeList is one page of the registered data nodes by id.
 type NodeList struct {
 	Revision uint64 `json:"revision"`
 	Nodes    []Node `json:"nodes"`
-	Next     string `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
+	Next     string `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
 // Cluster is the state of the metadata service, as seen by the node that answers the request.
@@ -104,27 +104,27 @@ type Cluster struct {
 	ClusterID          string  `json:"cluster_id"`
 	DefaultNamespaceID uint64  `json:"default_namespace_id"`
 	Revision           uint64  `json:"revision"`
-	NodeID             string  `json:"node_id" doc:"of the metadata node that answers"`
-	Role               string  `json:"role" doc:"of the metadata node that answers"`
+	NodeID             string  `json:"node_id" doc:"id of the metadata node that responded"`
+	Role               string  `json:"role" doc:"role of the metadata node that responded"`
 	Term               uint64  `json:"term"`
 	LeaderID           string  `json:"leader_id"`
 	LeaderAddr         string  `json:"leader_addr"`
 	CommitIndex        uint64  `json:"commit_index"`
 	Voters             []Voter `json:"voters"`
-	FormatVersion      uint64  `json:"format_version" doc:"what the cluster's nodes may write for each other; it grows once all of them run a program that reads more"`
-	DefaultDurability  string  `json:"default_durability" enum:"async,local,replicated,durable" doc:"of namespaces that are made without one"`
-	RequireToken       bool    `json:"require_token" doc:"no client gets into the default namespace without a token; else those on a node's own machine do"`
-	TokenKey           string  `json:"token_key" doc:"names the key of tokens' hashes: a cluster that was restored from this one's metadata has the same"`
-	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"there is a backup schedule; absent: the metadata node is of an earlier release"`
+	FormatVersion      uint64  `json:"format_version" doc:"version of the data formats that the nodes may exchange; it increases once all nodes run a release that supports a newer one"`
+	DefaultDurability  string  `json:"default_durability" enum:"async,local,replicated,durable" doc:"durability of namespaces that are created without one"`
+	RequireToken       bool    `json:"require_token" doc:"if true, every client needs a token for the default namespace; otherwise clients on a node's own machine don't"`
+	TokenKey           string  `json:"token_key" doc:"identifies the key used to hash tokens; a cluster restored from this cluster's metadata has the same key"`
+	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"whether a backup schedule exists; absent if the metadata node runs an earlier release"`
 	// WaitsFor is absent if no node is behind, or if the leader can't be reached.
-	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes without which the format version can't grow: what needs a later one is refused with upgrade_pending until they are upgraded, started or removed"`
+	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes that block an increase of the format version; requests that need a newer version are refused with upgrade_pending until these nodes are upgraded, started or removed"`
 }
 
 // BehindNode is a node that prevents the cluster from upgrading its format version.
 type BehindNode struct {
 	ID            string `json:"id"`
 	Role          string `json:"role" enum:"metadata,data"`
-	FormatVersion uint64 `json:"format_version,omitempty" doc:"the latest that its program reads; absent: it has not told the leader lately, since it is down or a metadata node with an earlier program"`
+	FormatVersion uint64 `json:"format_version,omitempty" doc:"the newest format version that the node supports; absent if it has not reported one to the leader recently, because it is down or is a metadata node of an earlier release"`
 }
 
 // Voter is one voting metadata node.
@@ -132,14 +132,14 @@ type Voter struct {
 	ID          string `json:"id"`
 	ClusterAddr string `json:"cluster_addr"`
 	HTTPAddr    string `json:"http_addr,omitempty"`
-	Live        *bool  `json:"live,omitempty" doc:"it answers the leader; absent where the leader doesn't say"`
-	SilentMs    int64  `json:"silent_ms,omitempty" doc:"since the leader last heard of it, if it is not live"`
+	Live        *bool  `json:"live,omitempty" doc:"whether the node responds to the leader; absent if the leader doesn't report this"`
+	SilentMs    int64  `json:"silent_ms,omitempty" doc:"milliseconds since the leader last heard from the node, if the node is not live"`
 }
 
 // UpdateCluster is a request to change the cluster's settings. Absent fields stay unchanged.
 type UpdateCluster struct {
-	DefaultDurability string `json:"default_durability,omitempty" minLength:"1" doc:"of namespaces that are made without one: async, local, replicated or durable" example:"local"`
-	RequireToken      *bool  `json:"require_token,omitempty" doc:"true: no client gets into the default namespace without a token, and those who are in are cut"`
+	DefaultDurability string `json:"default_durability,omitempty" minLength:"1" doc:"durability of namespaces that are created without one: async, local, replicated or durable" example:"local"`
+	RequireToken      *bool  `json:"require_token,omitempty" doc:"if true, every client needs a token for the default namespace, and clients connected without one are disconnected"`
 }
 
 // UpdatedCluster answers UpdateCluster.
@@ -150,10 +150,10 @@ type UpdatedCluster struct {
 
 // Health is the response of /healthz and /readyz on success (status 200). On failure they return a Problem.
 type Health struct {
-	Status string `json:"status" doc:"ok"`
+	Status string `json:"status" doc:"always ok"`
 }
 
 // Transfer is a request to transfer the Raft leadership of the metadata service.
 type Transfer struct {
-	Target string `json:"target,omitempty" doc:"id of the metadata node that is to lead; absent: any other" example:"meta-2"`
+	Target string `json:"target,omitempty" doc:"id of the metadata node that should become the leader; if absent, any other node" example:"meta-2"`
 }

@@ -19,16 +19,16 @@ import (
 type AuditList struct {
 	Revision uint64         `json:"revision"`
 	Records  []audit.Record `json:"records"`
-	Next     uint64         `json:"next,omitempty" doc:"pass as after to get the next page; absent on the last"`
+	Next     uint64         `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; absent on the last page"`
 
-	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in these records"`
+	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"the latest labels of the tokens that are actors in these records, by token id"`
 }
 
 // LabelledRecord is an audit record with the labels of the tokens that it mentions. Labels can change, so the record's
 // hash doesn't cover them.
 type LabelledRecord struct {
 	audit.Record
-	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in this record; not covered by hash"`
+	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"the latest labels of the tokens that are actors in this record, by token id; not covered by hash"`
 }
 
 // Label adds token labels to an audit record: the label of the actor, and those of the tokens in token_id fields, which
@@ -53,26 +53,26 @@ func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
 // StateChange is the effect of one or more changes on the metadata. It contains the complete new version of each
 // changed record.
 type StateChange struct {
-	FromRevision      uint64      `json:"from_revision" doc:"the change applies to a state at or above it and below revision"`
-	Revision          uint64      `json:"revision" doc:"of the state after the change"`
-	Namespaces        []Namespace `json:"namespaces,omitempty" doc:"added or changed"`
-	RemovedNamespaces []uint64    `json:"removed_namespaces,omitempty" doc:"ids: deleted, or deleted and purged everywhere"`
-	Tokens            []Token     `json:"tokens,omitempty" doc:"added or changed"`
-	RemovedTokens     []string    `json:"removed_tokens,omitempty" doc:"ids"`
-	Nodes             []Node      `json:"nodes,omitempty" doc:"registered or changed, without what they report"`
-	RemovedNodes      []string    `json:"removed_nodes,omitempty" doc:"ids"`
-	Groups            []Group     `json:"groups,omitempty" doc:"added or changed"`
+	FromRevision      uint64      `json:"from_revision" doc:"the change applies to a state whose revision is at least this and less than revision"`
+	Revision          uint64      `json:"revision" doc:"revision of the state after the change"`
+	Namespaces        []Namespace `json:"namespaces,omitempty" doc:"namespaces that were added or changed"`
+	RemovedNamespaces []uint64    `json:"removed_namespaces,omitempty" doc:"ids of namespaces that were deleted, or deleted and purged on all nodes"`
+	Tokens            []Token     `json:"tokens,omitempty" doc:"tokens that were added or changed"`
+	RemovedTokens     []string    `json:"removed_tokens,omitempty" doc:"ids of removed tokens"`
+	Nodes             []Node      `json:"nodes,omitempty" doc:"nodes that were registered or changed, without their reports"`
+	RemovedNodes      []string    `json:"removed_nodes,omitempty" doc:"ids of removed nodes"`
+	Groups            []Group     `json:"groups,omitempty" doc:"groups that were added or changed"`
 }
 
 // Reset ends an event stream whose position the server no longer retains. The client must list the records again and
 // resume after the list's revision.
 type Reset struct {
-	Revision uint64 `json:"revision" doc:"of the state of the node that answers"`
+	Revision uint64 `json:"revision" doc:"revision of the state on the responding node"`
 }
 
 // Heartbeat is sent on an idle event stream.
 type Heartbeat struct {
-	Revision uint64 `json:"revision" doc:"of the state of the node that answers"`
+	Revision uint64 `json:"revision" doc:"revision of the state on the responding node"`
 }
 
 // AuditFilter selects audit records. An empty field matches all records.

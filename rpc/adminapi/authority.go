@@ -17,30 +17,30 @@ const (
 // certificate.
 type Authority struct {
 	Revision    uint64          `json:"revision"`
-	Certificate AuthorityCert   `json:"certificate" doc:"the present one"`
-	Next        *AuthorityCert  `json:"next,omitempty" doc:"the one that takes its place: it signs already, and both are trusted until that is finished"`
-	Unrenewed   []string        `json:"unrenewed" doc:"nodes without a certificate of next, which finishing would lock out; without next: nodes that are locked out and have to be invited again"`
-	Nodes       []AuthorityNode `json:"nodes" doc:"by id"`
+	Certificate AuthorityCert   `json:"certificate" doc:"the current certificate authority"`
+	Next        *AuthorityCert  `json:"next,omitempty" doc:"the replacement authority; it already signs certificates, and both are trusted until the replacement is finished"`
+	Unrenewed   []string        `json:"unrenewed" doc:"nodes without a certificate from next, which finishing would lock out; if next is absent, nodes that are locked out and must be invited again"`
+	Nodes       []AuthorityNode `json:"nodes" doc:"the nodes, sorted by id"`
 }
 
 // AuthorityCert is the public information about a certificate authority.
 type AuthorityCert struct {
-	SHA256    string    `json:"sha256" doc:"of its certificate in DER, in hexadecimal; join tokens name it" example:"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"`
+	SHA256    string    `json:"sha256" doc:"SHA-256 of the DER-encoded certificate, in hexadecimal; join tokens include it" example:"9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"`
 	CreatedAt time.Time `json:"created_at"`
-	NotAfter  time.Time `json:"not_after" doc:"when it ends"`
+	NotAfter  time.Time `json:"not_after" doc:"when the certificate expires"`
 }
 
 // AuthorityNode is one node with a certificate.
 type AuthorityNode struct {
 	ID          string   `json:"id"`
 	Roles       []string `json:"roles" enum:"meta,data"`
-	Certificate string   `json:"certificate" enum:"current,next,older" doc:"the authority whose certificate it has last shown; older: nobody takes it any more"`
-	Removed     bool     `json:"removed,omitempty" doc:"a metadata node that was taken out of the cluster: its certificate is good until the authority is replaced"`
+	Certificate string   `json:"certificate" enum:"current,next,older" doc:"the authority that signed the certificate that the node last presented; older means one that is no longer trusted"`
+	Removed     bool     `json:"removed,omitempty" doc:"the node is a metadata node that was removed from the cluster; its certificate stays valid until the authority is replaced"`
 }
 
 // FinishAuthority is a request to complete the rotation of the certificate authority.
 type FinishAuthority struct {
-	Force bool `json:"force,omitempty" doc:"also if that locks nodes out, which have to be invited again"`
+	Force bool `json:"force,omitempty" doc:"finish even if that locks out nodes, which must then be invited again"`
 }
 
 // ChangedAuthority is the response to a request that begins or finishes a rotation of the certificate authority.

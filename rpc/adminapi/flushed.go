@@ -8,14 +8,14 @@ import (
 
 // FlushedData lists the flushes (FLUSHALL or FLUSHDB) of a namespace whose data is still retained and can be restored.
 type FlushedData struct {
-	Flushes []Flush `json:"flushes" doc:"the newest first"`
+	Flushes []Flush `json:"flushes" doc:"the flushes, newest first"`
 }
 
 // Flush is one FLUSHALL or FLUSHDB, or another operation that replaced the contents of these databases.
 type Flush struct {
 	ID        uint64            `json:"id"`
 	At        time.Time         `json:"at"`
-	Until     time.Time         `json:"until" doc:"it is deleted then, or before if the disk is short of room"`
+	Until     time.Time         `json:"until" doc:"when the flushed data is deleted; it may be deleted earlier if disk space is low"`
 	Databases []FlushedDatabase `json:"databases"`
 }
 
@@ -23,12 +23,12 @@ type Flush struct {
 type FlushedDatabase struct {
 	DB    uint32 `json:"db"`
 	Keys  uint64 `json:"keys"`
-	Bytes uint64 `json:"bytes" doc:"of keys and values"`
+	Bytes uint64 `json:"bytes" doc:"size of the keys and values"`
 }
 
 // Unflush is a request to undo a flush.
 type Unflush struct {
-	Flush uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"the flush to be undone, by its id"`
+	Flush uint64 `json:"flush" minimum:"1" maximum:"9007199254740991" doc:"id of the flush to undo"`
 }
 
 // Flushes lists the flushes of a namespace that can still be undone.

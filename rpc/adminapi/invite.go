@@ -19,11 +19,11 @@ const InviteTTLMax = 365 * 24 * time.Hour
 // Invite describes an invitation, which lets nodes join the cluster. It doesn't include the invitation's secret.
 type Invite struct {
 	ID        string    `json:"id" example:"5f0c9a3e7b12d846"`
-	Role      string    `json:"role" enum:"data,meta,server" doc:"of the nodes; server: of any"`
-	NodeID    string    `json:"node_id,omitempty" doc:"of the one node that may use it; absent: any new node"`
+	Role      string    `json:"role" enum:"data,meta,server" doc:"role of the nodes that may use the invite; server allows any role"`
+	NodeID    string    `json:"node_id,omitempty" doc:"id of the only node that may use the invite; if absent, any new node may"`
 	CreatedAt time.Time `json:"created_at"`
 	ExpiresAt time.Time `json:"expires_at"`
-	Uses      uint32    `json:"uses" doc:"how many nodes have used it"`
+	Uses      uint32    `json:"uses" doc:"number of nodes that have used the invite"`
 	UsesMax   uint32    `json:"uses_max"`
 }
 
@@ -31,22 +31,22 @@ type Invite struct {
 type InviteList struct {
 	Revision uint64   `json:"revision"`
 	Invites  []Invite `json:"invites"`
-	Next     string   `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
+	Next     string   `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
 // CreateInvite asks for an invitation.
 type CreateInvite struct {
-	Role   string `json:"role,omitempty" enum:"data,meta,server" doc:"of the nodes; absent: data" example:"data"`
-	TTLMs  int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"31536000000" doc:"milliseconds until it expires, at most a year; 0: an hour" example:"3600000"`
-	Uses   uint32 `json:"uses,omitempty" minimum:"0" maximum:"100" doc:"nodes that may use it; 0: one" example:"1"`
-	NodeID string `json:"node_id,omitempty" doc:"of the one node that may use it; it may take the place of a node of that id" example:"data-1"`
+	Role   string `json:"role,omitempty" enum:"data,meta,server" doc:"role of the nodes that may use the invite; the default is data" example:"data"`
+	TTLMs  int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"31536000000" doc:"milliseconds until the invite expires, at most a year; 0 means one hour" example:"3600000"`
+	Uses   uint32 `json:"uses,omitempty" minimum:"0" maximum:"100" doc:"number of nodes that may use the invite; 0 means one" example:"1"`
+	NodeID string `json:"node_id,omitempty" doc:"id of the only node that may use the invite; it may replace an existing node with that id" example:"data-1"`
 }
 
 // CreatedInvite answers CreateInvite.
 type CreatedInvite struct {
 	Change
 	Invite    Invite `json:"invite"`
-	JoinToken string `json:"join_token,omitempty" doc:"shown here, and again in the answer to a retry with the same Idempotency-Key"`
+	JoinToken string `json:"join_token,omitempty" doc:"returned only here, and in the response to a retry with the same Idempotency-Key"`
 }
 
 func invite(id string) target { return at("/v1/invites").id("invite id", id) }

@@ -11,29 +11,29 @@ import (
 // LostWrites describes the writes that a failover lost: writes that only one data node had, and that it preserved when
 // it rejoined its group.
 type LostWrites struct {
-	Lists    []LostList `json:"lists" doc:"one for each return of the node with such writes, the newest first"`
-	Keys     []LostKey  `json:"keys" doc:"a page of them, or, of a restore, those that were not written back"`
-	Restored uint64     `json:"restored" doc:"keys that this call has written back, or whose value the cluster has"`
-	Next     string     `json:"next,omitempty" doc:"pass as after to go on; empty at the end"`
+	Lists    []LostList `json:"lists" doc:"one list for each time that the node rejoined with lost writes, newest first"`
+	Keys     []LostKey  `json:"keys" doc:"a page of the lost keys; after a restore, the keys that were not written back"`
+	Restored uint64     `json:"restored" doc:"number of keys that this call wrote back, or whose value the cluster already has"`
+	Next     string     `json:"next,omitempty" doc:"pass this as after to continue; empty at the end"`
 }
 
 // LostList summarizes the lost writes that a node preserved on one occasion of rejoining its group.
 type LostList struct {
 	MadeAt     time.Time       `json:"made_at"`
-	Reason     string          `json:"reason" doc:"the primary's word on why the node's entries are not the cluster's"`
+	Reason     string          `json:"reason" doc:"the primary's explanation of why the node's entries diverge from the cluster's"`
 	Keys       uint64          `json:"keys"`
 	Bytes      uint64          `json:"bytes"`
-	Unchanged  uint64          `json:"unchanged" doc:"keys that nobody has changed since the failover: they can be written back"`
-	Changed    uint64          `json:"changed" doc:"keys that somebody has changed since"`
-	Unknown    uint64          `json:"unknown" doc:"keys of which the primary's log no longer tells"`
-	Restored   uint64          `json:"restored" doc:"keys that the cluster has again"`
-	Namespaces []LostNamespace `json:"namespaces" doc:"the one with most keys first"`
-	Save       string          `json:"save,omitempty" doc:"a save on the node with all of its rows, where the list hasn't all"`
+	Unchanged  uint64          `json:"unchanged" doc:"number of keys that have not changed since the failover and can be written back"`
+	Changed    uint64          `json:"changed" doc:"number of keys that have changed since the failover"`
+	Unknown    uint64          `json:"unknown" doc:"number of keys whose state can no longer be determined from the primary's log"`
+	Restored   uint64          `json:"restored" doc:"number of keys that the cluster has again"`
+	Namespaces []LostNamespace `json:"namespaces" doc:"the affected namespaces, those with the most keys first"`
+	Save       string          `json:"save,omitempty" doc:"a save on the node that holds all of its rows, if the list is incomplete"`
 }
 
 // LostNamespace is how many lost keys a namespace has.
 type LostNamespace struct {
-	Name string `json:"name" doc:"or id:NUMBER of one that is gone"`
+	Name string `json:"name" doc:"the namespace's name, or id:NUMBER if it no longer exists"`
 	Keys uint64 `json:"keys"`
 }
 
@@ -41,22 +41,22 @@ type LostNamespace struct {
 type LostKey struct {
 	Namespace string    `json:"namespace"`
 	DB        uint32    `json:"db"`
-	Key       string    `json:"key" doc:"quoted where it isn't printable, and cut behind 1024 bytes"`
-	What      string    `json:"what" enum:"written,removed,emptied" doc:"emptied is a whole database"`
-	Type      string    `json:"type,omitempty" doc:"of the value"`
-	Bytes     uint64    `json:"bytes" doc:"of the value as DUMP has it"`
-	At        time.Time `json:"at" doc:"of the last lost write"`
+	Key       string    `json:"key" doc:"the key, quoted if it isn't printable, and truncated after 1024 bytes"`
+	What      string    `json:"what" enum:"written,removed,emptied" doc:"the kind of change; emptied applies to a whole database"`
+	Type      string    `json:"type,omitempty" doc:"type of the value"`
+	Bytes     uint64    `json:"bytes" doc:"size of the value as serialized by DUMP"`
+	At        time.Time `json:"at" doc:"time of the last lost write"`
 	State     string    `json:"state" enum:"unchanged,changed,unknown,restored"`
-	Value     string    `json:"value,omitempty" doc:"the first 200 bytes of the value as text, if values were asked for; in parentheses, why it isn't shown"`
-	Refused   string    `json:"refused,omitempty" doc:"why it was not written back"`
+	Value     string    `json:"value,omitempty" doc:"the first 200 bytes of the value as text, if values were requested; if it can't be shown, the reason in parentheses"`
+	Refused   string    `json:"refused,omitempty" doc:"why the key was not written back"`
 }
 
 // RestoreLost asks for lost writes to be written back.
 type RestoreLost struct {
-	Namespace string `json:"namespace,omitempty" doc:"only of this one"`
-	Overwrite bool   `json:"overwrite,omitempty" doc:"also keys that somebody has changed since"`
-	Into      string `json:"into,omitempty" doc:"an existing namespace that gets the values in place of their own; needs namespace"`
-	After     string `json:"after,omitempty" doc:"next of the answer before"`
+	Namespace string `json:"namespace,omitempty" doc:"write back only keys of this namespace"`
+	Overwrite bool   `json:"overwrite,omitempty" doc:"also write back keys that have changed since the failover"`
+	Into      string `json:"into,omitempty" doc:"an existing namespace that receives the values instead of the original one; requires namespace"`
+	After     string `json:"after,omitempty" doc:"the next value of the previous response"`
 }
 
 func lostOf(id string) target { return node(id).then("/lost") }

@@ -4,20 +4,20 @@ import "time"
 
 // Namespace is a tenant.
 type Namespace struct {
-	ID               uint64            `json:"id" doc:"never reused" example:"42"`
+	ID               uint64            `json:"id" doc:"the namespace's id, which is never reused" example:"42"`
 	Name             string            `json:"name" example:"acme"`
-	State            string            `json:"state" enum:"active,suspended,in-grace" doc:"suspended: no session gets in, and none stays; in-grace: deleted, see deleted-namespaces"`
-	Importing        bool              `json:"importing,omitempty" doc:"an import holds it, running or not, as its primary last reported: writes are refused until that ends. Not set in the events of a watch"`
-	Durability       string            `json:"durability" enum:"async,local,replicated,durable" doc:"before a write is answered, async: it is in the primary's kernel; local: fsynced there; replicated: written by every in-sync member; durable: fsynced by them"`
+	State            string            `json:"state" enum:"active,suspended,in-grace" doc:"suspended: new sessions are refused and existing ones are closed; in-grace: deleted, see deleted-namespaces"`
+	Importing        bool              `json:"importing,omitempty" doc:"the namespace is locked by an import, running or not, as last reported by its primary; writes are refused until the import ends. Not set in watch events"`
+	Durability       string            `json:"durability" enum:"async,local,replicated,durable" doc:"what happens before a write is acknowledged. async: written to the primary's kernel; local: fsynced on the primary; replicated: written by every in-sync member; durable: fsynced by every in-sync member"`
 	Labels           map[string]string `json:"labels,omitempty" example:"{\"env\":\"prod\"}"`
-	Limits           map[string]Limit  `json:"limits,omitempty" doc:"by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes; those of connections and rates hold on each node by itself" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
+	Limits           map[string]Limit  `json:"limits,omitempty" doc:"limits by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes; connection and rate limits apply to each node separately" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
 	ReadOnly         bool              `json:"read_only,omitempty" doc:"writes are refused"`
-	NotifyEvents     string            `json:"notify_events,omitempty" doc:"the classes of events of keys that are published in its channels, as Redis' notify-keyspace-events has them" example:"xE"`
-	IgnoreSelect     bool              `json:"ignore_select,omitempty" doc:"SELECT answers OK and changes nothing, as in Kvrocks: clients stay in database 0"`
+	NotifyEvents     string            `json:"notify_events,omitempty" doc:"the classes of keyspace notifications published in the namespace, in the format of Redis' notify-keyspace-events" example:"xE"`
+	IgnoreSelect     bool              `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, as in Kvrocks, so clients stay in database 0"`
 	CreatedAt        time.Time         `json:"created_at"`
 	ModifiedAt       time.Time         `json:"modified_at"`
-	ModifiedRevision uint64            `json:"modified_revision" doc:"in quotes it is the ETag"`
-	Usage            *NamespaceUsage   `json:"usage,omitempty" doc:"only when one namespace is shown, or usage is asked for; absent until a live node has told of it"`
+	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
+	Usage            *NamespaceUsage   `json:"usage,omitempty" doc:"included only when a single namespace is shown or usage is requested; absent until a live node has reported it"`
 }
 
 // The states of a namespace.
@@ -34,29 +34,29 @@ const StateImporting = "importing"
 
 // Limit is a namespace's quota for one resource. A value of 0 means unlimited.
 type Limit struct {
-	Soft uint64 `json:"soft,omitempty" doc:"beyond it an event is noted; not above hard"`
-	Hard uint64 `json:"hard,omitempty" doc:"beyond it what would use more is refused"`
+	Soft uint64 `json:"soft,omitempty" doc:"an event is recorded when usage exceeds this; it can't be above hard"`
+	Hard uint64 `json:"hard,omitempty" doc:"requests that would exceed this are refused"`
 }
 
 // SetLimit is a Limit in a request. A JSON null removes the limit.
 type SetLimit struct {
 	_    struct{} `nullable:"true"`
-	Soft uint64   `json:"soft,omitempty" maximum:"9223372036854775807" doc:"0: none"`
-	Hard uint64   `json:"hard,omitempty" maximum:"9223372036854775807" doc:"0: none"`
+	Soft uint64   `json:"soft,omitempty" maximum:"9223372036854775807" doc:"the soft limit; 0 means none"`
+	Hard uint64   `json:"hard,omitempty" maximum:"9223372036854775807" doc:"the hard limit; 0 means none"`
 }
 
 // NamespaceUsage is a namespace's resource usage, as last reported by the live nodes.
 type NamespaceUsage struct {
-	Keys              *uint64  `json:"keys,omitempty" doc:"on the primary; absent while it is not live"`
-	Bytes             *uint64  `json:"bytes,omitempty" doc:"of keys and values on the primary; absent while it is not live"`
-	Connections       uint64   `json:"connections" doc:"of all live nodes, as the rates"`
-	CommandsPerSecond uint64   `json:"commands_per_second" doc:"over a second"`
+	Keys              *uint64  `json:"keys,omitempty" doc:"number of keys on the primary; absent while the primary is not live"`
+	Bytes             *uint64  `json:"bytes,omitempty" doc:"size of the keys and values on the primary; absent while the primary is not live"`
+	Connections       uint64   `json:"connections" doc:"number of connections; like the rates, it is summed over all live nodes"`
+	CommandsPerSecond uint64   `json:"commands_per_second" doc:"command rate, measured over one second"`
 	InBytesPerSecond  uint64   `json:"in_bytes_per_second"`
 	OutBytesPerSecond uint64   `json:"out_bytes_per_second"`
-	Limited           uint64   `json:"limited" doc:"commands that a hard limit refused or delayed since the nodes' start"`
-	OverSoft          []string `json:"over_soft,omitempty" doc:"limits whose soft bound some live node says it is beyond"`
+	Limited           uint64   `json:"limited" doc:"number of commands that a hard limit has refused or delayed since the nodes started"`
+	OverSoft          []string `json:"over_soft,omitempty" doc:"names of the soft limits that some live node reports as exceeded"`
 
-	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"by limit, how much of its hard bound is used, rounded down; connections and rates are limited on each node, and the busiest one counts"`
+	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"percentage of each hard limit in use, rounded down, by name; connections and rates are limited per node, and the busiest node is reported"`
 }
 
 // NamespaceList is one page of namespaces in the byte order of their names. Deleted namespaces in their grace period
@@ -64,18 +64,18 @@ type NamespaceUsage struct {
 type NamespaceList struct {
 	Revision   uint64      `json:"revision"`
 	Namespaces []Namespace `json:"namespaces"`
-	Next       string      `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
+	Next       string      `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
 // CreateNamespace asks for a new namespace.
 type CreateNamespace struct {
-	Name       string              `json:"name" doc:"1 to 255 bytes of UTF-8 without spaces, control and format characters and '/', not '*' or 'default', not starting with __" example:"acme"`
-	Durability string              `json:"durability,omitempty" minLength:"1" doc:"async, local, replicated or durable; absent: the cluster's default_durability" example:"async"`
-	Labels     map[string]string   `json:"labels,omitempty" doc:"at most 64; a key has 1 to 63 bytes of letters, digits, '.', '_', '/' and '-', a value at most 255 bytes" example:"{\"env\":\"prod\"}"`
-	Limits     map[string]SetLimit `json:"limits,omitempty" doc:"by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
-	Token      *CreateToken        `json:"token,omitempty" doc:"a first token, made with the namespace in one step"`
+	Name       string              `json:"name" doc:"1 to 255 bytes of UTF-8 without spaces, control characters, format characters or '/'; it can't be '*' or 'default', or start with __" example:"acme"`
+	Durability string              `json:"durability,omitempty" minLength:"1" doc:"async, local, replicated or durable; the default is the cluster's default_durability" example:"async"`
+	Labels     map[string]string   `json:"labels,omitempty" doc:"at most 64 labels; a key has 1 to 63 bytes of letters, digits, '.', '_', '/' and '-', and a value has at most 255 bytes" example:"{\"env\":\"prod\"}"`
+	Limits     map[string]SetLimit `json:"limits,omitempty" doc:"limits by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
+	Token      *CreateToken        `json:"token,omitempty" doc:"a first token, created atomically with the namespace"`
 	// IgnoreSelect is for applications that rely on SELECT doing nothing, as in Kvrocks.
-	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT answers OK and changes nothing: clients stay in database 0"`
+	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
 }
 
 // CreatedNamespace answers CreateNamespace and Undelete.
@@ -87,16 +87,16 @@ type CreatedNamespace struct {
 
 // UpdateNamespace is a request to change a namespace's settings. Absent fields stay unchanged.
 type UpdateNamespace struct {
-	Name       string               `json:"name,omitempty" minLength:"1" doc:"a new name; not of the default namespace" example:"acme-2"`
+	Name       string               `json:"name,omitempty" minLength:"1" doc:"a new name; the default namespace can't be renamed" example:"acme-2"`
 	Durability string               `json:"durability,omitempty" minLength:"1" doc:"async, local, replicated or durable" example:"local"`
-	Labels     map[string]*string   `json:"labels,omitempty" doc:"sets each; null removes it" example:"{\"env\":\"test\",\"team\":null}"`
-	Limits     map[string]*SetLimit `json:"limits,omitempty" doc:"sets each, both bounds; null removes it" example:"{\"keys\":{\"hard\":1000},\"bytes\":null}"`
-	Suspended  *bool                `json:"suspended,omitempty" doc:"true: no session gets in, and none stays; in the default namespace all but those of admins"`
+	Labels     map[string]*string   `json:"labels,omitempty" doc:"labels to set; a null value removes the label" example:"{\"env\":\"test\",\"team\":null}"`
+	Limits     map[string]*SetLimit `json:"limits,omitempty" doc:"limits to set, each replacing both the soft and the hard value; null removes the limit" example:"{\"keys\":{\"hard\":1000},\"bytes\":null}"`
+	Suspended  *bool                `json:"suspended,omitempty" doc:"if true, new sessions are refused and existing ones are closed; in the default namespace, admin sessions are exempt"`
 	ReadOnly   *bool                `json:"read_only,omitempty" doc:"writes are refused"`
 	// IgnoreSelect takes effect at a client's next SELECT.
-	IgnoreSelect *bool `json:"ignore_select,omitempty" doc:"SELECT answers OK and changes nothing: clients stay in database 0"`
+	IgnoreSelect *bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
 	// NotifyEvents is the same setting that a tenant changes with CONFIG SET notify-keyspace-events.
-	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which events of keys are published in its channels, by the letters of Redis' notify-keyspace-events; empty: none" example:"Ex"`
+	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which keyspace notifications to publish in the namespace, using the letters of Redis' notify-keyspace-events; empty means none" example:"Ex"`
 }
 
 // UpdatedNamespace answers UpdateNamespace.
@@ -109,29 +109,29 @@ type UpdatedNamespace struct {
 // node has yet to purge.
 type DeletedNamespace struct {
 	ID               uint64     `json:"id" example:"42"`
-	Name             string     `json:"name" doc:"free to be used again" example:"acme"`
+	Name             string     `json:"name" doc:"the former name, which is free for reuse" example:"acme"`
 	State            string     `json:"state" enum:"in-grace,deleted"`
-	PurgeAt          *time.Time `json:"purge_at,omitempty" doc:"of one in grace: when its data is deleted"`
-	DeletedRevision  uint64     `json:"deleted_revision,omitempty" doc:"of a tombstone"`
-	WaitingFor       []string   `json:"waiting_for" doc:"of a tombstone: ids of nodes that have not reported the purge"`
-	ModifiedRevision uint64     `json:"modified_revision" doc:"in quotes it is the ETag"`
+	PurgeAt          *time.Time `json:"purge_at,omitempty" doc:"for a namespace in its grace period, when its data will be deleted"`
+	DeletedRevision  uint64     `json:"deleted_revision,omitempty" doc:"for a tombstone, the revision of the deletion"`
+	WaitingFor       []string   `json:"waiting_for" doc:"for a tombstone, the ids of nodes that have not reported the purge"`
+	ModifiedRevision uint64     `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
 }
 
 // DeletedNamespaceList is one page of deleted namespaces, ordered by ID.
 type DeletedNamespaceList struct {
 	Revision   uint64             `json:"revision"`
 	Namespaces []DeletedNamespace `json:"namespaces"`
-	Next       string             `json:"next,omitempty" doc:"pass as after to get the next page; empty on the last"`
+	Next       string             `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
 // DeletedNamespaceReply answers a deletion and a purge.
 type DeletedNamespaceReply struct {
 	Change
-	Namespace *DeletedNamespace `json:"namespace,omitempty" doc:"absent when every node has purged it, or it was undeleted since"`
+	Namespace *DeletedNamespace `json:"namespace,omitempty" doc:"absent if every node has purged the namespace, or it has since been undeleted"`
 }
 
 // Undelete is a request to restore a deleted namespace. Its old tokens stay revoked.
 type Undelete struct {
-	Name  string       `json:"name,omitempty" minLength:"1" doc:"a new name; absent: the one that it had" example:"acme"`
-	Token *CreateToken `json:"token,omitempty" doc:"a first token, made in the same step"`
+	Name  string       `json:"name,omitempty" minLength:"1" doc:"a new name; the default is the former name" example:"acme"`
+	Token *CreateToken `json:"token,omitempty" doc:"a first token, created in the same atomic change"`
 }

@@ -8,9 +8,9 @@ import (
 
 // RestoreNamespace is a request for a point-in-time restore of a namespace.
 type RestoreNamespace struct {
-	At   *time.Time `json:"at,omitempty" doc:"the moment; absent: now, which makes a copy and takes into"`
-	Into string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new namespace, or an empty one, that gets the data; absent: the namespace's own data is replaced, and kept aside as after a flush" example:"acme-copy"`
-	Only string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"only keys that match this pattern of KEYS: they are written over those that are there" example:"user:*"`
+	At   *time.Time `json:"at,omitempty" doc:"the point in time to restore; if absent, the current data is copied, which requires into"`
+	Into string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
+	Only string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
 }
 
 // The states of a restore.
@@ -24,17 +24,17 @@ const (
 // started.
 type Restore struct {
 	ID        string     `json:"id"`
-	State     string     `json:"state" enum:"running,done,failed" doc:"failed: the namespace is as it was, but for keys of only that were written"`
-	Namespace string     `json:"namespace" doc:"whose data it is, by the name that it had"`
-	Into      string     `json:"into" doc:"the namespace that gets it"`
-	At        *time.Time `json:"at,omitempty" doc:"absent: as it was when the restore began"`
+	State     string     `json:"state" enum:"running,done,failed" doc:"if failed, the namespace is unchanged, except for keys matching only that were already written"`
+	Namespace string     `json:"namespace" doc:"the source namespace, by the name that it had"`
+	Into      string     `json:"into" doc:"the namespace that receives the data"`
+	At        *time.Time `json:"at,omitempty" doc:"the point in time that is restored; if absent, the time at which the restore began"`
 	Only      string     `json:"only,omitempty"`
-	Step      string     `json:"step" doc:"what it does, or did last"`
-	Done      uint64     `json:"done" doc:"of the step: milliseconds of the log, keys or bytes"`
-	Most      uint64     `json:"most" doc:"that done comes to, about; 0: not known"`
-	Keys      uint64     `json:"keys" doc:"that it restores"`
-	Refused   uint64     `json:"refused" doc:"keys of only that were not taken"`
-	Why       string     `json:"why,omitempty" doc:"of a failure, or of the first key that was refused"`
+	Step      string     `json:"step" doc:"the current step, or the last one if the restore has ended"`
+	Done      uint64     `json:"done" doc:"progress of the step, in milliseconds of log, keys or bytes"`
+	Most      uint64     `json:"most" doc:"the approximate final value of done; 0 if unknown"`
+	Keys      uint64     `json:"keys" doc:"number of keys being restored"`
+	Refused   uint64     `json:"refused" doc:"number of keys matching only that were refused"`
+	Why       string     `json:"why,omitempty" doc:"why the restore failed, or why the first refused key was refused"`
 	BegunAt   time.Time  `json:"begun_at"`
 	EndedAt   *time.Time `json:"ended_at,omitempty"`
 }
@@ -47,7 +47,7 @@ type BegunRestore struct {
 
 // RestoreList is the restores that the groups' primaries know of.
 type RestoreList struct {
-	Restores []Restore `json:"restores" doc:"one for each group at most: the one under way, or the last one"`
+	Restores []Restore `json:"restores" doc:"at most one restore per group: the one in progress, or else the last one"`
 }
 
 // RestoreNamespace starts a restore, which continues in the background. Restores reports its progress.

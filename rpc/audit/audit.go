@@ -13,22 +13,22 @@ import (
 
 // Record is one change of the metadata.
 type Record struct {
-	Revision uint64        `json:"revision" doc:"of the change; records ascend by it"`
-	At       time.Time     `json:"at" doc:"by the clock of the node that proposed it, in milliseconds"`
-	Actor    string        `json:"actor" doc:"id of the admin token or of the node that asked, or control for a controller of the leader; token@node for a client of RESP, whose token is that data node's word"`
-	Source   string        `json:"source,omitempty" doc:"network address that the request came from; absent where no client asked"`
-	Action   string        `json:"action" doc:"such as create-namespace"`
+	Revision uint64        `json:"revision" doc:"revision of the change; records are in ascending order of revision"`
+	At       time.Time     `json:"at" doc:"time of the change by the clock of the node that proposed it, with millisecond precision"`
+	Actor    string        `json:"actor" doc:"id of the admin token or node that made the request, or control for a controller on the leader; token@node for a RESP client, whose token is as reported by that data node"`
+	Source   string        `json:"source,omitempty" doc:"network address that the request came from; absent if no client made the request"`
+	Action   string        `json:"action" doc:"the kind of change, such as create-namespace"`
 	Changes  []FieldChange `json:"changes"`
-	Omitted  uint64        `json:"omitted,omitempty" doc:"changes beyond the first 64, which are not listed"`
-	Previous string        `json:"previous" doc:"hash of the record before; empty in the first one"`
-	Hash     string        `json:"hash" doc:"SHA-256 of previous and everything else, each text and number in its place"`
+	Omitted  uint64        `json:"omitted,omitempty" doc:"number of changes beyond the first 64, which are not listed"`
+	Previous string        `json:"previous" doc:"hash of the previous record; empty in the first record"`
+	Hash     string        `json:"hash" doc:"SHA-256, in hexadecimal, of all other fields in order, including previous"`
 }
 
 // FieldChange is the change of one field of a metadata record. An empty Before or After means that the field was or is
 // absent.
 type FieldChange struct {
-	Record string `json:"record" doc:"kind of what changed: namespace, token, node, group, cluster and the like; refusal for what was turned away, with the reason as its id"`
-	ID     string `json:"id" doc:"of it"`
+	Record string `json:"record" doc:"kind of record that changed, such as namespace, token, node, group or cluster; refusal marks a refused request, with the reason as its id"`
+	ID     string `json:"id" doc:"id of the record that changed"`
 	Field  string `json:"field"`
 	Before string `json:"before,omitempty"`
 	After  string `json:"after,omitempty"`
