@@ -6,12 +6,14 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// acquireHandle returns a store handle for the session's next batch, and renews the session's grant against the
-// handle's view. If the batch can't start, the handle is nil, and answered is the number of commands that were refused.
+// acquireHandle returns the handle that keeps the store open during the session's next batch. It also checks that the
+// session's token is still valid in the handle's view. If the batch can't start, the handle is nil, and answered is the
+// number of commands that got an error reply.
 func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64) (handle StoreHandle, answered int) {
 	namespace := s.auth.grant.NamespaceID
 	handle, err := e.node.Acquire(namespace)
-	// The replica that forwarded the session will look for the new primary.
+	// A session that a replica has forwarded can only run on the primary. That replica will look for the new primary
+	// and retry there.
 	if s.isForwarded && (err != nil || !handle.Primary()) {
 		if err == nil {
 			handle.Release()
@@ -39,16 +41,18 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		return nil, len(cmds)
 	}
 	if s.auth.grant.NamespaceID != namespace {
-		// A session without a token has just entered the open default namespace, and needs a handle for that namespace.
+		// A client without a token was just admitted to the default namespace, so it needs a store handle for that
+		// namespace.
 		handle.Release()
 		return nil, 0
 	}
 	return handle, 0
 }
 
-// admit returns the prefix of the plan that may run now. CLIENT PAUSE, a long script's locks, and the SUBSCRIBE commands
-// that a PUBLISH must not overtake can each delay a command. If the first command is delayed, admit releases the
-// handle, waits, and returns nil; the caller plans again.
+// admit returns the leading planned commands that may run now. Three things can delay a command: CLIENT PAUSE, the
+// locks of a long-running script, and other clients' earlier SUBSCRIBE commands, which a PUBLISH must not overtake. If
+// the first command is delayed, admit releases the store handle, waits, and returns nil. The caller must then plan the
+// batch again.
 func (e *Executor) admit(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned,
 ) []planned {

@@ -9,13 +9,13 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// errSplit means that each part of a batch must be executed again as a batch of its own, so that a failure affects only
-// the session that caused it. The causes are a panic, an oversized reply, and a full disk that refuses only some of the
-// commands.
+// errSplit means that a batch shared by several sessions must be executed again as one batch per session, so that a
+// failure affects only the session that caused it. The causes are a panic, an oversized reply, and a full disk that
+// refuses only some of the commands.
 var errSplit = errors.New("the batch must be split")
 
-// restartBatch executes a failed batch again, or schedules that, if nothing was committed and another attempt can
-// succeed. If it returns false, the caller must answer with the error. onlyFrees is true if no command adds data.
+// restartBatch retries a failed batch, either at once or later, if nothing was committed and another attempt can
+// succeed. If it returns false, the caller must reply with err. onlyFrees is true if no command of the batch adds data.
 func (e *Executor) restartBatch(
 	sc *scratch, parts []batchPart, handle StoreHandle, data, onlyFrees bool, err error,
 ) bool {
@@ -37,9 +37,8 @@ func (e *Executor) restartBatch(
 	return true
 }
 
-// restartWithoutScript continues after a script has abandoned its batch, of which nothing was committed. It executes
-// the commands before the script again, if there are any. The script is left to be planned again, as a batch of its
-// own.
+// restartWithoutScript handles a batch that was discarded because one of its scripts must be restarted. It executes the
+// commands that precede the script again, if there are any. The caller then runs the script in a batch of its own.
 func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	part := &parts[0]
 	before := part.done - 1
@@ -52,8 +51,8 @@ func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle S
 	}
 }
 
-// yieldToScript abandons a batch that didn't get its locks because a long script holds them. The sessions wait for the
-// script in admit, where they hold no handle and occupy no worker.
+// yieldToScript abandons a batch whose locks are held by a long-running script. The batch's sessions then wait for the
+// script in Executor.admit, without holding a store handle or occupying a network worker.
 func (sc *scratch) yieldToScript(parts []batchPart) {
 	for i := range parts {
 		script := &parts[i].session.script
@@ -77,13 +76,13 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	}
 }
 
-// replaceReplies replaces the buffered replies of a part's data commands with the error, because none of these commands
-// took effect, or, for store.ErrMaybe, because their outcome is unknown. Refused commands and commands that don't use
-// the store keep their replies.
+// replaceReplies replaces one session's buffered replies with err after its batch has failed. Only the replies of
+// commands that use the store are replaced: these commands had no effect or, for store.ErrMaybe, have an unknown
+// outcome. All other replies stay.
 func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	out, from := part.session.Out, part.replyStart
 	sc.spare = sc.spare[:0]
-	for i := range part.plan[:part.done] { // Save only the replies that stay. Those of data commands may be large.
+	for i := range part.plan[:part.done] { // Copy only the replies that stay. The others may be large.
 		p := &part.plan[i]
 		if p.kind != kindData {
 			sc.spare = append(sc.spare, out.Bytes()[from:p.end]...)
@@ -110,8 +109,8 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	}
 }
 
-// failure returns the error reply for a data command whose batch has failed with text. MAYBE says that a write may or
-// may not have happened, so a read gets a different error.
+// failure returns the error reply for a command whose batch has failed with the error message text. The MAYBE error
+// says that a write may or may not have happened, so a read gets a different error.
 func (p *planned) failure(text string) string {
 	if text == string(errMaybe) && p.flags&family.FlagWrite == 0 {
 		return string(errReadUnconfirmed)
@@ -130,16 +129,16 @@ func (e *Executor) recoverCommand(sc *scratch, parts []batchPart, err *error) {
 	default:
 		part := &parts[0]
 		*err = e.panicToError(part.session, sc.ctx.handle, r)
-		if part.done < len(part.plan) { // Otherwise a blocked client's command panicked, after the MULTI had ended.
-			part.plan[part.done].kind = kindData // This makes replaceReplies replace its reply too.
+		if part.done < len(part.plan) { // If all commands are done, the panic came from serving a blocked client after a MULTI.
+			part.plan[part.done].kind = kindData // This makes replaceReplies replace the panicking command's reply too.
 			part.plan[part.done].end = part.session.Out.Len()
 			part.done++
 		}
 	}
 }
 
-// recoverCommit is deferred around a commit. After a panic the outcome is unknown, so the batch answers MAYBE and its
-// connections end.
+// recoverCommit is deferred around a commit. After a panic it is unknown whether the batch was committed, so its
+// clients get a MAYBE error and are disconnected.
 func (e *Executor) recoverCommit(parts []batchPart, err *error) {
 	if r := recover(); r != nil {
 		e.log.Error("commit panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
@@ -150,9 +149,9 @@ func (e *Executor) recoverCommit(parts []batchPart, err *error) {
 	}
 }
 
-// panicToError converts a command's panic into an error. The store panics deliberately with a Refusal, or with Damage
-// if it reads corrupt data, which is then recorded in the store. Any other panic is a broken invariant: it is logged
-// with its stack, and the connection is closed. handle is nil for a command that has no access to the store.
+// panicToError converts a command's panic into an error. The store panics deliberately in two cases: with store.Refusal
+// to reject a command, and with store.Damage when it reads corrupt data. Any other panic is a bug, so its stack is
+// logged and the connection is closed. handle is nil for a command that has no access to the store.
 func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if refused, ok := r.(store.Refusal); ok {
 		return refused.Err

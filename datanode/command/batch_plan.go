@@ -7,8 +7,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// planned is one command of a batch after its prechecks. It holds either the command to call or the error to reply
-// with.
+// planned is a command that has been looked up and checked (arity, permissions and so on), but not yet executed. It
+// holds either the command to call or the error to reply with.
 type planned struct {
 	cmd           *command
 	flags         family.Flags // The spec's flags, plus those that depend on this call's arguments.
@@ -19,7 +19,7 @@ type planned struct {
 	retried       bool           // The command was blocked before, and was counted on its first attempt.
 	monitored     bool           // The command has already been sent to MONITOR clients.
 	end           int            // Offset in the reply buffer at which the command's reply ends.
-	script        *script.Script // The script of a FlagScript command. If it is nil, refusal may say why.
+	script        *script.Script // The Lua script or function that the command runs. If it is nil, refusal may say why.
 }
 
 // kind says how a planned command runs.
@@ -29,15 +29,15 @@ const (
 	kindRefused        kind = iota
 	kindPlain               // Runs in the batch, but doesn't use the store.
 	kindData                // Runs in the batch's store transaction.
-	kindStandalone          // A FlagSession or FlagNetwork command, which runs by itself without a transaction.
+	kindStandalone          // Runs outside any batch, because it changes the session or waits for another node.
 	kindForward             // A write that this replica forwards to the primary.
 	kindPrimarySession      // Runs in the session that this replica keeps on the primary for the client.
 	kindAnswered            // A command of a MULTI that the primary has already executed and answered.
 	kindQueue               // Is queued for EXEC.
 )
 
-// planned runs the prechecks on the candidate and decides how its command is executed. During EXEC, even standalone
-// commands run in the transaction's batch.
+// planned checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
+// runs in the transaction's batch, including commands that normally run outside a batch.
 func (c *candidate) planned(st *store.Store) planned {
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
@@ -64,8 +64,8 @@ func (c *candidate) planned(st *store.Store) planned {
 	return p
 }
 
-// plan prechecks the leading commands of cmds and appends them to dst. It stops before a command that can't join the
-// batch, after limit commands, or when the batch has reached its size limit.
+// plan checks the leading commands of cmds, and appends those that can form one batch to dst. It stops before a command
+// that can't join the batch, after limit commands, or when the batch has reached its size limit.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
@@ -91,8 +91,8 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	return dst
 }
 
-// planSession plans the commands of one session. If planning panics, which ends the connection, planSession releases
-// the store handle. Otherwise the next change of the node's role would wait for the handle forever.
+// planSession plans the next batch of one session. A panic during planning ends the connection, so planSession then
+// releases the store handle. A leaked handle would block the node's next promotion or demotion forever.
 func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds []redcon.Command) []planned {
 	done := false
 	defer func() {
@@ -115,8 +115,8 @@ func (s *Session) isExec(p *planned) bool {
 	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession) && p.cmd.Name == "exec"
 }
 
-// dbAfter returns the database that the part's commands after p use, given that p uses db. The database can change
-// within a batch only by a SELECT inside MULTI.
+// dbAfter returns the database that is selected after command p, given that db was selected before. Within a batch,
+// only a SELECT inside MULTI can change the database.
 func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
 	if part.isMulti && p.kind == kindPlain && p.cmd.Name == "select" {
 		if n, refusal := part.session.selected(args[1]); refusal == "" {

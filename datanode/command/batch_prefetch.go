@@ -10,15 +10,15 @@ import (
 const (
 	// prefetchKeysMin is the number of keys that a batch needs for prefetching to be worth its cost.
 	prefetchKeysMin = 4
-	// prefetchKeysMax is the number of keys after which one round of prefetching ends, at the next boundary between
-	// parts. A batch may have thousands of keys. If all were prefetched at once, the first rows would leave the CPU's
-	// nearest caches before their commands run.
+	// prefetchKeysMax limits the keys in one round of prefetching. A session's commands are never split, so a round may
+	// exceed the limit. If a batch's thousands of keys were prefetched at once, the first rows would be evicted from
+	// the CPU's caches before their commands run.
 	prefetchKeysMax = 128
 )
 
-// prefetch asks the transaction to load the rows of the leading parts into the CPU's caches, and returns the number of
-// parts covered. Key rows come first, because they say where a collection's members are stored. A wrong guess, as after
-// a SELECT inside MULTI, only costs time.
+// prefetch loads the rows that the next commands will need into the CPU's caches. Each element of parts holds one
+// session's commands, and n is the number of elements covered. Each key's main row is loaded first, because it says
+// where a collection's members are stored. Prefetching a wrong row only costs time.
 func (sc *scratch) prefetch(parts []batchPart) (n int) {
 	if sc.ctx.Tx == nil || len(sc.hashes) < prefetchKeysMin {
 		return len(parts)
@@ -51,13 +51,13 @@ func (sc *scratch) prefetch(parts []batchPart) (n int) {
 	return n
 }
 
-// dataCall is a data command with its arguments.
+// dataCall is a command that uses the store, with its arguments.
 type dataCall struct {
 	cmd  *command
 	args [][]byte
 }
 
-// dataCalls yields the data commands of the parts, each with the database that its session has selected.
+// dataCalls yields a batch's commands that use the store, each with the database that its session has selected.
 func dataCalls(tx *store.Tx, parts []batchPart) iter.Seq2[store.DB, dataCall] {
 	return func(yield func(store.DB, dataCall) bool) {
 		for i := range parts {

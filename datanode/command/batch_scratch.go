@@ -11,22 +11,23 @@ type scratch struct {
 	tx        store.Tx
 	ctx       Ctx
 	candidate candidate
-	parts     [1]batchPart // The only part of a single-session batch.
+	parts     [1]batchPart // The session's commands, if the batch serves a single session.
 	hashes    []uint64
 	positions []int
 	spare     []byte // Temporary buffer of replaceReplies.
 	diskReads int    // Number of reads that waited for the disk since the Batcher reset the count.
-	dependsOn uint64 // Index of the log entry that the last data batch's replies depend on, or 0.
-	// hadNoWrite is true if a cross-connection batch has written nothing since the Batcher reset the field. The replies
-	// of such a batch must be confirmed like those of a read.
+	dependsOn uint64 // Index of the log entry that must commit before the last batch's replies are sent, or 0.
+	// hadNoWrite is true if a batch shared by several connections has written nothing since the Batcher reset this
+	// field. As for a read, the node must then confirm that it is still the primary before it sends the replies.
 	hadNoWrite bool
-	// awaitIndex is set for cross-connection batches, and receives the index of the log entry that the replies depend
-	// on. If it is nil, the batch itself waits until that entry is durable.
+	// awaitIndex is set if several connections share the batch. It receives the index of the log entry that must be
+	// durable before the replies are sent, and the caller does the waiting. If awaitIndex is nil, the batch itself
+	// waits.
 	awaitIndex *uint64
 	onWait     func()  // If not nil, the store calls this before the transaction has to wait.
 	ready      []dbKey // Keys that the batch has written and that clients are blocked on.
-	begun      int     // Number of keys in ready whose waiters are being or have been served.
-	// servedBytes is the total size of the replies to the waiters in served.
+	begun      int     // Number of keys in ready whose blocked clients are being or have been served.
+	// servedBytes is the total size of the replies to the blocked clients in served.
 	servedBytes int
 	served      []*waiter // Blocked clients that get their replies if the batch commits.
 	events      datatype.Events
@@ -37,7 +38,7 @@ type scratch struct {
 	script      *scriptCall // State of the last script call, reused by the next call.
 }
 
-// batchPart is one session's commands in a batch, including the commands that a precheck has refused.
+// batchPart holds one session's commands in a batch, including commands that will only get an error reply.
 type batchPart struct {
 	session    *Session
 	cmds       []redcon.Command
@@ -49,7 +50,8 @@ type batchPart struct {
 	// isMulti is true if the commands are a MULTI/EXEC transaction. They then take effect together or not at all, and
 	// their replies form one array.
 	isMulti bool
-	// rest holds the commands that a cross-connection batch has left unexecuted, for the Batcher's caller to execute.
+	// rest holds the session's commands that a batch shared by several connections did not execute. The Batcher's
+	// caller must execute them.
 	rest []redcon.Command
 }
 
@@ -69,8 +71,8 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
 }
 
-// endBatch counts the batch's lookups, and ends its transaction if it has one, which releases the locks. st is nil
-// for a session without a namespace, and err is the batch's result.
+// endBatch adds the batch's keyspace hits and misses to the statistics, and ends the batch's transaction, if any, which
+// releases the locks. st is nil for a session without a namespace. err is the batch's result.
 func (sc *scratch) endBatch(st *namespaceState, err error) {
 	if st != nil {
 		if err == nil {

@@ -7,9 +7,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// runWithoutBatch handles the first planned commands if they can't run in a batch on this node now: they go to the
-// primary, need no transaction, or must wait until this node has applied the session's last write. In those cases it
-// releases the handle and returns the number of commands answered. Otherwise it does nothing, and handled is false.
+// runWithoutBatch handles the first planned commands if they can't run in a local batch now. There are three such
+// cases: the commands go to the primary, they need no transaction, or they must wait until this replica has applied the
+// session's last write. runWithoutBatch then releases the store handle and returns the number of commands answered. In
+// any other case it does nothing, and handled is false.
 func (e *Executor) runWithoutBatch(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned, data bool,
 ) (n int, handled bool) {

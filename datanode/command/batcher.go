@@ -46,9 +46,9 @@ import (
 //
 // Namespaces never share a batch, because each has its own locks, limits and events.
 
-// Batcher combines the commands that have arrived on many connections into few batches. In each iteration of an event
-// loop, its owner calls Begin, Add for each connection, Order, Execute and End. Other goroutines may call Execute
-// concurrently with the owner's call of Execute.
+// Batcher combines the commands that have arrived on many connections into few batches. In each iteration, an event
+// loop calls Begin, then Add for each connection, then Order, Execute and End. While the loop is in Execute, other
+// goroutines may call Execute too, to share the work.
 type Batcher struct {
 	ex        *Executor
 	handle    StoreHandle
@@ -61,14 +61,14 @@ type Batcher struct {
 	next      atomic.Int32
 }
 
-// batcherState is the per-session state for cross-connection batches.
+// batcherState is a session's state for batches that it shares with other connections.
 type batcherState struct {
 	planning bool   // A Batcher is planning the session's commands, so slow planning would delay other connections.
 	writes   []bool // For each command of the last cross-connection batch, whether it may have written.
 }
 
-// batchGroup holds the parts of one iteration that can share a batch: either the reading or the writing parts of one
-// namespace.
+// batchGroup holds commands of several sessions that can share a batch. In one iteration of the event loop, each
+// namespace has up to two groups: one for the sessions that only read, and one for the sessions that write.
 type batchGroup struct {
 	BatchResult
 	ns    *store.Namespace
@@ -89,8 +89,8 @@ type BatchResult struct {
 	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
 	// their reads overlap.
 	Cold bool
-	// Unsettled is not nil if the replies must wait for a commit. They may be sent once its Settled method has returned
-	// nil.
+	// Unsettled is not nil if the replies must wait for a commit. The replies may be sent once Unsettled.Settled has
+	// returned nil.
 	Unsettled *PendingCommit
 }
 
@@ -103,8 +103,8 @@ type PendingCommit struct {
 	// needsLease is true if a batch of write commands changed nothing. Its replies then reflect only this node's data,
 	// so the node must still hold the primary's lease when they are sent.
 	needsLease bool
-	// committed is true if the wait has succeeded, so that the replies may be sent. Otherwise pending is their log
-	// entry if the next epoch may still commit it, and nil if no epoch will.
+	// committed is true if the entry has become durable, so that the replies may be sent. If the wait has failed but
+	// the next epoch may still commit the entry, pending describes that entry. Otherwise pending is nil.
 	committed bool
 	pending   *pendingEntry
 	ex        *Executor
@@ -116,8 +116,8 @@ const Levels = int(store.Durabilities)
 // Level returns the durability level that the replies wait for, from 0 to Levels-1.
 func (u *PendingCommit) Level() int { return int(u.level &^ store.Seen) }
 
-// sharedHandle is a reference-counted store handle. A holder can't acquire a second handle instead: that call could
-// wait for a change of the node's role, which in turn waits for the first handle.
+// sharedHandle is a reference-counted store handle. Its users can't each acquire their own handle, because that could
+// deadlock: Acquire waits for a promotion or demotion in progress, which in turn waits for the first handle.
 type sharedHandle struct {
 	StoreHandle
 	holders atomic.Int32
@@ -130,8 +130,9 @@ func (l *sharedHandle) Release() {
 }
 
 // Unsure replaces the session's n buffered replies with errors, because the log entry that they depend on may be lost.
-// err is the result of Settled. Unsure returns false if the connection must be closed instead: the state of the disk is
-// unknown, out-of-band messages may lie between the replies, or the connection is already closing.
+// err is the result of PendingCommit.Settled. Unsure returns false if the connection must be closed instead. That is
+// the case if the state of the disk is unknown, if push messages may lie between the replies, or if the connection is
+// already closing.
 func (s *Session) Unsure(n int, err error) bool {
 	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.conn.closing {
 		return false
@@ -173,9 +174,10 @@ func (u *PendingCommit) end(err error) {
 	}
 }
 
-// SurviveEpochChange reports whether replies may be sent although Settled has failed for them. That is the case if this
-// node is also the primary of the next epoch, and commits their entries then (primary_change_unconfirmed.go). The call
-// waits for that epoch, so the caller must not hold a store handle or delay the release of one.
+// SurviveEpochChange reports whether replies may be sent although the wait for their commit has failed. They may be
+// sent if this node is also the primary of the next epoch, and that epoch commits their log entries. The call waits for
+// the next epoch, which can only begin when all store handles are released. So the caller must not hold a handle, or
+// delay another goroutine that does.
 func SurviveEpochChange(all []*PendingCommit) bool {
 	var deadline time.Time
 	for _, u := range all {
@@ -199,16 +201,16 @@ func SurviveEpochChange(all []*PendingCommit) bool {
 type BatchScratch struct{ scratch }
 
 const (
-	// sharedBatchCommandsMax limits the commands in a cross-connection batch, because each of them waits for the whole
-	// batch.
+	// sharedBatchCommandsMax limits the commands in a batch that several connections share, because each command's
+	// reply waits for the whole batch.
 	sharedBatchCommandsMax = 512
-	// sharedBatchBytesMax limits the total size of those commands. The rows of a larger batch would leave the CPU's
-	// caches before the commit.
+	// sharedBatchBytesMax limits the total size of the commands in a batch that several connections share. The rows of
+	// a larger batch would be evicted from the CPU's caches before the commit.
 	sharedBatchBytesMax = 128 << 10
-	// A batch is reported as Cold if it has waited for the disk more than once per coldRatio commands.
+	// BatchResult.Cold is set if a batch has waited for the disk more than once per coldRatio commands.
 	coldRatio = 8
-	// Between iterations, a Batcher retains memory for at most this many groups, parts per group, and commands per
-	// part.
+	// Between iterations of the event loop, a Batcher retains memory for at most this many batches, sessions per batch,
+	// and commands per session.
 	retainGroups   = 16
 	retainParts    = 128
 	retainCommands = 32
@@ -216,11 +218,11 @@ const (
 	scratchRetainBytes = 4 << 20
 )
 
-// NewJoint returns a new Batcher, which executes cross-connection batches on e.
+// NewJoint returns a new Batcher, which combines the commands of many connections into shared batches.
 func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
-// Begin starts an iteration and acquires its store handle. It returns false while the node can't serve commands. The
-// caller must then use Executor.Execute, which replies with the reason.
+// Begin starts an iteration of the event loop, and acquires a store handle for the iteration. It returns false while
+// the node can't serve commands. The caller must then use Executor.Execute, which replies with the reason.
 func (j *Batcher) Begin() bool {
 	handle, err := j.ex.node.Acquire(0)
 	if err != nil {
@@ -235,8 +237,7 @@ func (j *Batcher) Begin() bool {
 // Add adds a session's commands to the iteration, if all of them are short and none has to wait for another process or
 // another client. Otherwise it returns false, and none of the commands is executed.
 func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
-	// If a newer view has arrived, the commands may have been sent after a change in that view was acknowledged. They
-	// must not run under the older view.
+	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
 	if j.handle.Newest() != j.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
 		s.conn.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
 		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || j.ex.pauses.active.Load() && j.ex.pauses.sessionPaused(s, j.nowMS) {
@@ -289,8 +290,8 @@ func (part *batchPart) trimPlan() {
 	}
 }
 
-// nextPart returns the first unused part of group i, without adding it to the group. i may be len(j.groups), which
-// stands for the first unused group.
+// nextPart returns the next free slot for a session's commands in group i, without extending the group. i may be
+// len(j.groups), which stands for the first unused group.
 func (j *Batcher) nextPart(i int) *batchPart {
 	if i == cap(j.groups) {
 		j.groups = append(j.groups, batchGroup{})[:i]
@@ -303,8 +304,8 @@ func (j *Batcher) nextPart(i int) *batchPart {
 	return &g.parts[:n+1][n]
 }
 
-// canShareBatch reports whether a session's commands may join a cross-connection batch, and whether any of them writes.
-// all is the number of commands, all of which the plan must cover.
+// canShareBatch reports whether a session's commands may join a batch with other connections' commands, and whether any
+// of them writes. all is the number of commands that the session has sent. If the plan covers fewer, ok is false.
 func canShareBatch(plan []planned, all int) (write, ok bool) {
 	if len(plan) < all {
 		return false, false
@@ -350,9 +351,9 @@ func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 	}
 }
 
-// rangeEnd returns the end of the range of parts, starting at from, that is executed before replies are sent. A range
-// of reads ends after a session whose last replies were large. Its next replies are likely to be large too, and should
-// be sent while they are still in the CPU's cache.
+// rangeEnd returns the index to such that g.parts[from:to] is executed before any replies are sent. For reads, the
+// range ends after a session whose last replies were large. That session's next replies are likely to be large too, and
+// should be sent while they are still in the CPU's cache.
 func (g *batchGroup) rangeEnd(from int) int {
 	for k := from; k < len(g.parts) && !g.write; k++ {
 		if g.parts[k].session.Out.Large() {
@@ -373,7 +374,7 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 		commands += g.Replies[k]
 		g.Rests = append(g.Rests, part.rest)
 		g.Replies[k] -= len(part.rest)
-		part.session.activity.commands.Add(-uint64(len(part.rest))) // They are counted again when they run.
+		part.session.activity.commands.Add(-uint64(len(part.rest))) // Unexecuted commands are counted when they run.
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
 	st, needsLease := j.handle.Store(), g.write && sc.hadNoWrite
@@ -441,8 +442,8 @@ func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handl
 	e.executeShared(sc, parts, handle)
 }
 
-// executeShared executes the parts in as many batches as the size limits require. Commands that can't continue here are
-// left in their part's rest.
+// executeShared executes the commands of several sessions, in as many batches as the size limits require. Commands that
+// must run on their connection's own goroutine are left in batchPart.rest.
 func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHandle) {
 	for len(parts) > 0 {
 		n, commands, bytes := 0, 0, 0
@@ -458,7 +459,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}
-		for i := range parts[:n] { // The batch ended before these parts were done.
+		for i := range parts[:n] { // The batch may have ended before all commands of these sessions were executed.
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
@@ -470,7 +471,8 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 				part.cmds, part.plan = nil, nil
 			}
 		}
-		for len(parts) > 0 && len(parts[0].plan) == 0 { // Skip empty parts: a batch of them would wait for the same lock again.
+		// Skip sessions with no commands left, or the next batch would wait for the same lock again.
+		for len(parts) > 0 && len(parts[0].plan) == 0 {
 			parts = parts[1:]
 		}
 	}

@@ -49,7 +49,8 @@ const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 //
 // blocking_wait.go has the code that runs on the blocked client's own goroutine.
 
-// blockedClients holds the waiters of one namespace.
+// blockedClients holds the clients of one namespace that are blocked in a command such as BLPOP. Each is called a
+// waiter.
 type blockedClients struct {
 	total atomic.Int32 // Number of waiters. Most batches only check that it is zero.
 	timed atomic.Int32 // Number of waiters that have a timeout.
@@ -96,8 +97,9 @@ type dbKey struct {
 	key string
 }
 
-// waiter is a session that is blocked on keys. The fields up to signal never change. The fields from batch on are
-// guarded by in.mu, except for out and panicked, which belong to the batch that has claimed the waiter.
+// waiter is a session that is blocked on keys, for example in BLPOP. The fields up to signal never change. The later
+// fields, starting with batch, are guarded by in.mu. The exceptions are out and panicked, which only the batch that is
+// serving the waiter may access.
 type waiter struct {
 	in           *blockedClients
 	order        uint64
@@ -116,14 +118,14 @@ type waiter struct {
 	// attempt writes it.
 	spent time.Duration
 
-	batch           *scratch    // The batch that claimed the waiter last.
+	batch           *scratch    // The last batch that reserved the waiter in order to serve it.
 	skipped         bool        // Another batch could have served the waiter, but found it already answered.
-	out             *Reply      // The reply that the claiming batch has written.
+	out             *Reply      // The reply that the serving batch has written.
 	entry           logPosition // The log entry of the batch that served the waiter.
 	unconfirmed     bool        // It is unknown whether that entry will be committed.
 	dependsOn       uint64      // Index of the log entry that the reply depends on.
 	state           waiterState
-	cancelRequested bool  // The waiter was cancelled while claimed, and ends if it isn't served.
+	cancelRequested bool  // The wait was cancelled while a batch had reserved the waiter. It ends unless that batch serves it.
 	retry           bool  // The waiter must retry its own command, because a batch couldn't serve it.
 	panicked        bool  // The command has panicked, so no other session's batch may call it.
 	refusal         Error // The error to reply with, for example after CLIENT UNBLOCK ERROR.
@@ -134,7 +136,7 @@ type waiterState uint8
 const (
 	stateWaiting  waiterState = iota
 	stateClaimed              // An uncommitted batch has reserved the waiter.
-	stateAnswered             // That batch has written the waiter's reply, but is still uncommitted.
+	stateAnswered             // An uncommitted batch has written the waiter's reply.
 	stateTrying               // The waiter's own session is retrying the command.
 	stateServed
 	stateEnded // The wait has ended without the waiter being served.
@@ -215,8 +217,8 @@ func (b *blockedClients) enqueue(w *waiter) {
 	}
 }
 
-// dequeue removes a waiter from its queues and gives it its final state. If the waiter was retrying or due to retry,
-// batches have relied on that retry to serve the waiters behind it, so the next waiters are told to retry. The caller
+// dequeue removes a waiter from its queues and sets its final state. If the waiter was about to retry its command, that
+// retry would also have served the waiters behind it. So dequeue tells the next waiters to retry instead. The caller
 // holds b.mu.
 func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 	pass := w.state == stateTrying || w.retry
@@ -249,9 +251,9 @@ func (w *waiter) requestRetry() {
 	}
 }
 
-// end ends the wait with refusal as its error, and returns true, if the waiter is in stateWaiting. own is true if the
-// waiter's own goroutine is calling. In that case a retrying waiter ends too, and a claimed waiter ends later if its
-// batch doesn't serve it.
+// end cancels the wait, with refusal as the error reply. If the waiter is in stateWaiting, the wait ends at once, and
+// end returns true. own is true if the caller is the waiter's own goroutine. In that case end also cancels a waiter
+// that is retrying its command, and a waiter that a batch has reserved but does not serve in the end.
 func (w *waiter) end(refusal Error, own bool) bool {
 	b := w.in
 	b.mu.Lock()
@@ -287,9 +289,10 @@ func (w *waiter) wake() {
 	}
 }
 
-// claim reserves the next unclaimed waiter of key k for the batch run, or returns nil. by is the session that wrote the
-// key, whose own waiter is skipped. after is the waiter that the batch claimed last, or nil to start at the front.
-// claim never goes past a retrying waiter that takes elements, because that retry serves the waiters behind it.
+// claim reserves the next free waiter of key k, so that the batch run can serve it. It returns nil if there is none.
+// The search starts behind the waiter after, or at the front of the queue if after is nil. It skips the waiter of
+// session by, which wrote the key. It stops at a waiter that is retrying a command that removes elements, because that
+// retry will serve the waiters behind it.
 func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter) *waiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -306,7 +309,7 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 		case w.session == by:
 		case w.state == stateTrying && w.cmd.Flags&family.FlagWrite != 0:
 			return nil
-		case w.state == stateClaimed: // The batch that claimed it wrote another key, and may have nothing for it.
+		case w.state == stateClaimed: // Another batch has reserved w for a different key, and may not be able to serve it.
 			w.retry = true
 		case w.state == stateAnswered && w.batch != run:
 			w.skipped = true
@@ -331,7 +334,8 @@ func (b *blockedClients) unclaim(w *waiter, retry bool) {
 	}
 }
 
-// noteWrite marks as ready the keys that a command may have written and that clients are blocked on.
+// noteWrite is called after a write command. If clients are blocked on keys that the command may have written, it adds
+// these keys to sc.ready, so that the batch serves the clients.
 func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	if c.Flags&family.FlagExclusive != 0 {
 		b.markAllReady(sc)
@@ -339,7 +343,7 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c.waiter != nil { // The command is a waiter's. Its source keys are already being served.
+	if c.waiter != nil { // A blocked client's command has run. Only its destination keys can have become ready.
 		for _, k := range c.waiter.destinations {
 			b.markReady(sc, k)
 		}
@@ -357,8 +361,8 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	}
 }
 
-// noteExpired is called when the sweeper has deleted expired keys. It tells the waiters that must react to the deletion
-// of these keys to retry.
+// noteExpired is called after the background expiry has deleted keys. It wakes the blocked clients whose commands must
+// react when one of these keys is deleted.
 func (b *blockedClients) noteExpired(swept *store.Swept) {
 	if b.total.Load() == 0 {
 		return
@@ -378,9 +382,10 @@ func (b *blockedClients) noteExpired(swept *store.Swept) {
 	}
 }
 
-// markReady adds a key to sc.ready if it has waiters and may be able to serve one. As in Redis, a transaction's keys
-// are served in the order in which they first had a type that any client waits for, on any key. A key's final type
-// decides which waiters are served. The caller holds b.mu.
+// markReady adds a key to sc.ready if clients are blocked on the key and it may be able to serve them. As in Redis, a
+// key is added as soon as it has a type that any blocked client waits for, even a client that is blocked on another
+// key. This only determines the order in which keys are served. The key's type at the end of the transaction decides
+// which clients are served. The caller holds b.mu.
 func (b *blockedClients) markReady(sc *scratch, k dbKey) {
 	q := b.keys[k]
 	if q == nil || slices.Contains(sc.ready[sc.begun:], k) { // A key that was already served may be added again.
@@ -418,8 +423,9 @@ func (b *blockedClients) first(k dbKey) uint64 {
 	return 0
 }
 
-// lockDestinations adds to the batch's locks the keys that serving its keys' waiters would write, such as BLMOVE's
-// destination. It repeats this for the waiters of those destinations.
+// lockDestinations extends the batch's set of key locks. If the batch writes a key that a BLMOVE or a similar command
+// is blocked on, serving that command also writes its destination key, so that key must be locked too. Further clients
+// may be blocked on the destination, so the search is repeated from there.
 func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	var keys []dbKey
 	for i := range parts {
@@ -459,8 +465,8 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 }
 
 const (
-	// coverMax is the maximum number of waiters whose destinations one batch locks. Any further waiter that needs such
-	// a lock retries its own command.
+	// coverMax is the maximum number of blocked commands, such as BLMOVE, whose destination keys one batch locks. The
+	// batch can't serve further such commands, so their own sessions retry them.
 	coverMax = 64
 	// waiterOverhead is the approximate memory that a waiter uses per key, in bytes, in addition to the key itself.
 	waiterOverhead = 256
@@ -485,7 +491,7 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 					next = b.claim(sc, s, k, w)
 				}
 				b.unclaim(w, true)
-				w = next // This is nil if w takes elements, so that no later waiter overtakes it.
+				w = next // next is nil if w removes elements, so that no later waiter overtakes w.
 				continue
 			}
 			served := fits && e.tryWaiter(sc, s.ns.rules, b, w, k)
@@ -510,8 +516,8 @@ func (b *blockedClients) more(sc *scratch, k dbKey) bool {
 	return q != nil && (q.gone > 0 || q.fits(sc, k))
 }
 
-// covered reports whether the transaction may call the waiter's command: it has locked all of the command's
-// destinations, and the command has never panicked.
+// covered reports whether the transaction may execute the blocked command. That requires locks on all other keys that
+// the command writes, such as BLMOVE's destination. A command that has panicked before is never executed.
 func (w *waiter) covered(tx *store.Tx) bool {
 	if w.panicked {
 		return false
@@ -524,7 +530,8 @@ func (w *waiter) covered(tx *store.Tx) bool {
 	return true
 }
 
-// tryWaiter calls a claimed waiter's command on key k, and reports whether the command has replied.
+// tryWaiter executes a blocked client's command on key k, and reports whether the command has replied. The batch must
+// have reserved the waiter with claim.
 func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter, k dbKey) bool {
 	s := w.session
 	w.releaseReply()
@@ -563,8 +570,8 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 	return true
 }
 
-// finishWaiters passes the batch's result to the waiters that it has answered. They are served if the batch was or may
-// have been committed, and otherwise go back to waiting.
+// finishWaiters is called when a batch ends, for the blocked clients whose commands the batch has executed. If the
+// batch was or may have been committed, these clients are woken as served. Otherwise they stay blocked.
 func (sc *scratch) finishWaiters(err error) {
 	sc.ready, sc.begun, sc.servedBytes = sc.ready[:0], 0, 0
 	for _, w := range sc.served {

@@ -7,9 +7,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Listeners is a callback for store.Options. It returns the listeners for changes that no session makes, such as the
-// entries that a replica applies and the swap at the end of a restore. The store calls done after the last change,
-// while it still holds the locks. Both results are nil if no client tracks keys or is blocked.
+// Listeners is a callback for store.Options. It lets blocked clients and client-side caching learn of changes that no
+// session makes: log entries that a replica applies, and a restore that replaces a namespace's data. The store calls
+// done after the last change, while it still holds the locks. Both results are nil if no client tracks keys or is
+// blocked.
 func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done func()) {
 	tracking, tracked := e.trackingListeners()
 	if e.blocked.Load() == 0 {
@@ -36,9 +37,9 @@ func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done f
 	}
 }
 
-// retryAll makes blocked clients retry their commands after their namespace's data was replaced outside of any command.
-// To preserve their order, it wakes each key's waiters only up to the first writing command, whose batch serves the
-// rest.
+// retryAll makes blocked clients retry their commands after a restore has replaced their namespace's data. To preserve
+// the clients' order, it wakes each key's queue only up to the first command that writes. The batch of that command
+// then serves the rest of the queue.
 func (b *blockedClients) retryAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -47,8 +48,9 @@ func (b *blockedClients) retryAll() {
 	}
 }
 
-// retryFirst makes a key's waiters retry, up to and including the first whose command writes. That command's batch
-// serves the waiters behind it, which a read-only batch would not do. The caller holds blockedClients.mu.
+// retryFirst makes the clients that are blocked on a key retry, up to and including the first client whose command
+// writes. The batch of a write serves the rest of the queue, but the batch of a read does not. The caller holds
+// blockedClients.mu.
 func (q *waitQueue) retryFirst() {
 	for el := q.Front(); el != nil; el = el.Next() {
 		w := el.Value.(*waiter)

@@ -9,7 +9,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// This file has the code that runs on a blocked client's own goroutine. blocking.go explains the protocol.
+// A client that is blocked in a command such as BLPOP sleeps on its connection's goroutine. The batch that writes the
+// key executes the blocked command, and then wakes that goroutine to send the reply. This file has the sleeping side,
+// and blocking.go has the batch's side.
 
 // blockState is the state of a session whose command waits.
 type blockState struct {
@@ -17,12 +19,13 @@ type blockState struct {
 	waiter    atomic.Pointer[waiter]  // Set while the session waits for keys.
 	acks      atomic.Pointer[ackWait] // Set during WAIT and WAITAOF.
 	delayed   atomic.Bool             // The command waits for anything other than keys, such as the end of a pause.
-	unblocked atomic.Pointer[Error]   // In a forwarded session, a CLIENT UNBLOCK that the replica has passed on.
-	onWait    func() func()           // See OnWait.
+	unblocked atomic.Pointer[Error]   // A CLIENT UNBLOCK that a replica has passed on for its client.
+	onWait    func() func()           // Called when a command blocks. Set by OnWait.
 }
 
-// awaitServed blocks until the session's waiter is served or ends, and writes the reply. It returns 1, or 0 if the
-// command must be tried again. The caller must not hold a store handle.
+// awaitServed waits until the session's blocked command is served, times out or is cancelled, and writes the reply. It
+// returns the number of commands answered: 1, or 0 if the command must be tried again. The caller must not hold a store
+// handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	w := s.block.waiter.Load()
 	b := w.in
@@ -46,7 +49,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	if by := s.block.unblocked.Load(); by != nil {
 		w.end(*by, false)
 	}
-	if w.bytes > waiterLarge && s.output.flush() != nil { // A flush makes package resp count the waiter's memory.
+	if w.bytes > waiterLarge && s.output.flush() != nil { // Flushing makes the network layer count the blocked command's memory.
 		w.end(noRefusal, true)
 	}
 	for {
@@ -85,8 +88,9 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	}
 }
 
-// answerServed writes the reply that another session's batch has made for the waiter, once that batch is committed. If
-// the commit is in doubt the connection ends, because another attempt could take a second element.
+// answerServed writes the reply to a blocked command that another session's batch has executed. It first waits until
+// that batch is committed. If the outcome of the commit is unknown, the connection is closed, because retrying the
+// command could pop a second element.
 func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 	if w.entry.index > 0 {
 		s.recordWrite(w.entry)
@@ -102,9 +106,9 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 	}
 }
 
-// workTime returns a command's total execution time for the slow log, given that its latest attempt took took. If the
-// command is still blocked, workTime saves the time and returns -1, because a command enters the slow log only once it
-// is answered.
+// workTime returns a command's total execution time for the slow log. took is the duration of the latest attempt. If
+// the command is still blocked, workTime saves the time and returns -1, because only answered commands enter the slow
+// log.
 func (b *blockState) workTime(took time.Duration) time.Duration {
 	w := b.waiter.Load()
 	switch {
@@ -144,10 +148,10 @@ func (e *Executor) stopWaiting(s *Session) {
 	e.blocked.Add(-1)
 }
 
-// servedMeanwhile reports whether another session's batch has served this session's waiter although this session's own
-// batch did not leave it blocked. answered is the number of commands that the own batch has answered. A batch can
-// enqueue a waiter and then fail or be scheduled for a retry, and other batches can serve the waiter until it is
-// withdrawn. The element has then left its key, so the served reply must replace the error or the retry.
+// servedMeanwhile handles a race. This session's batch may register a blocked command and then fail, or be scheduled
+// for a retry. Until the registration is withdrawn, another session's batch can serve the command and pop an element
+// for it. The client must then get that element instead of the error or the retry. servedMeanwhile reports whether this
+// has happened. answered is the number of commands that this session's batch has answered.
 func (s *Session) servedMeanwhile(answered int) bool {
 	w := s.block.waiter.Load()
 	if w == nil || answered == 0 && !s.retry.pending || !w.withdraw() {
@@ -159,8 +163,8 @@ func (s *Session) servedMeanwhile(answered int) bool {
 	return true
 }
 
-// withdraw ends the wait, and reports whether the waiter was served first. It waits for a batch that has claimed the
-// waiter.
+// withdraw cancels a blocked command, and reports whether the command had already been served. If a batch is serving
+// the command right now, withdraw waits for that batch.
 func (w *waiter) withdraw() (served bool) {
 	for w.end(noRefusal, true); w.busy(); {
 		<-w.signal
@@ -215,8 +219,8 @@ func (w *waiter) held() int {
 	return w.bytes
 }
 
-// awaitCommit waits until the log entry at index has durability d, and reports whether it has. ErrLoading counts as
-// success, because it means that the store has been closed, which made its entries durable.
+// awaitCommit waits until the log entry at index has reached durability level d, and reports whether the wait
+// succeeded. ErrLoading counts as success: it means that the store was closed, and closing makes all entries durable.
 func (e *Executor) awaitCommit(index uint64, d store.Durability) bool {
 	err := e.node.Settled(index, d)
 	return err == nil || errors.Is(err, ErrLoading)

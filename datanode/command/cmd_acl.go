@@ -46,7 +46,7 @@ func aclSpec() family.Spec {
 // defaultUser is the user of sessions without a token, as in Redis.
 const defaultUser = "default"
 
-// userOf returns the Redis user name under which a grant is shown.
+// userOf returns the Redis user name for a session's credentials: the token's id, or "default" if there is no token.
 func userOf(g *tenant.Grant) string {
 	if g.TokenID == "" {
 		return defaultUser
@@ -56,7 +56,8 @@ func userOf(g *tenant.Grant) string {
 
 func aclWhoAmI(c *Ctx) { c.Out.BulkString(userOf(&c.Session.auth.grant)) }
 
-// user describes a token, or the open default namespace, as a Redis ACL user.
+// user describes a token as a Redis ACL user. If the default namespace needs no token, there is also a user for that
+// access.
 type user struct {
 	name string
 	role atollpb.Role

@@ -157,7 +157,7 @@ func clientInfo(c *Ctx) {
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
-// visibleSessions yields the sessions that the caller may see, with their grants.
+// visibleSessions yields the sessions that the calling client may see, each with its namespace and role.
 func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
 	var list []*Session
 	if c.Session.auth.grant.Admin() {
@@ -172,9 +172,9 @@ func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
 	}
 }
 
-// canSee returns the grant of session s, which may be nil, and reports whether the caller may see s. An admin sees all
-// sessions. Any other caller sees the sessions of its own namespace except those of admins, which are in the default
-// namespace.
+// canSee reports whether the calling client may see session s, and returns the namespace and role of s. s may be nil.
+// An admin sees all sessions. Any other client sees only the sessions of its own namespace, and never an admin's
+// session.
 func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	if s == nil {
 		return g, false
@@ -184,7 +184,8 @@ func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	return g, own.Admin() || g.NamespaceID == own.NamespaceID && !g.Admin()
 }
 
-// mayKill reports whether the caller may kill or unblock a session with grant g. It may not if g has more permissions.
+// mayKill reports whether the calling client may kill or unblock a session that has the permissions g. A client must
+// not affect a session with more permissions than its own.
 func (c *Ctx) mayKill(g *tenant.Grant) bool {
 	own := &c.Session.auth.grant
 	return g.TokenID == own.TokenID || own.AtLeast(g)

@@ -13,8 +13,8 @@ type killFilter struct {
 	maxAge int64
 	kind   string // A result of Session.kind, or "" for any type.
 	skipMe bool
-	// A nil filter matches every session. An empty string must not, because it may come from an unset variable in a
-	// shell script.
+	// A nil filter matches every session. An empty string is not treated like nil, because it may come from an unset
+	// variable in a shell script.
 	addr, laddr, user *string
 }
 

@@ -54,7 +54,7 @@ func clientTracking(c *Ctx) {
 		return
 	}
 	c.pushesFor()
-	c.ex.switchTrackedStore(c.handle) // This must come first, or the switch of stores would invalidate the new keys.
+	c.ex.switchTrackedStore(c.handle) // Note the current store first. Doing so later would invalidate the newly tracked keys.
 	s.track(mode)
 	c.Out.OK()
 }
@@ -96,8 +96,8 @@ func (c *Ctx) trackingMode() (mode *trackingMode, refusal Error) {
 	return mode, ""
 }
 
-// refuse returns an error if the mode is invalid or conflicts with before, the session's current mode, which may be
-// nil. Otherwise it merges the prefixes of before into m and returns "".
+// refuse checks the new tracking options m. before holds the session's current options, and may be nil. refuse returns
+// an error if m is invalid or conflicts with before. Otherwise it adds the prefixes of before to m and returns "".
 func (m *trackingMode) refuse(before *trackingMode) Error {
 	switch {
 	case !m.bcast && len(m.prefixes) > 0:

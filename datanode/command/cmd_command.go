@@ -141,8 +141,8 @@ func help(c *Ctx) {
 	}
 }
 
-// keysOfCall returns the command line that COMMAND GETKEYS or GETKEYSANDFLAGS asks about, and its keys. If ok is false,
-// it has replied with an error.
+// keysOfCall returns the command line that COMMAND GETKEYS or GETKEYSANDFLAGS asks about, and the keys in that line. If
+// ok is false, an error reply has been written.
 func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 	args = c.Args[2:]
 	cmd := find(c.ex.table.byName, args[0])
@@ -184,7 +184,8 @@ func commandGetKeys(flags bool) func(*Ctx) {
 	}
 }
 
-// describe returns the command and its subcommands for package reference.
+// describe converts the command and its subcommands to the form from which package reference builds the replies to
+// COMMAND.
 func (c *command) describe() reference.Command {
 	d := reference.Command{Spec: &c.Spec, FullName: c.full}
 	for i := range c.Subs {

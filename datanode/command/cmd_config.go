@@ -229,8 +229,9 @@ func configSet(c *Ctx) {
 	c.Out.OK()
 }
 
-// choose returns the tunables that the command names, from among the node's tunables and more. If a name is unknown,
-// immutable or repeated, it replies with an error. As in Redis, all names are checked before any value is parsed.
+// choose returns the settings that a CONFIG SET command names. It looks them up among the node's settings and the
+// additional setting more. If a name is unknown, immutable or repeated, choose replies with an error. As in Redis, all
+// names are checked before any value is parsed.
 func (t *tunables) choose(c *Ctx, more tunable) (chosen []tunable, ok bool) {
 	known, list := settings(c), append(t.list(), more)
 	for i := 2; i < len(c.Args); i += 2 {

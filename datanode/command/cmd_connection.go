@@ -54,8 +54,8 @@ func auth(c *Ctx) {
 	}
 }
 
-// authenticate gives the session the grant of the token secret. If that fails, it replies with an error and returns
-// false.
+// authenticate gives the session the namespace and role of the token whose secret is given. If that fails, it replies
+// with an error and returns false.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.Session.auth.failed.Store(true) // Cleared at the end, on success.
 	v := c.handle.View()
@@ -97,9 +97,9 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	c.ex.applyGrant(c.Session, v, g)
 	c.Session.ns.countConnection()
-	// When a newer view arrives, the node closes the sessions whose tokens it revokes. That scan may have missed this
-	// session, so check the newest view here. Acquiring a second store handle for that could deadlock with a change of
-	// the node's role, which waits for the first handle.
+	// When a newer view arrives, the node closes the sessions whose tokens were revoked. That scan may have missed this
+	// session, so check the newest view here. Don't acquire a second store handle for this: a promotion or demotion
+	// would block the second handle while it waits for the first.
 	if newest := c.handle.Newest(); newest != v && !c.ex.renewGrant(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)
 		c.Session.conn.closing = true
@@ -215,8 +215,8 @@ func (s *Session) selectDB(i int) {
 	s.info.db = i
 }
 
-// checkDatabases is a precheck for namespaces that ignore SELECT. It refuses commands that would move keys into another
-// database, where no client could reach them.
+// checkDatabases applies to namespaces that are configured to ignore SELECT. It refuses commands that would move keys
+// into another database, where no client could reach them.
 func checkDatabases(c *candidate) string {
 	if !c.session.ns.ignoreSelect {
 		return ""

@@ -49,8 +49,8 @@ func scriptSpec(name, since, summary, keys string, more family.Flags, run func(*
 		Group: "scripting", Keys: family.At(keys), Since: since, Summary: summary, Run: onSession(run)}
 }
 
-// prepare looks up or compiles the script of a call that has passed its prechecks, and adds the flags that the script
-// needs to p. It runs during planning, so that no lock is held while a script is compiled.
+// prepare looks up or compiles the script of an EVAL or a similar command, and adds the flags that the script needs to
+// p. It runs before the batch takes its locks, so that no lock is held while a script is compiled.
 func (c *candidate) prepare(p *planned) {
 	s, err := c.findScript()
 	if err != nil {
@@ -62,7 +62,7 @@ func (c *candidate) prepare(p *planned) {
 	if c.cmd.Flags&family.FlagReadOnly != 0 && s.Flags&(script.Declared|script.NoWrites) == script.Declared {
 		p.refusal = errScriptMayWrite
 	}
-	// The script was loaded after the prechecks, which would have forwarded this call.
+	// This replica got the script only after it had decided not to forward the call. It can't run a script that writes.
 	if !c.primary && c.namesScript() && c.scriptWrites() {
 		p.refusal = string(script.ErrUnknown)
 	}
@@ -99,13 +99,13 @@ func (c *candidate) findScript() (*script.Script, error) {
 		return nil, script.ErrUnknown
 	}
 	if c.session.batcher.planning && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
-		return nil, script.ErrUnknown // The call is planned again on its own goroutine, where compiling delays no other client.
+		return nil, script.ErrUnknown // The connection's own goroutine retries the call. Compiling there delays no other client.
 	}
 	return known.Take(c.args[1])
 }
 
-// compiledAtOnce is the size in bytes of the largest script that is compiled while a cross-connection batch is planned.
-// Other connections wait during that time.
+// compiledAtOnce is the size in bytes of the largest script that is compiled on an event loop. The loop's other
+// connections wait while it compiles.
 const compiledAtOnce = 1 << 10
 
 // scriptWrites reports whether the called script may write, judging by its declared flags. If so, a replica forwards
@@ -119,7 +119,8 @@ func (c *candidate) scriptWrites() bool {
 		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
 	if s == nil && c.namesScript() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
-		return false // The replica answers NOSCRIPT. A MULTI is forwarded instead, because it may load the script first.
+		// The replica replies NOSCRIPT. Inside MULTI it forwards instead, since an earlier command may load the script.
+		return false
 	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
@@ -143,7 +144,7 @@ func eval(c *Ctx) {
 	case c.planned.refusal != "":
 		c.Out.Error(c.planned.refusal)
 	default:
-		var source func() []byte // EVALSHA has no source to recompile if its script was evicted or flushed after planning.
+		var source func() []byte // The source for recompiling an evicted script. It stays nil for EVALSHA.
 		if !strings.HasPrefix(c.Spec.Name, "evalsha") {
 			source = func() []byte { return c.Args[1] }
 		}

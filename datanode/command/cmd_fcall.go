@@ -75,9 +75,9 @@ func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Co
 	return library, code, err
 }
 
-// replan handles a function that may write although its batch was planned as a read, because the function was unknown
-// or read-only at that time. It restarts the batch, unless this is the primary and the batch has locked the whole
-// namespace.
+// replan handles a batch that was planned as a read, but whose function turns out to need write access. This happens if
+// the function was unknown or read-only during planning. replan restarts the batch, unless this node is the primary and
+// the batch has already locked the whole namespace.
 func (c *Ctx) replan(f *function) {
 	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.auth.grant.MayWrite() {
 		return

@@ -16,7 +16,7 @@ const (
 	errFunctionFormat = Error("ERR functions can be loaded once every node of the cluster runs this version of Atoll: atoll status names those that don't")
 )
 
-// functionFormat is the first cluster format version in which all nodes support functions.
+// functionFormat is the lowest value of the cluster-wide format version at which all nodes support Redis functions.
 const functionFormat = 2
 
 func functionSpecs() []family.Spec {
@@ -44,7 +44,9 @@ func functionSpecs() []family.Spec {
 }
 
 func functionDelete(c *Ctx) {
-	set, known := c.Tx.Derived().(*functionSet) // Don't build the set here, so that an unreadable library can still be deleted.
+	// Use the function index only if it is cached. Building it would fail on an unreadable library, which must stay
+	// deletable.
+	set, known := c.Tx.Derived().(*functionSet)
 	if !c.librariesOf(c.Tx).Delete(c.Arg(2)) {
 		c.Fail(errLibraryUnknown)
 		return
@@ -129,9 +131,9 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibr
 	return loadedLibrary{lib, code}, err
 }
 
-// putFunctions replaces the namespace's libraries with those of kept and added. It modifies kept, which must be a new
-// set: either empty, or a copy of the current set without the libraries that added replaces. It writes nothing if a
-// function name would be duplicated or a limit exceeded.
+// putFunctions makes the namespace's libraries the union of kept and added. kept holds the existing libraries that
+// stay. It is modified, so it must be an empty set or a copy. Nothing is written if a function name would be duplicated
+// or a limit exceeded.
 func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
 	old, flush := c.functionsOf(c.Tx), kept.libraries == nil
 	for _, lib := range added {

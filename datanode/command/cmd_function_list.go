@@ -77,8 +77,8 @@ func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 	}
 }
 
-// functions returns the namespace's functions. A standalone command must not wait for a script, so it gets nil if the
-// functions aren't cached and a script has locked the whole namespace.
+// functions returns the namespace's Redis functions. Outside a transaction it must not wait for a script. So it returns
+// nil if the functions aren't cached and a script has locked the whole namespace.
 func (c *Ctx) functions() *functionSet {
 	if c.Tx != nil {
 		return c.functionsOf(c.Tx)

@@ -47,7 +47,8 @@ const (
 // import for each shard of the largest Redis clusters.
 const importsMax = 1024
 
-// importFormat is the first cluster format version in which all nodes understand the rows that record imports.
+// importFormat is the lowest value of the cluster-wide format version at which all nodes understand the rows that
+// record imports.
 const importFormat = 2
 
 func importSpecs() []family.Spec {
@@ -70,8 +71,8 @@ func importSpecs() []family.Spec {
 // importPrefix is the prefix of the full names of IMPORT's subcommands.
 const importPrefix = "import|"
 
-// importing reports whether an import still locks the namespace after the current command. Blocked clients are not
-// served until the last such import ends.
+// importing reports whether, after the current command, a running import still keeps clients from writing to the
+// namespace. Blocked clients are not served until the last such import ends.
 func (c *Ctx) importing() bool {
 	if !c.NS.Held() {
 		return false
@@ -83,7 +84,7 @@ func (c *Ctx) importing() bool {
 }
 
 // importState implements IMPORT STATE. It writes nothing, but is flagged as a write so that it runs on the primary,
-// which has the latest positions.
+// which knows best how far each import has got.
 func importState(c *Ctx) {
 	list := c.NS.Imports()
 	c.Out.Array(len(list))
@@ -106,10 +107,12 @@ func (c *Ctx) importOf(name string) (i store.Import, known bool) {
 	return store.Import{Name: name}, false
 }
 
-// importBegin implements IMPORT BEGIN name from to [HOLD|BESIDE] [REPLACE]. from is the position of an earlier attempt,
-// or empty if there was none. HOLD locks the namespace and deletes its keys. Without REPLACE it does so only if the
-// namespace is empty or has the data of an earlier attempt. BESIDE joins the imports that have already locked the
-// namespace, for further shards of the same source.
+// importBegin implements IMPORT BEGIN name from to [HOLD|BESIDE] [REPLACE]. from and to are positions in the source
+// server's replication stream. from is where an earlier attempt stopped, or empty if there was none.
+//
+// HOLD deletes the namespace's keys, and makes it read-only for clients until the import ends. Without REPLACE, HOLD
+// requires a namespace that is empty or has only the data of an earlier attempt. BESIDE adds this import to a running
+// import with HOLD, for another shard of the same source.
 func importBegin(c *Ctx) {
 	name, from, to := c.Arg(2), c.Arg(3), c.Args[4]
 	hold, beside, replace := false, false, false
@@ -144,7 +147,8 @@ func importBegin(c *Ctx) {
 		c.Fail(errImportMany)
 		return
 	}
-	c.Tx.Imports(c.NS.Held()) // A flush of clients' data stays reversible. The data of an earlier attempt would only waste space.
+	// Deleting clients' keys can be undone with UNFLUSH. The keys of an earlier import attempt aren't retained.
+	c.Tx.Imports(c.NS.Held())
 	if hold {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: REPLACE deletes them", n))
@@ -166,8 +170,8 @@ func importBegin(c *Ctx) {
 	c.Out.OK()
 }
 
-// importEnd implements IMPORT END name [position]. An importer passes its final position, because a failover may have
-// lost its last writes. An operator who abandons an import omits it.
+// importEnd implements IMPORT END name [position]. The import tool passes the last position in the source that it has
+// sent, to detect whether a failover has lost its last writes. An operator who abandons an import omits the position.
 func importEnd(c *Ctx) {
 	if len(c.Args) > 4 {
 		c.Fail(family.ErrSyntax)
@@ -183,8 +187,9 @@ func importEnd(c *Ctx) {
 	c.Out.OK()
 }
 
-// beginImportStep checks the arguments `name from to` of IMPORT LOAD or APPLY, and writes the new position into the
-// transaction. If it returns false, it has replied with an error.
+// beginImportStep handles the arguments `name from to` of IMPORT LOAD or APPLY, where from and to are positions in the
+// source server's data. It checks that the named import is at from, and records the position to in the transaction. If
+// it returns false, an error reply has been written.
 func (c *Ctx) beginImportStep() bool {
 	i, known := c.importOf(c.Arg(2))
 	if !known || string(i.Position) != c.Arg(3) {
@@ -207,8 +212,8 @@ func stopImport(at int, text string) {
 	panic(store.Refusal{Err: Error(fmt.Sprintf("IMPORTAT %d %s", at, text))})
 }
 
-// nameTooLarge is deferred by IMPORT LOAD and APPLY. If the store panics because the transaction is too large, it adds
-// *at, the index of the current value or command, to the error reply.
+// nameTooLarge is deferred by IMPORT LOAD and APPLY. If the store panics because the transaction is too large,
+// nameTooLarge adds the index of the offending value or command, *at, to the error reply.
 func nameTooLarge(at *int) {
 	r := recover()
 	if refused, ok := r.(store.Refusal); ok && errors.Is(refused.Err, store.ErrTooLarge) {

@@ -129,8 +129,8 @@ func infoClients(w *infoWriter) {
 	w.line("total_blocking_keys_on_nokey", forGroups)
 }
 
-// sum returns of's result for the session's namespace or, for an admin, the sum over all namespaces. It must not
-// iterate over connections, because every connection may be sending INFO.
+// sum calls the function of for the session's namespace. For an admin, it adds up the results for all namespaces. It
+// must not iterate over connections, which would take quadratic time if every connection sends INFO.
 func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	if !w.admin {
 		return of(w.Session.ns.state)

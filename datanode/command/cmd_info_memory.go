@@ -70,7 +70,7 @@ func infoScripts(w *infoWriter) {
 }
 
 // residentMemory returns the current and the peak resident size of the process, in bytes. If the operating system
-// doesn't report them, both are used.
+// doesn't report them, both results equal the argument used.
 func residentMemory(used int64) (now, peak int64) {
 	now = used
 	if b, err := os.ReadFile("/proc/self/statm"); err == nil {

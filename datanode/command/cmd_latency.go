@@ -16,7 +16,8 @@ const (
 	latencyNamespacesMax = 4096
 )
 
-// latencySample is the highest latency, in milliseconds, seen during the Unix second at.
+// latencySample is the highest latency seen during one second. at is that second in Unix time, and ms is the latency in
+// milliseconds.
 type latencySample struct{ at, ms int64 }
 
 // latencyEvent holds the samples of one kind of event, oldest first.
@@ -25,7 +26,8 @@ type latencyEvent struct {
 	max     int64 // Highest latency since the last reset, in milliseconds.
 }
 
-// latencies holds the latency events of each namespace. The entry for adminScope has the events of the whole node.
+// latencies holds the events of the LATENCY command by namespace id. The key adminScope holds the events of the whole
+// node.
 type latencies struct {
 	mu      sync.Mutex
 	byScope map[uint64]map[string]*latencyEvent
@@ -91,7 +93,8 @@ type namedEvent struct {
 	latencyEvent
 }
 
-// list returns copies of a scope's events, sorted by name.
+// list returns copies of the latency events of a namespace, sorted by name. scope is the namespace's id, or adminScope
+// for the whole node.
 func (l *latencies) list(scope uint64) []namedEvent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,7 +115,8 @@ func (l *latencies) get(scope uint64, event []byte) (latencyEvent, bool) {
 	return latencyEvent{}, false
 }
 
-// reset deletes the named events of a scope, or all of its events if names is empty, and returns the number deleted.
+// reset deletes the named latency events, or all events if names is empty, and returns the number deleted. scope is a
+// namespace's id, or adminScope for the whole node.
 func (l *latencies) reset(scope uint64, names [][]byte) (n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -148,8 +148,8 @@ func (m *monitors) watching(s *Session) bool {
 	return false
 }
 
-// visibleTo reports whether a monitor with grant g may see the session's commands. A tenant sees the same sessions as
-// in CLIENT LIST.
+// visibleTo reports whether a MONITOR client with the permissions g may see the session's commands. A tenant sees the
+// same sessions as in CLIENT LIST.
 func (s *Session) visibleTo(g *tenant.Grant) bool {
 	return g.Admin() || g.Valid() && g.NamespaceID == s.auth.grant.NamespaceID && !s.auth.grant.Admin()
 }
@@ -179,8 +179,8 @@ func (t *scriptTrace) flush(c *Ctx) {
 	*t = scriptTrace{}
 }
 
-// sendToMonitors sends a session's command to the monitors that may see it. It must not write to the log, because the
-// caller may hold a batch's locks.
+// sendToMonitors sends a session's command to the MONITOR clients that may see it. It must not log anything, because
+// the caller may hold a batch's key locks.
 func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 	var line, named *message // The line for tenants, and the line with the namespace's name for admins.
 	defer func() {
@@ -211,8 +211,8 @@ func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 	}
 }
 
-// monitorLine formats a command for a monitor with grant g. For admins, the namespace's name precedes the client's
-// address.
+// monitorLine formats a command for a MONITOR client with the permissions g. For admins, the namespace's name precedes
+// the client's address.
 func monitorLine(s *Session, g *tenant.Grant, cmd *monitored) []byte {
 	addr := s.Peer.Remote
 	switch {

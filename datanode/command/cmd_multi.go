@@ -42,8 +42,8 @@ type transaction struct {
 	watched   store.Watched
 	// published holds the messages that the running commands have published. They are delivered after the commit.
 	published []queuedMessage
-	// primaryReplies is set on a replica that has forwarded the transaction. It has the primary's reply to each command
-	// that the primary executed, and nil for each command that this node must execute.
+	// primaryReplies is set on a replica that has forwarded the transaction. It has one element for each queued
+	// command: the primary's reply, or nil if the replica must execute the command itself.
 	primaryReplies [][]byte
 	saves          bool // The transaction has a BGSAVE. The save starts after the commit, so that it includes all of the writes.
 	// subscriptionChanges and before are used to undo the transaction's changes to the session if it fails.
@@ -188,8 +188,8 @@ func (s *Session) refuse(p *planned) {
 	s.Out.Error(p.refusal)
 }
 
-// answerWhileLoading refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted. If MULTI
-// were refused and the node then began to serve, it would execute the rest of a pipelined transaction as separate
+// answerWhileLoading refuses a command on a node that has no data to serve yet. As in Redis, MULTI and DISCARD are
+// accepted. If MULTI were refused and loading then ended, the rest of a pipelined transaction would run as separate
 // commands.
 func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	p := planned{refusal: ErrorText(why)}
@@ -308,8 +308,8 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	return !s.script.needsOwnBatch
 }
 
-// undo reverts a batch's effects on the part's session: its replies, its unpublished messages and, for a MULTI, its
-// changes to the connection's settings and subscriptions.
+// undo reverts the effects of a failed batch on one session. It discards the session's replies and unpublished
+// messages. For a MULTI, it also restores the connection's settings and subscriptions.
 func (part *batchPart) undo() {
 	s := part.session
 	if part.isMulti {

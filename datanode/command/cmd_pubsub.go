@@ -75,8 +75,8 @@ func subscribing(kind int) func(*Ctx) {
 	}
 }
 
-// refuseSubscriptions returns an error if subscribing to names would exceed a limit. Otherwise it adds them to the
-// hub's count of subscriptions and returns "".
+// refuseSubscriptions returns an error if subscribing to names would exceed a limit. Otherwise it adds the new
+// subscriptions to the namespace's count in h, and returns "".
 func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	bytes := 0
 	for _, name := range names {
@@ -180,9 +180,9 @@ func (c *Ctx) unsubscribe(kind int, names [][]byte) {
 	}
 }
 
-// takePushes moves the session's queued out-of-band messages into its reply buffer. They stay queued, and follow the
-// replies, if CLIENT REPLY suppresses replies or if EXEC is writing its reply array. But if the transaction has ended
-// the last subscription they are dropped, because the client would mistake them for replies.
+// takePushes moves the session's queued push messages into its reply buffer. The messages stay queued while CLIENT
+// REPLY suppresses replies, and while EXEC is writing its reply array. If a transaction has ended the session's last
+// subscription, the messages are dropped, because the client would mistake them for replies.
 func (c *Ctx) takePushes() {
 	switch p := c.Session.Pushes(); {
 	case p == nil || c.Session.output.mode != replyOn:
@@ -222,8 +222,8 @@ func (s *Session) restoreSubscriptions() {
 	}
 }
 
-// dropMessages discards the queued messages of a session that has no subscriptions left. A RESP3 session that tracks
-// keys keeps its queue, because it needs the invalidations in it and can tell messages from replies.
+// dropMessages discards the queued messages of a session that has no subscriptions left. The exception is a RESP3
+// client with CLIENT TRACKING on: it needs the queued invalidations, and it can tell messages from replies.
 func (s *Session) dropMessages() {
 	if s.tracking.mode() == nil || s.Out.Proto() < 3 {
 		s.Pushes().drop()
@@ -257,9 +257,9 @@ func publish(c *Ctx) {
 	c.Out.Int(int64(n))
 }
 
-// OnPublish registers settle, which is called before the first command of each pipeline that publishes. settle returns
-// a function that waits until the SUBSCRIBE commands that the namespace's other connections have already sent are
-// executed, or nil if there is nothing to wait for.
+// OnPublish registers a callback that keeps a PUBLISH from overtaking SUBSCRIBE commands that the namespace's other
+// connections have already sent. settle is called once per pipeline, before the first command that publishes. It
+// returns a function that waits until those SUBSCRIBE commands are executed, or nil if there are none.
 func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubsub.onPublish = settle }
 
 // OnEnter registers enter, which is called whenever the session has entered a namespace.

@@ -78,11 +78,11 @@ func role(c *Ctx) {
 	}
 }
 
-// replicationFacts returns the node's facts, with the replicas sorted by address. Log indexes would reveal other
+// replicationFacts returns the node's status, with the replicas sorted by address. Log indexes would reveal other
 // tenants' write activity, so they are 0 unless the caller is an admin.
 func (c *Ctx) replicationFacts() Facts {
 	f := c.ex.node.Facts()
-	// These replicas aren't in the view.
+	// Omit the replicas whose address this node's view doesn't have.
 	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" })
 	slices.SortFunc(f.Followers, func(a, b FollowerFacts) int { return cmp.Compare(a.RESPAddr, b.RESPAddr) })
 	if !c.Session.auth.grant.Admin() {

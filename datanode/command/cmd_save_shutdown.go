@@ -37,7 +37,7 @@ func bgSave(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if c.Session.multi.running { // EXEC holds a store handle, and a save can't be started while the caller holds one.
+	if c.Session.multi.running { // A save can't start while EXEC holds its store handle, so it starts after EXEC.
 		if c.ex.node.Saves().Busy {
 			c.Fail(ErrSaving)
 			return

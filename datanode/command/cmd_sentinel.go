@@ -55,8 +55,8 @@ func sentinelSpecs() []family.Spec {
 // needsToken reports whether the command is a SENTINEL command on a node that requires a token for them.
 func (c *candidate) needsToken() bool { return c.cmd.Group == "sentinel" && c.ex.limits.SentinelToken }
 
-// masterNames returns the names under which the primary is listed. Some clients, such as redis-py, search that list for
-// their configured name.
+// masterNames returns the master names that SENTINEL MASTERS lists for the primary. Some clients, such as redis-py,
+// search that list for their configured name.
 func (c *Ctx) masterNames() []string {
 	return c.ex.masterNames(c.handle.View(), c.Session.auth.grant.NamespaceID)
 }
@@ -143,11 +143,12 @@ func sentinelOthers(c *Ctx) {
 		return
 	}
 	others := g.others()
-	if c.Session.isStackExchange() { // This client would expect Sentinels there, and find data servers.
+	// StackExchange.Redis would connect to the listed nodes and expect Sentinels, not data servers.
+	if c.Session.isStackExchange() {
 		others = nil
 	}
 	if c.Session.Peer.Sentinel && len(g.roster) > 0 {
-		// A node that isn't in the roster is down, and its port is unknown.
+		// A node that isn't connected to the primary is down, and its Sentinel port is unknown.
 		others = slices.DeleteFunc(others, func(i *instance) bool { return i.entry == nil })
 		for _, i := range others {
 			if address := i.entry.GetSentinelAddr(); address != "" {
@@ -205,7 +206,7 @@ type instance struct {
 	id, host, port string
 	run            string
 	silent         int64                // Seconds since the node was last heard from, or -1 if it is disconnected or not serving.
-	entry          *atollpb.RosterEntry // Nil if the node isn't in the primary's roster of connected nodes.
+	entry          *atollpb.RosterEntry // The node's entry in the primary's list of connected nodes, or nil.
 }
 
 func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.handle.View()) }
@@ -233,7 +234,7 @@ func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances 
 			continue
 		}
 		serving := i.entry.GetServing()
-		if !current { // There is no roster from this primary, which is new or runs an older release.
+		if !current { // This primary has sent no list of connected nodes. It is new, or runs an older release.
 			serving = id == f.NodeID || slices.Contains(group.GetInSync(), id)
 		}
 		if !linked || !serving {
@@ -248,7 +249,8 @@ func (f *Facts) hasRosterOf(primary string) bool {
 	return len(f.Roster) > 0 && f.Roster[0].GetNodeId() == primary
 }
 
-// leaseExpired reports whether the latest roster from primary, which may be this node, says that its lease has expired.
+// leaseExpired reports whether the given primary, which may be this node, has reported that its lease has expired. A
+// primary reports this in the roster, the list of connected nodes that it sends to its replicas.
 func (f *Facts) leaseExpired(primary string) bool {
 	return f.hasRosterOf(primary) && !f.Roster[0].GetServing()
 }

@@ -57,11 +57,12 @@ func (s *Session) scopeID() uint64 {
 	return s.auth.grant.NamespaceID
 }
 
-// adminScope is the scope of admins. No namespace has this id.
+// adminScope takes the place of a namespace's id for the slow log, latency events and pauses of admins. No namespace
+// has this id.
 const adminScope = 0
 
-// add appends an entry to a scope's log, and then drops old entries until that log has at most keep entries and all
-// logs fit in slowBytesMax.
+// add appends an entry to the slow log of scope, which is a namespace's id or adminScope. It then drops old entries
+// until that log has at most keep entries, and all logs together fit in slowBytesMax.
 func (l *slowLogs) add(scope uint64, e slowEntry, keep int64) {
 	e.bytes = slowEntryBytes + len(e.addr) + len(e.name)
 	for _, a := range e.args {
@@ -100,7 +101,7 @@ func (l *slowLogs) add(scope uint64, e slowEntry, keep int64) {
 	}
 }
 
-// drop drops the oldest entry of a ring.
+// drop removes the oldest entry from one namespace's slow log.
 func (l *slowLogs) drop(r *slowRing) {
 	r.bytes -= r.entries[0].bytes
 	l.bytes -= r.entries[0].bytes
@@ -125,8 +126,8 @@ func (l *slowLogs) forgetOldest() {
 	delete(l.rings, oldest)
 }
 
-// list returns the newest count entries of a scope's log, newest first, or all entries if count is -1. For adminScope
-// it merges all logs.
+// list returns the newest count entries of a namespace's slow log, newest first, or all entries if count is -1. scope
+// is the namespace's id. For adminScope, list merges the logs of all namespaces.
 func (l *slowLogs) list(scope uint64, count int64) (list []slowEntry) {
 	l.mu.Lock()
 	for of, r := range l.rings {
@@ -146,7 +147,8 @@ func (l *slowLogs) list(scope uint64, count int64) (list []slowEntry) {
 	return list
 }
 
-// count returns the number of entries in a scope's log, or in all logs for adminScope.
+// count returns the number of entries in a namespace's slow log. scope is the namespace's id, or adminScope for all
+// logs.
 func (l *slowLogs) count(scope uint64) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -162,7 +164,8 @@ func (l *slowLogs) count(scope uint64) (n int) {
 	return n
 }
 
-// reset empties a scope's log, or all logs for adminScope. Entry ids are not reset.
+// reset empties a namespace's slow log. scope is the namespace's id, or adminScope for all logs. Entry ids are not
+// reset.
 func (l *slowLogs) reset(scope uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

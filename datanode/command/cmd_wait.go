@@ -51,16 +51,16 @@ func wait(c *Ctx) {
 	c.Out.Int(int64(acks.Written))
 }
 
-// retryWaitOrFail handles WAIT or WAITAOF on a node that is not acting as the primary. If writes are forwarded, it
-// schedules a retry, because a new primary appears in the view before it starts counting acknowledgements. Otherwise it
-// replies with refusal.
+// retryWaitOrFail handles WAIT or WAITAOF on a node that is not acting as the primary. A newly chosen primary appears
+// in the view shortly before it starts counting acknowledgements. So if write forwarding is enabled, the command is
+// retried. Otherwise the reply is refusal.
 func (c *Ctx) retryWaitOrFail(refusal Error) {
 	s := c.Session
 	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.scheduleRetry(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
-	s.conn.sleep(c.ctx, retryBackoffMin) // The store may already accept writes, in which case awaitRetry would not wait at all.
+	s.conn.sleep(c.ctx, retryBackoffMin) // Always back off. If the store already accepts writes, awaitRetry would retry at once.
 }
 
 // ackWait lets CLIENT UNBLOCK end a session's WAIT or WAITAOF.

@@ -79,7 +79,7 @@ func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 	err := c.ex.node.Forward(ctx, from, [][][]byte{{}}, func(r ForwardReply) {
 		switch {
 		case answered:
-		// A primary of an older release doesn't know probes, but has shown that it is reachable.
+		// A primary of an older release rejects the probe as malformed, but its reply shows that it is reachable.
 		case r.Refused == refusedMalformed:
 			c.Out.OK()
 		case r.Refused != "":

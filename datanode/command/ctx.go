@@ -33,19 +33,19 @@ type Ctx struct {
 	// waiterNotServed reports that the command found nothing, so that the client stays blocked.
 	waiter          *waiter
 	waiterNotServed bool
-	// shared is true if the batch contains other commands, and crossConnection if it may contain commands of other
-	// connections. A script must not delay those commands or make them fail.
+	// shared is true if the batch contains other commands. crossConnection is true if these may come from other
+	// connections. A script must not delay the other commands or make them fail.
 	shared, crossConnection bool
 	// scratch holds the batch's reusable buffers, and belongs to the session or to a Batcher's worker. It is nil if the
 	// call has no transaction.
 	scratch *scratch
-	// planned is the result of the command's prechecks.
+	// planned describes the current command, as it was looked up and checked before the batch began.
 	planned *planned
 
 	ex     *Executor
-	handle StoreHandle     // Nil in a FlagNetwork command.
+	handle StoreHandle     // Keeps the store open. Nil in a command that waits for another node (FlagNetwork).
 	ctx    context.Context // Ends with the connection. Set only in a FlagNetwork command.
-	after  func()          // A standalone command may set this to run code after the handle is released.
+	after  func()          // If a command outside a batch sets this, it is called after the store handle is released.
 }
 
 // Env is the environment that all commands share: the clocks, and the shared state of the data commands.
@@ -86,8 +86,8 @@ func (c *Ctx) Fail(err error) { c.Out.Error(ErrorText(err)) }
 // Arg returns argument i as a string.
 func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 
-// The following methods implement family.Client. Apart from its transaction, they are all that a data command can
-// access.
+// The following methods implement family.Client. A command in package family can access only its transaction and these
+// methods.
 
 // Gone reports whether the connection has ended.
 func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }

@@ -68,7 +68,8 @@ var failures = []struct {
 	{store.ErrPrimaryUnconfirmed, errUnheard},
 	{store.ErrDiskFull, errDiskFull},
 	{store.ErrLost, errLost},
-	{store.ErrPurged, errPurged}, // Permanent if the metadata was restored from a backup that predates the deletion.
+	// The namespace's data was deleted. This lasts if a metadata backup has brought the namespace back.
+	{store.ErrPurged, errPurged},
 	{store.ErrClosed, errClosed},
 	{store.ErrMaybe, errMaybe},
 	{store.ErrImporting, errHeld},

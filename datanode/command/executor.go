@@ -39,7 +39,7 @@ type Executor struct {
 	outage            writeOutage
 	publishQueues     [2]publishQueue // One for replicated writes, and one for durable writes.
 	forwardedSessions forwardedSessions
-	delayed           atomic.Int64 // The number of sessions that wait for anything else, such as a pause or replicas.
+	delayed           atomic.Int64 // The number of sessions that wait for something other than keys, such as a pause or replicas.
 	// trackedStore is the store from which tracking clients have read their cached keys. A full sync replaces the
 	// store.
 	trackedStoreMu sync.Mutex
@@ -52,7 +52,7 @@ type Executor struct {
 // Limits are the executor's size limits, timeouts and other settings.
 type Limits struct {
 	RunCommands int // The maximum number of commands in a batch; default 128.
-	RunBytes    int // The maximum size of each of a batch's arguments, replies and written rows; default 1 MiB.
+	RunBytes    int // Limits a batch's arguments, its replies and its written rows, each separately; default 1 MiB.
 	// ForwardWrites makes a replica forward writes to the primary instead of refusing them.
 	ForwardWrites bool
 	// ForwardTimeout is how long the primary may be silent before a forwarded command fails; default 5 s.
@@ -152,7 +152,7 @@ type stats struct {
 	deletedMu  sync.Mutex
 	deleted    counts // The sum of the counts of deleted namespaces.
 	marksMu    sync.Mutex
-	marks      []*namespaceState // The namespaces that the next Usage.Collect must check.
+	marks      []*namespaceState // The namespaces with activity since the last usage report.
 
 	authFailures atomic.Uint64
 
@@ -161,7 +161,7 @@ type stats struct {
 	longScripts  atomic.Int64  // The number of long scripts that are running now.
 
 	published, delivered  atomic.Uint64 // Messages published on this node, and copies delivered to its clients.
-	patternBudgetExceeded atomic.Uint64 // Messages for which pattern matching stopped at matchStepsMax.
+	patternBudgetExceeded atomic.Uint64 // Messages that took too long to match against all PSUBSCRIBE patterns.
 	droppedMessages       atomic.Uint64 // Messages dropped because their write wasn't committed or the queue was full.
 	slowClients           atomic.Uint64 // Sessions closed because they didn't read their messages.
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	flushNotesMax   = 1000               // Namespaces counted at a time. Flushes of further ones are only logged.
+	flushNotesMax   = 1000               // The most namespaces with counters. Flushes in further namespaces are only logged.
 	flushReportMax  = 12                 // The maximum number of namespaces that one TakeFlushes returns.
 	flushLogEvery   = time.Second        // The minimum interval between log lines for one namespace.
 	flushSourceMax  = 128                // The maximum length of the client's address, in bytes.

@@ -33,9 +33,10 @@ func (c *candidate) needsPrimary() bool {
 	return false
 }
 
-// runsOnPrimary reports whether the primary executes this command of a forwarded transaction. It executes the commands
-// that use the store or may block. both is true if the replica executes the command as well: SELECT must also change
-// the client's own connection, and a publishing command counts the subscribers on the client's node.
+// runsOnPrimary reports whether the primary executes this command when a replica forwards a transaction. The primary
+// executes the commands that use the store or may block. both is true if the replica executes the command as well. That
+// applies to SELECT, which must also change the client's own connection, and to PUBLISH, whose reply counts the
+// subscribers on the client's node.
 func (c *command) runsOnPrimary() (yes, both bool) {
 	both = c.Name == "select" || c.Flags&publishes == publishes
 	return both || c.usesStore() || c.Flags&family.FlagBlocking != 0, both

@@ -15,8 +15,9 @@ import (
 type scriptSources struct {
 	session *Session
 	memory  budget.Meter
-	// loaded is nil until the transaction contains a SCRIPT FLUSH, which the replica only executes after the primary
-	// has replied. From then on it lists the scripts that the transaction loads after that flush.
+	// loaded is nil until the transaction contains a SCRIPT FLUSH. After that it lists the scripts that the transaction
+	// has loaded since the flush. The cache itself can't tell, because the replica flushes it only after the primary
+	// has replied.
 	loaded map[script.SHA]bool
 }
 
@@ -34,7 +35,7 @@ func (f *scriptSources) release() { f.memory.Reset(nil) }
 func (f *scriptSources) queued(cmd *command, args [][]byte) {
 	switch cmd.full {
 	case "script|load":
-		// SCRIPT LOAD reports the error when it is executed.
+		// An error is ignored here. The client gets it when SCRIPT LOAD is executed.
 		if s, err := f.session.ns.state.scripts.Load(args[2]); err == nil && f.loaded != nil {
 			f.loaded[s.SHA] = true
 		}
@@ -68,8 +69,8 @@ func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
 }
 
-// batch rewrites as many of the commands as fit into the memory budget. If it stops early, it also returns the budget's
-// error.
+// batch calls rewrite for each command, which turns EVALSHA into EVAL. If the memory budget runs out, batch returns the
+// commands rewritten so far and the budget's error.
 func (f *scriptSources) batch(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
 	calls := make([][][]byte, 0, len(cmds))
 	for i := range cmds {

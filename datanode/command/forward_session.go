@@ -140,7 +140,8 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		if s.retry.blockedSince.IsZero() {
 			s.retry.blockedSince = now
 		}
-		// A blocked call ends only if the connection to the primary breaks, or at a failover.
+		// A blocking command may wait indefinitely, so the primary's silence is not an error. The call fails only if
+		// the connection to the primary breaks, or at a failover.
 		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0
 		defer e.countAsWaiting(s)()
 		if s.block.onWait != nil {
@@ -188,9 +189,9 @@ func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) 
 	return !e.mayHaveWritten(s, p)
 }
 
-// mayHaveWritten is a more precise mayWrite, for a call that got no reply. It inspects each command of a transaction,
-// so that a read-only transaction never gets MAYBE. FCALL always counts as a write, because this node may not have
-// loaded the functions, or may have older ones than the primary.
+// mayHaveWritten reports whether a forwarded command that got no reply may have changed data. Unlike mayWrite, it
+// inspects each command of a transaction, so that a read-only transaction never gets the MAYBE error (outcome unknown).
+// FCALL always counts as a write, because this node's copy of the functions may be missing or outdated.
 func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	if !s.isExec(p) {
 		return s.mayWrite(p)
@@ -224,7 +225,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	exec := s.isExec(p)
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
-		s.conn.drop = true // The primary does the same to its own blocked clients. The reason is given below.
+		s.conn.drop = true // The outcome is unknown. Job workers handle a closed connection better than an unknown error.
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
 		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":

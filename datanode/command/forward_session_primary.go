@@ -9,10 +9,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// ForwardedSession is the primary's side of a PrimarySession: it executes commands for one client of a replica. It
-// works like any other session, has the rights that the client's token has on this node, and ends when the token is
-// revoked. The replica counts the connection, applies the rate limits and waits for a new primary, so a
-// ForwardedSession does none of these. It never forwards a command.
+// ForwardedSession is the session in which the primary executes commands for one client of a replica. It works like any
+// other session: it has the rights of the client's token, and ends when the token is revoked. But it doesn't count as a
+// connection, apply rate limits or wait for a new primary, because the replica does all that. It never forwards a
+// command.
 type ForwardedSession struct {
 	ex *Executor
 	s  *Session
@@ -126,7 +126,7 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
 	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
-		at := handle.Store().Applied() // At or after the entry that the reply depends on.
+		at := handle.Store().Applied() // The last applied entry is at least as new as anything that the reply shows.
 		r.Index, r.Epoch = at.Index, at.Epoch
 		handle.Release()
 	}
@@ -156,9 +156,9 @@ func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 	return true
 }
 
-// charge charges the namespace for the memory that a command needs in the MULTI queue, as watched keys or while it is
-// blocked. If the memory budget refuses, charge returns false and replies with the error. Inside MULTI the error is
-// kept for EXEC, which discards the whole transaction.
+// charge accounts for the memory of a command that stays on the primary: queued by MULTI, watching keys, or blocked. If
+// the namespace's memory budget is exhausted, charge replies with an error and returns false. Inside MULTI the error is
+// saved for EXEC, which then discards the whole transaction.
 func (g *ForwardedSession) charge(args [][]byte) bool {
 	s, overhead := g.s, waiterOverhead
 	if s.multi.open {

@@ -102,8 +102,8 @@ func (s *Session) forwardOrigin() ForwardOrigin {
 	return ForwardOrigin{NamespaceID: s.auth.grant.NamespaceID, TokenID: s.auth.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.auth.view.Revision()}
 }
 
-// clientOf returns the session state that the primary needs in addition to forwardOrigin. c is nil unless the call's
-// keys are tracked for client-side caching.
+// clientOf returns the client's address, name and reply limit, which accompany a forwarded command. c is nil unless the
+// command's keys are tracked for client-side caching.
 func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	replyMax := e.Edge().MemoryBytes.Load()
 	if s.output.bytesMax > 0 {
@@ -111,14 +111,14 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	}
 	return &atollpb.ForwardClient{
 		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
-		ReplyBytesMax: uint64(replyMax - replyMax/8), // An eighth is left for the batch's earlier replies. See BatchRefusal.
+		ReplyBytesMax: uint64(replyMax - replyMax/8), // Reserve an eighth of the buffer for the batch's earlier replies.
 	}
 }
 
-// BatchRefusal returns the reason for the primary to refuse the rest of a forwarded batch whose replies so far take
-// replyBytes, or "" to continue. A replica buffers the replies of a whole batch, and would lose the result of a write
-// if it ran out of buffer space. It sends the refused commands again after it has sent the buffered replies to its
-// client.
+// BatchRefusal tells the primary whether to stop executing a forwarded batch whose replies so far take replyBytes. It
+// returns the reason to stop, or "" to continue. The replica buffers the replies of a whole batch, and would lose the
+// result of a write if it ran out of space. Once the replica has sent these replies to its client, it forwards the
+// remaining commands again.
 func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
 	if limit := client.GetReplyBytesMax(); limit > 0 && uint64(replyBytes) > min(limit/16, batchReplyBytesMax) {
 		return refusedBatchFull
@@ -152,7 +152,9 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 	}
 	p := &f.plan[f.answered+len(f.refused)]
 	if r.Refused == "" && p.flags&family.FlagScript == 0 && string(r.RESP) == "-"+string(errPromotion)+"\r\n" {
-		r = ForwardReply{Refused: refusedPrimaryChange} // Older releases refuse this way. A script could fake it after writing.
+		// An older primary refuses with this error reply. Scripts are excluded, because a script could return the same
+		// text after it has written.
+		r = ForwardReply{Refused: refusedPrimaryChange}
 	}
 	if r.Refused != "" {
 		f.refused = append(f.refused, r)

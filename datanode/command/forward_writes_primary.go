@@ -14,7 +14,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// This file has the primary's side of forwarded writes. forward_writes.go has the replica's side.
+// A replica forwards its clients' writes to the primary. This file has the primary's side, which executes each write in
+// a pooled session with the rights of the client's token.
 
 // Forwarder executes the writes that replicas forward to the primary. It is safe for concurrent use.
 type Forwarder struct {
@@ -36,9 +37,9 @@ func (f *Forwarder) Execute(from ForwardOrigin, args [][]byte) ForwardReply {
 	return reply
 }
 
-// ExecuteHeld is like Execute, but the reply's memory stays charged to the namespace until the caller has sent the
-// reply and calls release. This also limits the replies in flight to replicas, which can't charge a reply before it
-// arrives. If ctx ends while the command waits for a script, the command is refused.
+// ExecuteHeld is like Execute, but the reply keeps counting against the namespace's memory budget until the caller has
+// sent the reply and calls release. This also limits the replies in flight, which a replica can't account for before
+// they arrive. If ctx ends while the command waits for a script, the command is refused.
 func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
 	switch {
 	case from.Probe:
@@ -151,7 +152,8 @@ func errorReply(err error) ForwardReply {
 	return ForwardReply{RESP: redcon.AppendError(nil, ErrorText(err)), Outcome: new(atollpb.ForwardOutcome)}
 }
 
-// forwardedState is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
+// forwardedState is the state of a session in which the primary executes commands for a client of a replica. Such a
+// session has no connection, so its memory is charged to the namespace instead.
 type forwardedState struct {
 	took       time.Duration // The execution time of the last command, excluding waits.
 	memory     budget.Meter  // Charged for arguments, the MULTI queue and watched keys.
@@ -187,12 +189,13 @@ func argumentMemory(args [][]byte, overhead int) (n int) {
 	return n
 }
 
-// takeReply returns the reply in memory that the session doesn't reuse. A large reply is not copied, and stays charged until the next Reset of Out.
+// takeReply returns the buffered reply in a slice that the session won't overwrite. A small reply is copied. A large
+// reply is handed over, and counts against the memory budget until the next s.Out.Reset.
 func (s *Session) takeReply() []byte {
 	switch {
 	case s.Out.Len() > largeReply:
 		return s.Out.Take()
-	case s.conn.closing: // The reply was too large, but the client's connection to the replica stays open.
+	case s.conn.closing: // The reply is the error for an oversized reply. Remove its claim that the connection ends.
 		return bytes.Replace(s.Out.Bytes(), []byte(", the connection ends"), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)

@@ -8,12 +8,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// functionSet is an in-memory index of a namespace's Redis functions. The store caches it (Tx.Derive), and from then on
-// it is immutable.
+// functionSet is an in-memory index of a namespace's Redis functions. Once it has been handed to the store's cache with
+// Tx.Derive, the set is immutable.
 //
-// The store drops the cached set whenever a function changes, whether through a local command, the primary's log, a
-// full sync or a purge. The next call then rebuilds the set from the stored rows. A command that changes functions
-// avoids the rebuild by caching a modified copy, whose cost is proportional to the change.
+// The store drops the cached set whenever a function changes, whether through a local command, replication or the
+// deletion of the namespace's data. The next call then rebuilds the set from the stored rows. A command that changes
+// functions avoids the rebuild by caching a modified copy, whose cost is proportional to the change.
 type functionSet struct {
 	libraries *tree[datatype.Library]
 	functions *tree[function] // By lower-case name.

@@ -22,12 +22,12 @@ import (
 // settingNotify is the name of the setting in CONFIG GET and CONFIG SET.
 const settingNotify = "notify-keyspace-events"
 
-// notifyChanges is how often per second a namespace may change the setting through one node. Each change is a write to
-// the cluster's metadata.
+// notifyChanges is how many times per second a namespace may change notify-keyspace-events through one node. Each
+// change is a write to the cluster's metadata.
 const notifyChanges = 10
 
-// notifySameWait is the timeout for asking the metadata leader to set the value that the view already shows. Without a
-// leader, the usual timeout would be longer than many applications wait at startup.
+// notifySameWait is the timeout for a CONFIG SET that sets notify-keyspace-events to its current value. Many
+// applications do that at startup, and would give up before the usual timeout if the metadata service had no leader.
 const notifySameWait = time.Second
 
 const (
@@ -131,15 +131,16 @@ func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyeve
 // channelPrefixMax is the maximum length of a notification channel's name without the key or event name.
 const channelPrefixMax = len("__keyspace@15__:")
 
-// eventChannel returns a prefix such as "__keyspace@0__:", with capacity for more further bytes.
+// eventChannel returns the prefix of a notification channel, such as "__keyspace@0__:". more is the number of bytes
+// that the caller will append.
 func eventChannel(way string, db, more int) []byte {
 	b := make([]byte, 0, channelPrefixMax+more)
 	b = append(append(b, "__"...), way...)
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }
 
-// Swept is called after the sweeper has deleted expired keys or hash fields, while it still holds the keys' locks. It
-// notifies blocked clients, invalidates tracked keys and publishes keyspace events.
+// Swept is called after the store's background expiry has deleted keys or hash fields, while the keys are still locked.
+// It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
 func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
 		st.(*namespaceState).blocked.noteExpired(&swept)

@@ -71,8 +71,9 @@ type namespaceRates struct {
 	scriptLogLines              rateBucket
 }
 
-// rateBucket is a rate limiter with a burst of one second (the generic cell rate algorithm). Each use advances paid, a
-// time in Unix nanoseconds, by its cost. The amount by which paid is in the future is the bucket's debt.
+// rateBucket is a rate limiter that allows a burst of one second (the generic cell rate algorithm). paid is a time in
+// Unix nanoseconds. Each use advances paid by the time that the use takes at the allowed rate. The debt is how far paid
+// lies in the future.
 type rateBucket struct{ paid atomic.Int64 }
 
 // cost returns the nanoseconds that n units take at rate units per second, capped at limitDebt.
@@ -80,7 +81,8 @@ func cost(n int, rate uint64) int64 {
 	return int64(min(float64(n)*float64(time.Second)/float64(rate), float64(limitDebt)))
 }
 
-// load returns paid, after capping the debt at limitDebt. A larger debt means that the clock was set back.
+// load returns b.paid, the time until which the rate is used up. It first limits that time to limitDebt after now. A
+// later time means that the clock was set back.
 func (b *rateBucket) load(now int64) int64 {
 	paid := b.paid.Load()
 	if limit := now + limitDebt; paid > limit {
@@ -90,7 +92,8 @@ func (b *rateBucket) load(now int64) int64 {
 	return paid
 }
 
-// take reports whether n more units are allowed now, and charges them if so. A bucket without debt allows any amount.
+// take reports whether the rate limit allows n more units now, and charges them if so. If earlier uses have been fully
+// paid off, any n is allowed.
 func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	for {
 		paid := b.load(now)
@@ -104,7 +107,8 @@ func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	}
 }
 
-// charge charges n units that were already used, even if they exceed the rate. The debt is capped at limitDebt.
+// charge counts n units that were already used, even if they exceed the rate. They delay later uses by at most
+// limitDebt.
 func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	for {
 		paid := b.paid.Load()
@@ -114,7 +118,7 @@ func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	}
 }
 
-// open reports whether the debt is less than the allowed burst.
+// open reports whether the rate limit allows further use now, that is, whether the burst is not yet used up.
 func (b *rateBucket) open(now int64) bool { return b.load(now)-now < limitBurst }
 
 // quotaReservation is the part of a namespace's key and byte quota that a batch has reserved for its writes. Other
@@ -122,7 +126,8 @@ func (b *rateBucket) open(now int64) bool { return b.load(now)-now < limitBurst 
 type quotaReservation struct {
 	stats       *namespaceState
 	keys, bytes int64
-	// grown and size are the transaction's growth in bytes and its size when cover last measured them.
+	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
+	// as of the last measurement by the cover method.
 	grown, size int64
 }
 
@@ -156,7 +161,8 @@ func (r *quotaReservation) release() {
 	}
 }
 
-// checkLimits checks a planned command against the namespace's rules, and marks it as refused if it violates them.
+// checkLimits checks a planned command against the namespace's limits and read-only state, and marks the command as
+// refused if it violates them.
 func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.Command) {
 	refusal := noRefusal
 	switch {
@@ -218,9 +224,9 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 // quota or a full disk.
 func (c *command) adds() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unsent != nil }
 
-// refuseAdding handles a batch that failed because the disk is full. It marks the commands that add data as refused,
-// and reports whether the batch should be retried with the others, which read or free space. A MULTI transaction fails
-// as a whole. frees is true if the batch already consisted of such commands only.
+// refuseAdding handles a batch that failed because the disk is full. It marks the commands that add data as refused. It
+// reports whether the batch should be retried with the remaining commands, which read or free space. A MULTI
+// transaction fails as a whole. frees is true if the failed batch had no command that adds data.
 func refuseAdding(parts []batchPart, frees bool) bool {
 	others := 0
 	for i := range parts {
@@ -301,9 +307,8 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 	return noRefusal
 }
 
-// estimateGrowth estimates the most keys and bytes that a command will add. The bytes can be too low for a collection
-// that is stored with one row per member, because a sorted set then stores each member twice. quotaReservation.cover
-// corrects that afterwards.
+// estimateGrowth estimates the most keys and bytes that a command will add. The bytes can be too low for a large sorted
+// set, which stores each member in two rows. quotaReservation.cover corrects the estimate afterwards.
 func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, bytes int64) {
 	if !cmd.CountsKeys {
 		sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
@@ -319,9 +324,9 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 	return keys, bytes
 }
 
-// reserve reserves quota for the keys and bytes that a command is expected to add. A negative amount counts in this
-// command's check, but is never reserved: the command may still fail, and other batches would then have used quota that
-// was never freed.
+// reserve reserves quota for the keys and bytes that a command is expected to add. An amount is negative if the command
+// frees space. That helps this command to pass the check, but other batches can't use the freed quota yet, because the
+// command may still fail.
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
@@ -384,8 +389,9 @@ func (r *rules) checkBytes(now store.Counters, bytes int64) Error {
 // exceeds reports whether now+more is greater than bound.
 func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64(now+more) > bound }
 
-// withinLimits checks commands that are about to be forwarded. It returns the commands before the first one that the
-// namespace's rules refuse, and that refusal. The primary checks the key and byte quotas.
+// withinLimits checks the namespace's limits for commands that a replica is about to forward. It returns the commands
+// that precede the first refused command, and the error for that command. The key and byte quotas are left to the
+// primary.
 func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {

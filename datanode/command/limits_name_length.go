@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// checkNames refuses a command that would create a name longer than datatype.NameMax. Existing data with a longer name
-// can still be read, renamed and deleted.
+// checkNames refuses a command that would create a key, hash field or member longer than datatype.NameMax. Existing
+// data with a longer name can still be read, renamed and deleted.
 func checkNames(c *candidate) string {
 	if c.cmd.Flags&family.FlagWrite == 0 || !slices.ContainsFunc(c.args, tooLong) { // This is the common case.
 		return ""

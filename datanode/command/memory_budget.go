@@ -39,8 +39,9 @@ func (s *Session) reserve(n int) bool {
 	return ok
 }
 
-// dropReply discards an overflowed reply that begins at offset at, and returns the error to send instead if the command
-// has written nothing. It also marks the connection for closing, unless the memory budget caused the overflow.
+// dropReply discards a reply that didn't fit into the reply buffer. at is the offset at which the reply begins.
+// dropReply returns the error to send instead, which is only suitable for a command that has changed no data. It also
+// marks the connection for closing, unless the namespace's memory budget caused the overflow.
 func (s *Session) dropReply(at int) error {
 	err := s.Out.Err()
 	if s.Out.Rewind(at); err != nil {
@@ -50,9 +51,9 @@ func (s *Session) dropReply(at int) error {
 	return errReplyLarge
 }
 
-// overflowed handles an overflow of the reply to the part's command i, which begins at offset at. It returns an error
-// if the batch must not be committed. A write that shares its batch with other commands is retried at the start of a
-// new batch, so that those commands don't fail with it.
+// overflowed handles a reply that didn't fit into the reply buffer. i is the index of the command in part, and at is
+// the offset at which the reply begins. An error means that the batch must not be committed. A write that shares its
+// batch with other commands is retried at the start of a new batch, so that the other commands don't fail with it.
 func (part *batchPart) overflowed(i, at int, others bool) error {
 	s, p := part.session, &part.plan[i]
 	switch {
@@ -74,7 +75,7 @@ func (part *batchPart) overflowed(i, at int, others bool) error {
 	return errRestartBatch
 }
 
-// retainKeys is the largest number of keys for which a scratch keeps its buffers between batches.
+// retainKeys is the largest number of keys whose buffers are retained from one batch to the next.
 const retainKeys = 16 << 10
 
 // trim frees the key buffers if a batch has grown them beyond retainKeys.

@@ -31,8 +31,8 @@ type namespaceState struct {
 	tracking    tracking
 
 	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
-	marked     atomic.Bool // The namespace is in stats.marks.
-	reported   usageReport // Only Usage accesses this field.
+	marked     atomic.Bool // The namespace is already scheduled for the next usage report.
+	reported   usageReport // What the last usage report said. Only Usage accesses this field.
 
 	mu       sync.Mutex
 	sessions map[*Session]membership
@@ -40,7 +40,7 @@ type namespaceState struct {
 	tokens   map[string]*tokenUse
 }
 
-// namespaceMember records which namespace lists a session among its connections.
+// namespaceMember records the namespace in which a session counts as a connection.
 type namespaceMember struct {
 	of *namespaceState // Nil if the session is in no namespace.
 	as membership
@@ -103,8 +103,9 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 	return true
 }
 
-// add is the namespace's half of joinNamespace. A session that is already a member keeps its slot even if it changes
-// its token, so no other session can take the slot in between.
+// add registers a session with the namespace. It returns false if the namespace already has limit connections. A
+// session that is already registered keeps its slot even if it changes its token, so no other session can take the slot
+// in between.
 func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()

@@ -47,14 +47,14 @@ type Node interface {
 	HandOver(ctx context.Context, call Switchover) (refused string, err error)
 	// Saves returns the status of the node's saves. The caller may hold a StoreHandle.
 	Saves() Saves
-	// Facts returns the node's status for INFO. Callers hold a StoreHandle, so Facts must not acquire another one or
-	// enter a store.
+	// Facts returns the node's status for INFO. Callers hold a StoreHandle, so Facts must not acquire a second handle
+	// or call store.Enter, which could deadlock.
 	Facts() Facts
 }
 
-// StoreHandle keeps one store open (store.Enter), together with a view of the metadata that is at least as new as the
-// store's data. Both stay readable until Release, which must not block. A caller must release its handle before it
-// waits for a client or a new primary, because a change of the node's role waits for all handles.
+// StoreHandle keeps one store open, together with a view of the metadata that is at least as new as the store's data.
+// Both stay readable until Release, which must not block. A promotion or demotion of the node waits for all handles. So
+// a caller must release its handle before it waits for a client or a new primary.
 type StoreHandle interface {
 	View() *tenant.View
 	Store() *store.Store
@@ -87,9 +87,9 @@ type ForwardOrigin struct {
 // PrimarySession is a session that a replica opens on the primary for one client. Only Unblock may be called
 // concurrently with other methods.
 type PrimarySession interface {
-	// Call executes calls on the primary in order, and returns the reply to the last one. After an error the calls may
+	// Call executes calls on the primary in order, and returns the reply to the last call. After an error the calls may
 	// have been executed, unless the error is ErrNotForwarded or ErrSessionsUnsupported. A primary of an older release
-	// always causes the latter.
+	// always causes ErrSessionsUnsupported.
 	Call(ctx context.Context, calls [][][]byte, o PrimaryCallOptions) (ForwardReply, error)
 	// Unblock ends the current blocking command, either with CLIENT UNBLOCK's error or as if it had timed out.
 	Unblock(withError bool)
@@ -102,7 +102,7 @@ type PrimaryCallOptions struct {
 	MinRevision uint64
 	Waited      time.Duration // How long the command has already been blocked in earlier attempts.
 	LastWrite   uint64        // The log index of the session's last write.
-	SilenceMax  time.Duration // See ForwardOrigin.SilenceMax.
+	SilenceMax  time.Duration // The call fails if the primary is silent for this long; 0 means no limit.
 	Client      *atollpb.ForwardClient
 }
 

@@ -14,7 +14,8 @@ type precheck struct {
 	check func(*candidate) string
 }
 
-// candidate is a command that is going through the prechecks.
+// candidate is a command that is being checked before execution: its name, its arity, the client's permissions and so
+// on.
 type candidate struct {
 	ex               *Executor
 	session          *Session
@@ -70,8 +71,8 @@ func (e *Executor) runPrechecks(c *candidate) string {
 	return ""
 }
 
-// flags returns the command's flags, plus those that depend on this call. A read that also updates stored bookkeeping
-// (FlagNotes) gets FlagWrite if both the session and the store currently allow writes.
+// flags returns the command's flags, plus the flags that depend on this call. A read that also updates a stored cache,
+// as PFCOUNT does (FlagNotes), gets FlagWrite if both the session and the store currently allow writes.
 func (c *candidate) flags(st *store.Store) family.Flags {
 	f := c.cmd.Flags
 	if c.cmd.More != nil {
@@ -171,7 +172,7 @@ func checkPrimary(c *candidate) string {
 	return ""
 }
 
-// checkMembers refuses a write to a replicated or durable namespace while too few members of the group are reachable.
+// checkMembers refuses a write that needs replicas' acknowledgements while too few of the group's nodes are reachable.
 func checkMembers(c *candidate) string {
 	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil {
 		return ""
@@ -185,7 +186,7 @@ func checkMembers(c *candidate) string {
 	return ""
 }
 
-// checkImport refuses clients' writes while an import has locked the namespace.
+// checkImport refuses clients' writes while an import from a live Redis server keeps the namespace read-only.
 func checkImport(c *candidate) string {
 	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).Held() {
 		return ""

@@ -84,7 +84,8 @@ func (l *writeOutage) end() {
 	}
 }
 
-// These bound the backoff between attempts on a primary that has refused a command. A new primary is tried at once.
+// These constants bound the backoff between retries on a primary that has refused a command. A new primary is tried at
+// once.
 const (
 	retryBackoffMin = 10 * time.Millisecond
 	retryBackoffMax = 500 * time.Millisecond
@@ -129,7 +130,9 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		s := parts[i].session
 		parts[i].done, s.block.waiting = 0, false
 		if mode := s.tracking.mode(); mode != nil {
-			s.tracking.caching = mode.optIn // The batch has consumed CLIENT CACHING. Tracking an extra key is harmless.
+			// The failed batch may have used up a CLIENT CACHING YES. Assume so, since tracking an extra key is
+			// harmless.
+			s.tracking.caching = mode.optIn
 		}
 	}
 	return true

@@ -48,9 +48,10 @@ func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, dead
 	}
 }
 
-// checkPending decides whether an entry may be acknowledged. decided is false if the next epoch hasn't begun yet. It
-// holds the store handle while it waits for the replicas. Otherwise the node could step down after the checks, and a
-// former primary doesn't hold back replies with async durability.
+// checkPending decides whether a write from an ended epoch may be acknowledged to the client. decided is false if the
+// next epoch hasn't begun yet. checkPending holds a store handle while it waits for the replicas, so that the node
+// can't step down after the checks. On a node that has stepped down, the wait for the lease would succeed without
+// checking anything.
 func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 	handle, err := e.node.Acquire(0)
 	if err != nil {
@@ -79,7 +80,8 @@ func (w logPosition) recent(g *atollpb.Group) bool {
 	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
 }
 
-// servedReplySurvives calls survivesEpochChange for a blocked command that another session's batch has served.
+// servedReplySurvives reports whether the reply to a blocked command may be sent, although the epoch ended before the
+// batch that served the command was confirmed. It waits for the next epoch to find out.
 func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
 	p := pendingEntry{s.ns.store, w.entry, s.ns.durability}
@@ -94,9 +96,10 @@ type unconfirmedBatch struct {
 	multi transaction // The session state to roll back if the batch is a transaction and fails.
 }
 
-// deferUnconfirmed reports whether a batch that failed with err should be treated as committed for now. If so, the
-// caller must call resolveUnconfirmed after it has released the handle. A command that stays blocked is excluded: it
-// has no reply yet, and MAYBE would take the place of its later reply.
+// deferUnconfirmed handles a batch whose epoch ended while it waited for the replicas. It returns true if the batch
+// should count as committed until the next epoch decides. The caller must then call resolveUnconfirmed after it has
+// released the store handle. A command that stays blocked is excluded: it has no reply yet, so an error would take the
+// place of its later reply.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
 	if sc != &s.scratch || s.block.waiting && s.block.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
@@ -109,8 +112,9 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 	return true
 }
 
-// resolveUnconfirmed waits for the outcome of the session's unconfirmed batch, if there is one, and replaces its
-// replies with MAYBE unless its entry survives. The caller must hold no store handle.
+// resolveUnconfirmed handles a batch whose epoch ended before its commit was confirmed, if the session has one. Unless
+// the next epoch commits the batch's log entry, the replies are replaced with the MAYBE error (outcome unknown). The
+// caller must hold no store handle.
 func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
 	d := s.unconfirmed
 	if d == nil {

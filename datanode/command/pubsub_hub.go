@@ -15,9 +15,9 @@ import (
 const (
 	// channelBytesMax is the maximum length of a channel's name or a pattern.
 	channelBytesMax = 4096
-	// matchStepsMax limits the work of matching one message against all patterns, in pattern bytes compared, to about
-	// 20 ms. A pathological pattern costs its length times the channel's length, and holds the hub's lock meanwhile.
-	// 10,000 ordinary patterns use a tenth of the limit.
+	// matchStepsMax limits the work of matching one message against all PSUBSCRIBE patterns to about 20 ms, during
+	// which the namespace's subscriptions are locked. The unit is pattern bytes compared. A pathological pattern costs
+	// its length times the channel's length. 10,000 ordinary patterns use a tenth of the limit.
 	matchStepsMax = 4 << 20
 	// patternBytesMax is the maximum total length of a namespace's distinct patterns on one node.
 	patternBytesMax = 1 << 20
@@ -87,7 +87,7 @@ type subscription struct {
 type pubsubState struct {
 	subs      *subscriptions // Nil until the session subscribes to something.
 	counts    [subscriptionKinds]atomic.Int64
-	onPublish func() func(context.Context) // See OnPublish.
+	onPublish func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by OnPublish.
 	synced    bool                         // onPublish was called in this pipeline.
 }
 

@@ -16,8 +16,9 @@ const (
 	// pushBytesSoft is the size that a queue may exceed for at most pushSoftFor.
 	pushBytesSoft = 8 << 20
 	pushSoftFor   = 60 * time.Second
-	// pushShare limits the queues of all sessions together to client-memory/pushShare. Beyond that, a session is closed
-	// if both its queue and its namespace's queues hold more than an equal share of the limit.
+	// The push queues of all sessions together may use 1/pushShare of the client-memory setting. Beyond that, a session
+	// is closed if it uses more than the average allowance per session, and its namespace uses more than the average
+	// allowance per namespace.
 	pushShare = 4
 	// messageOverhead is the estimated memory of a message without its contents, in bytes.
 	messageOverhead = 64
@@ -90,7 +91,7 @@ type Pushes struct {
 	notify func() // Called instead of signalling ready while detached is set.
 
 	mu       sync.Mutex
-	detached bool // No writer goroutine serves the queue. See Leave.
+	detached bool // The event loop sends the messages, instead of a writer goroutine.
 	waiting  []*message
 	first    int // The index of the oldest message in waiting.
 	held     bool
@@ -205,7 +206,7 @@ func (p *Pushes) sent() {
 // signal wakes the writer goroutine or the event loop to send messages. The caller holds p.mu.
 func (p *Pushes) signal() {
 	if p.detached {
-		if !p.held { // If the queue is on hold, Release signals later.
+		if !p.held { // While the session executes commands, messages are held back. Release signals later.
 			p.notify()
 		}
 		return
@@ -282,7 +283,7 @@ func (p *Pushes) count() int {
 // hold moves the queued messages to out, and keeps later messages in the queue until Release.
 func (p *Pushes) hold(out *Reply) { p.write(out, math.MaxInt) }
 
-// write is like hold, but moves at most limit messages.
+// write moves at most limit queued messages to out, and keeps all other messages in the queue until Release.
 func (p *Pushes) write(out *Reply, limit int) {
 	p.mu.Lock()
 	p.held = true
@@ -302,7 +303,8 @@ func (p *Pushes) write(out *Reply, limit int) {
 	}
 }
 
-// Release ends the hold on the queue. Call it after the session's replies were sent.
+// Release lets queued messages be sent again. They are held back while the session executes commands, so call Release
+// after the session's replies were sent.
 func (p *Pushes) Release() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -347,10 +349,10 @@ func (p *Pushes) move(to *pushAccount) {
 // pushState is a session's side of out-of-band messages: pub/sub, invalidations and MONITOR.
 type pushState struct {
 	queue      atomic.Pointer[Pushes] // Nil until the session first needs it.
-	notify     func()                 // See OnPushes.
+	notify     func()                 // Tells the connection to check the queue. Set by OnPushes.
 	monitoring atomic.Bool
 	tooSlow    atomic.Bool // The session was closed because too much was queued for it.
-	ending     atomic.Bool // Queued messages may never be sent. See BeginClose.
+	ending     atomic.Bool // The connection is closing, so queued messages may never be sent.
 }
 
 // release lets messages be delivered while the session waits. All its replies must have been sent.
@@ -380,8 +382,8 @@ func (s *Session) TakePushes() bool {
 // not block.
 func (s *Session) OnPushes(notify func()) { s.push.notify = notify }
 
-// pushesFor returns the session's message queue, which it creates if necessary, and assigns the queue to the session's
-// current hub. Only the goroutine that executes the session's commands may call it.
+// pushesFor returns the session's queue of push messages, and creates the queue if necessary. New messages are charged
+// to the session's current namespace. Only the goroutine that executes the session's commands may call it.
 func (c *Ctx) pushesFor() *Pushes {
 	s := c.Session
 	p := s.Pushes()

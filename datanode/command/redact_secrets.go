@@ -30,8 +30,8 @@ var secretSettings = [...]string{"masteruser", "masterauth", "requirepass", "tls
 // shownArgs limits how much of a command is shown to other clients: the number of arguments, and the bytes of each.
 type shownArgs struct{ count, bytes int }
 
-// of yields a command's arguments for display, with secrets redacted and truncated as in Redis' slow log. Each slice is
-// valid until the next one is yielded.
+// of yields a command's arguments for display. Secrets are redacted, and long arguments are truncated as in Redis' slow
+// log. Each slice is valid until the next slice is yielded.
 func (m shownArgs) of(cmd *command, args [][]byte) func(yield func([]byte) bool) {
 	return func(yield func([]byte) bool) {
 		shown := len(args)

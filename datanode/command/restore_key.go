@@ -12,9 +12,9 @@ import (
 )
 
 // CopyIn copies a key from another store into a namespace, and replaces any key of that name. It returns the reason if
-// the copy is refused. It behaves like a client's RESTORE with REPLACE: it is atomic, obeys the namespace's limits and
-// durability, and is noticed by blocked clients, WATCH and tracking. But it copies rows instead of a dump, so the value
-// needn't fit into memory. If from doesn't have the key, nothing changes.
+// the write is refused. It behaves like a client's RESTORE with REPLACE: it is atomic, obeys the namespace's limits and
+// durability level, and is noticed by blocked clients, WATCH and CLIENT TRACKING. But it copies rows instead of a dump,
+// so the value needn't fit into memory. If the other store doesn't have the key, nothing changes.
 func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string) {
 	row, ok := from.Row(key)
 	if !ok {
@@ -41,7 +41,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")
 			}
 		}
-		again := refused != "" && i.s.conn.closing // A new view closes an internal session, since it has no token.
+		again := refused != "" && i.s.conn.closing // Retry if a new view has closed the session, which has no token to renew.
 		i.s.deauthenticate(e.env.Clock())
 		if !again || try == putBackTries {
 			return refused

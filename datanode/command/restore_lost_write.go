@@ -11,13 +11,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// putBackTries limits the attempts to restore a key. An attempt is repeated if a new view has closed the session, or if
-// a client wrote the key and the operator asked to overwrite it.
+// putBackTries limits the attempts to restore a key. An attempt is repeated in two cases: a new view has closed the
+// restoring session, or a client has written the key meanwhile and the operator asked to overwrite such writes.
 const putBackTries = 10
 
 // PutBack restores, on the primary, a write that a failover has lost. It acts as a client of the namespace, with WATCH,
-// MULTI and RESTORE or DEL, so limits and durability apply and blocked clients are served. changed reports whether the
-// key was written since the failover. It is called after WATCH, so that every write is detected by one of the two.
+// MULTI and RESTORE or DEL, so limits and durability apply and blocked clients are served. The callback changed reports
+// whether the key was written since the failover. PutBack calls it after WATCH, so that either the callback or WATCH
+// detects every newer write.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 	for range putBackTries {
 		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
@@ -81,8 +82,8 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 	return w.refused(out)
 }
 
-// refused converts an error reply into the results of write. It asks for a retry if a new view has closed the session,
-// which happens because an internal session has no token.
+// refused converts an error reply into the results of the write method. The last result asks for a retry if the session
+// was closed. Every new view closes the session, because it has no token to renew.
 func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
 	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.conn.closing
 }

@@ -122,8 +122,9 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	return part.done
 }
 
-// transact executes a batch from its locks to its commit. All parts belong to one namespace. data is false if no
-// command uses the store; then there is no transaction. A batch may end early: each part's done says how far it got.
+// transact executes a batch: it takes the locks, calls the commands and commits. Each element of parts holds one
+// session's commands, and all sessions belong to one namespace. If data is false, no command uses the store, and there
+// is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
 func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began, s, onlyFrees := e.elapsed(), parts[0].session, false
 	e.beginBatch(sc, parts, handle)
@@ -171,8 +172,8 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	e.recordBatch(parts, e.elapsed()-began)
 }
 
-// callAll calls the commands of all parts, and stops early if the replies or the written rows get large. After an
-// error the batch must not be committed.
+// callAll calls the commands of all sessions in a batch, and stops early if the replies or the written rows get large.
+// After an error the batch must not be committed.
 func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 	defer e.recoverCommand(sc, parts, &err)
 	replyBytes, prefetched := 0, 0
@@ -189,14 +190,14 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 			break
 		}
 	}
-	if sc.ctx.Tx == nil { // There is no commit for the PUBLISH commands of a MULTI to wait for.
+	if sc.ctx.Tx == nil { // Without a transaction there is no commit to wait for, so publish a MULTI's messages now.
 		e.publishEvents(sc, parts[0].session)
 	}
 	return nil
 }
 
 // callPart calls one session's commands until their replies exceed room bytes or the transaction gets large. more
-// reports whether the batch may go on. others is true if the batch has other parts.
+// reports whether the batch may go on. others is true if the batch also has commands of other sessions.
 func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
@@ -252,7 +253,8 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 	return true, nil
 }
 
-// callCommand calls command i of a part, and then serves the clients that are blocked on the keys it has written.
+// callCommand calls command i of one session's commands in a batch. It then serves the clients that are blocked on the
+// keys that the command has written.
 func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool) error {
 	c, s, p := &sc.ctx, part.session, &part.plan[i]
 	args, at := part.cmds[i].Args, s.Out.Len()
@@ -311,13 +313,13 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.total.Load() > 0 && !c.importing() {
 		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
 	}
-	if !c.Waited && !p.monitored && e.sessions.monitors.active.Load() { // A blocked command was shown on arrival.
+	if !c.Waited && !p.monitored && e.sessions.monitors.active.Load() { // MONITOR showed a blocked command when it arrived.
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 }
 
-// commit commits the batch's transaction and waits until it is durable. A cross-connection batch doesn't wait: it
-// records the log index that its replies depend on, and the Batcher's caller waits for that.
+// commit commits the batch's transaction and waits until it is durable. A batch that several connections share doesn't
+// wait. It only records the log index that its replies depend on, and the event loop waits for that entry.
 func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 	defer e.recoverCommit(parts, &err)
 	s := parts[0].session

@@ -26,7 +26,7 @@ type longScripts struct {
 	changed chan struct{} // Closed when a script ends.
 }
 
-// longScript is an entry of longScripts.
+// longScript is a script that has been running for more than a millisecond, and that SCRIPT KILL can end.
 type longScript struct {
 	script *scriptCall // Nil while the script is not in the list.
 	since  time.Duration
@@ -71,8 +71,9 @@ func (ls *longScripts) kill(function bool) bool {
 	return false
 }
 
-// longestFunction returns the name of the longest-running function, a copy of the command that called it, and how long
-// it has run. The copy is charged to memory, and an error means that the memory budget refused it.
+// longestFunction returns the name of the longest-running function, the command line that called it, and how long it
+// has run. The command line is copied, and the copy is charged to the meter memory. An error means that the memory
+// budget is exhausted.
 func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) (name string, args []string, on time.Duration, err error) {
 	const headerBytes = 16 // The size of a Go string header.
 	ls.mu.Lock()

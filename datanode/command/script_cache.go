@@ -23,14 +23,15 @@ func (e *Executor) cacheScript(st *namespaceState, source []byte) (*script.Scrip
 	return st.scripts.Load(source)
 }
 
-// smallCachePart defines a small cache: one that takes at most 1/smallCachePart of the node's memory budget. A
-// namespace that needs more than that may not evict from another namespace's small cache. A namespace that needs less
-// may, because many small caches together can fill the budget.
+// A script cache is small if it takes at most 1/smallCachePart of the node's memory budget. A namespace whose own
+// scripts need more than that may not evict from another namespace's small cache. A namespace whose scripts need less
+// may do so, because many small caches together can fill the budget.
 const smallCachePart = 256
 
-// reclaimScripts is called when the memory budget has refused to let a namespace cache bytes more bytes of compiled
-// code. It halves the cache with the most evictable code, and reports whether it evicted anything. It considers other
-// namespaces' caches only if the node's limit was reached, rather than the namespace's.
+// reclaimScripts makes room when the memory budget won't let a namespace cache more compiled code. bytes is the size
+// that was refused. reclaimScripts halves the cache with the most evictable code, and reports whether it evicted
+// anything. It considers other namespaces' caches only if the node's limit was reached, rather than the namespace's own
+// limit.
 func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget.Error) bool {
 	var largest *script.Cache
 	limit, needed := 0, bytes

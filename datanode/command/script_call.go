@@ -30,8 +30,8 @@ const (
 
 const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's data waits for it; nothing was written")
 
-// scriptGrace is how long a script may run before it can be aborted because the store is waiting for it, for example to
-// change its role.
+// scriptGrace is how long a script may always run. After that, it is aborted if it holds up the store, for example
+// during a promotion or demotion.
 const scriptGrace = 100 * time.Millisecond
 
 // errRestartBatch abandons a batch whose script needs different locks or a batch of its own. Nothing is committed, and
@@ -86,9 +86,9 @@ type scriptCall struct {
 	cmd       redcon.Command
 	positions []int
 	panicked  any
-	restart   bool // The script must be restarted. See mustRestart.
+	restart   bool // The script needs other locks or its own batch, and must be restarted.
 	long      longScript
-	cost      ScriptCost // Counted only if the namespace has rules.
+	cost      ScriptCost // The script's share of the rate limits. Counted only if the namespace has limits.
 	trace     scriptTrace
 	stats     scriptStats
 }
@@ -121,7 +121,8 @@ func (c *Ctx) runScript(x *script.Execution) {
 		x.Script.SetAlone()
 		again = true
 	}
-	if !again && !isPrimaryChange(err) { // Otherwise only the retry is shown to monitors and charged.
+	// If the script will be retried, only the retry is shown in MONITOR and counts against rate limits.
+	if !again && !isPrimaryChange(err) {
 		h.trace.flush(c)
 		if c.Session.ns.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
@@ -258,7 +259,7 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	}
 	h.call.flags = cand.flags(c.handle.Store())
 	if !h.writes {
-		h.call.flags &^= family.FlagWrite // A command with FlagNotes may have been given the flag.
+		h.call.flags &^= family.FlagWrite // A read that updates a stored cache, such as PFCOUNT, may have been given FlagWrite.
 	}
 	h.call.kind = kindPlain
 	if cmd.usesStore() {

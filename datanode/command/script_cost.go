@@ -26,7 +26,8 @@ func argumentBytes(args [][]byte) (n uint64) {
 func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, argumentBytes(c.Args))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
-	if s := c.Session; s.registry == nil { // Forwarded: the client's node applies the rates, and gets the cost with the reply.
+	// A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
+	if s := c.Session; s.registry == nil {
 		s.forwarded.scriptCost.add(called)
 	} else {
 		c.ex.chargeScriptCost(s, called)

@@ -32,7 +32,7 @@ const (
 type roleState struct {
 	cutOff atomic.Bool
 
-	// Only the goroutine that calls TellPlaces uses these two fields.
+	// Only the goroutine that calls Executor.TellPlaces to announce role changes uses these two fields.
 	primary   bool
 	leaseless time.Time // When the primary was first seen without a lease; zero if it has one.
 
@@ -76,8 +76,8 @@ func lacksLease(st *store.Store) bool {
 // replica that sent them.
 func (c *candidate) checkCutOff() string {
 	switch s := c.session; {
-	// Keep the command out of the cross-connection batch, whose replies would all wait for the lease. Such a batch
-	// excludes commands that are marked for forwarding.
+	// In a batch shared by several connections, this command would make all replies wait for the lease. Marking the
+	// command for forwarding keeps it out of that batch.
 	case s.batcher.planning:
 		c.forward = true
 	case c.cmd.usesStore() && s.registry != nil:

@@ -45,7 +45,8 @@ func (n *requestedNames) note(name []byte) {
 	n.list = n.list[:min(len(n.list), requestedNamesMax)]
 }
 
-// with returns the sorted union of the requested names and listed.
+// with returns the master names that clients have asked for together with the names in listed, sorted and without
+// duplicates.
 func (n *requestedNames) with(listed ...string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -101,7 +102,8 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	return made
 }
 
-// hub returns the hub for the session's subscriptions: its namespace's or, without a token, its host's.
+// hub returns the registry of pub/sub subscriptions that the session uses. Each namespace has one. Clients without a
+// token share one registry per host.
 func (c *Ctx) hub() *hub {
 	switch s := c.Session; {
 	case s.pubsub.subs != nil:
@@ -137,9 +139,9 @@ type topology struct {
 	down     []string // The replicas that are down.
 }
 
-// observeGroup returns the current state of the group's nodes, and publishes events for any changes. Replies to
-// SENTINEL use it too, so that a client that was told that a replica is up always gets +sdown, however soon the replica
-// fails.
+// observeGroup returns the current state of the group's nodes, and publishes Sentinel events for any changes. Replies
+// to the SENTINEL command are built from this state too. So a client that was told that a replica is up always gets the
+// +sdown event, however soon the replica fails.
 func (e *Executor) observeGroup(v *tenant.View) *instances {
 	e.sentinel.announcer.mu.Lock()
 	defer e.sentinel.announcer.mu.Unlock()
@@ -163,7 +165,7 @@ func (e *Executor) observeGroup(v *tenant.View) *instances {
 // sentinelEvent is a pub/sub message that a Redis Sentinel would publish.
 type sentinelEvent struct{ channel, text string }
 
-// since returns the Sentinel events for the change from old to p, for clients that call the primary name.
+// since returns the Sentinel events for the change from old to p. name is the master name to put into the events.
 func (p *topology) since(old *topology, name string) (list []sentinelEvent) {
 	replica := func(channel, address string) {
 		list = append(list, sentinelEvent{channel, "slave " + address + " " + eventAddress(address) + " @ " + name + " " + eventAddress(p.primary)})

@@ -22,7 +22,7 @@ func isSentinelCommand(name []byte) bool {
 	return false
 }
 
-// checkPort treats all other commands as unknown on the Sentinel port.
+// checkPort refuses, on the Sentinel port, every command that a Redis Sentinel wouldn't know.
 func checkPort(c *candidate) string {
 	if c.session.Peer.Sentinel && !isSentinelCommand(c.args[0]) {
 		return unknownCommand(c.args)
@@ -30,9 +30,9 @@ func checkPort(c *candidate) string {
 	return ""
 }
 
-// allowedWithoutToken reports whether a command that normally needs a token is allowed without one, because Sentinel
-// clients need it in addition to SENTINEL. On a data port this covers only the commands without which such a client
-// would fail before its first query. Subscriptions without a token receive only Sentinel events.
+// allowedWithoutToken reports whether a command that normally needs a token is exempt because Sentinel clients need it.
+// On a data port, the only exempt commands are those that such a client sends before its first query. Subscriptions
+// without a token receive only Sentinel events.
 func (c *candidate) allowedWithoutToken() bool {
 	if c.ex.limits.SentinelToken {
 		return false

@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Session is the server's state of one client connection. Plain fields, also those of the structs below, belong to the
-// goroutine that executes the session's commands. Other goroutines may only use info and the atomic fields.
+// Session is the server's state of one client connection. Only the goroutine that executes the session's commands may
+// access its fields, including the fields of nested structs. The exceptions are info and the atomic fields.
 type Session struct {
 	ID   int64
 	DB   int // The selected database, 0 to 15.
@@ -57,11 +57,11 @@ type Session struct {
 // authState is a session's authentication.
 type authState struct {
 	grant      tenant.Grant
-	view       *tenant.View           // The view in which the grant was last renewed.
-	inProgress bool                   // The session has no grant, and its next command authenticates it.
+	view       *tenant.View           // The view in which the session's token was last checked.
+	inProgress bool                   // The session is unauthenticated, and its next command authenticates it.
 	penalty    time.Duration          // The delay before the reply to a failed authentication.
 	failed     atomic.Bool            // The last attempt to authenticate was refused.
-	onEnter    func(namespace uint64) // See OnEnter.
+	onEnter    func(namespace uint64) // Called when the session enters a namespace.
 }
 
 // activity is what CLIENT LIST shows of a session's recent work. Any goroutine may read it.
@@ -123,7 +123,7 @@ type clientInfoState struct {
 	libName, libVer string
 	grant           tenant.Grant
 	namespace       string    // The namespace's name.
-	anonymousSince  time.Time // Since when the session has had no grant.
+	anonymousSince  time.Time // Since when the session has been unauthenticated.
 	db, proto       int
 	noEvict         bool
 	noTouch         bool
@@ -148,8 +148,9 @@ func (s *Session) LastActive() time.Time { return time.UnixMilli(s.activity.last
 // Touch records that the client has sent or received data. Any goroutine may call it.
 func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixMilli()) }
 
-// Holds reports whether the session's grant is still valid in view v at time nowMS. It is false if the token has
-// expired or the token or namespace was deleted, and true for an unauthenticated session. Any goroutine may call it.
+// Holds reports whether the session's credentials are still valid in view v at time nowMS. The result is false if the
+// token has expired, or if the token or its namespace was deleted. It is true for an unauthenticated session. Any
+// goroutine may call Holds.
 func (s *Session) Holds(v *tenant.View, nowMS int64) bool {
 	s.info.mu.Lock()
 	g := s.info.grant
@@ -176,9 +177,9 @@ func (s *Session) hasToken() bool {
 	return s.info.grant.Valid() && s.info.grant.TokenID != ""
 }
 
-// Held returns the memory of the session's buffers in bytes, including replies, the scratch buffers of batches and
-// subscriptions. Only the goroutine that executes the session's commands may call it. That may be in the middle of a
-// batch, as the OnGrow callback does.
+// Held returns the memory of the session's buffers in bytes, including replies, subscriptions and the working memory of
+// batches. Only the goroutine that executes the session's commands may call Held, but it may do so in the middle of a
+// batch.
 func (s *Session) Held() int {
 	sc, names := &s.scratch, 0
 	if s.pubsub.subs != nil {

@@ -13,7 +13,7 @@ type connState struct {
 	drop    bool   // The connection ends without sending anything more.
 	closer  func() // Closes the socket. Any goroutine may call it.
 	closed  atomic.Bool
-	hurried atomic.Bool                        // The session must not wait any more. See Hurry.
+	hurried atomic.Bool                        // The session must not wait any more, for example because the node is stopping.
 	wake    atomic.Pointer[chan struct{}]      // Closing the channel ends the current waitFor.
 	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
 }
@@ -66,8 +66,8 @@ func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.C
 	}
 }
 
-// waitFor waits for at most d. It returns earlier if the channel changed or ended is closed, Hurry or Close is called,
-// or ctx ends. The caller must hold no lock.
+// waitFor waits for at most d. It returns earlier if either of the two channels is closed, if Hurry or Close is called,
+// or if ctx ends. The caller must hold no lock.
 func (c *connState) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
 	wake := make(chan struct{})
 	c.wake.Store(&wake)

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// boundNamespace caches what the commands of a session need of its namespace. It is empty while the session has no
-// grant, and applyGrant updates it whenever the view changes.
+// boundNamespace caches the state and settings of a session's namespace. It is empty while the session is
+// unauthenticated. applyGrant updates it whenever the view changes.
 type boundNamespace struct {
 	state        *namespaceState
 	data         *store.Namespace // Use Session.namespaceIn, which notices a new store.
@@ -58,8 +58,8 @@ func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
 	return s.ns.data
 }
 
-// renewGrant checks the session's grant against the view of its next batch, and returns false if the grant is no longer
-// valid. An unauthenticated loopback client gets access to the default namespace, if that needs no token.
+// renewGrant checks the session's token against view v before a batch, and returns false if the token is no longer
+// valid. It also admits an unauthenticated loopback client to the default namespace, if that namespace needs no token.
 func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	if s.auth.view == v && !s.auth.grant.Expired(nowMS) {
 		return true
@@ -85,7 +85,8 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	return true
 }
 
-// applyGrant gives the session a grant from view v, and moves the session to the grant's namespace if necessary.
+// applyGrant gives the session the namespace and role in g, which comes from view v. If the namespace changes, the
+// session leaves its old namespace first.
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *trackingMode
 	if s.auth.grant.NamespaceID != g.NamespaceID {
@@ -104,12 +105,13 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	e.moveTracking(s, tracked)
 }
 
-// publishGrant makes the session's new grant visible to other goroutines. If the session is a monitor, the lines that
-// its old grant allowed go before the current command's reply, and all later lines follow the new grant.
+// publishGrant makes the session's new namespace and role visible to other goroutines. If the session is in MONITOR
+// mode, the lines that it was allowed to see so far are sent before the current command's reply. All later lines are
+// filtered by the new permissions.
 func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	monitors := s.push.monitoring.Load()
 	if monitors {
-		e.sessions.monitors.mu.Lock() // Wait for any command that is being fed to the monitors under the old grant.
+		e.sessions.monitors.mu.Lock() // Wait until lines that were filtered by the old permissions are queued.
 	}
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
@@ -131,8 +133,8 @@ func isAuthCommand(args [][]byte) bool {
 	return is(args[0], "auth") || is(args[0], "hello") && slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
 }
 
-// deauthenticate removes the session's grant, and all state that belongs to its namespace. The authentication timeout
-// restarts at now.
+// deauthenticate logs the session out, and removes all state that belongs to its namespace. The time limit for
+// authenticating starts again at now.
 func (s *Session) deauthenticate(now time.Time) {
 	s.unsubscribeAll()
 	s.endTracking()

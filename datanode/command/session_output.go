@@ -9,7 +9,8 @@ type outputState struct {
 	mode     replyMode
 	bytesMax int          // The most that Out may hold; 0 is unlimited.
 	flush    func() error // Sends the buffered replies. Execute sets it.
-	// flushed is the length of Out after the last flush in this pipeline. It is 0 unless flush keeps the bytes.
+	// flushed is the length of Out after the last flush in this pipeline. It is 0 unless the flush function leaves the
+	// bytes in Out.
 	flushed    int
 	overflowed bool // A reply was too large, and that has not been logged yet.
 }
@@ -49,9 +50,9 @@ func (s *Session) flushBeforeWait() {
 	s.output.flushed = s.Out.Len()
 }
 
-// refuseReply replaces an oversized reply, which begins at offset at, with an error. The error is MAYBE if the command
-// may have had an effect. Unless the memory budget refused the reply of a read, the connection then closes, because
-// later replies might not fit either.
+// refuseReply replaces an oversized reply with an error. at is the offset at which the reply begins. If the command may
+// have had an effect, the error is MAYBE (outcome unknown). The connection is then closed, because later replies might
+// not fit either. It stays open only if the command was a read and the namespace's memory budget caused the overflow.
 func (s *Session) refuseReply(at int, flags family.Flags) {
 	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
 	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {

@@ -21,8 +21,8 @@ type sessionWrites struct {
 	previousEpoch logPosition // The last write of an earlier epoch.
 }
 
-// logPosition is the position of a write in the log. An index is meaningful only within its history; a forced
-// promotion, for example, begins a new history.
+// logPosition is the position of a write in the log. history identifies the log itself: a forced promotion, for
+// example, begins a new history. Indexes of different histories can't be compared.
 type logPosition struct {
 	index   uint64 // 0 means that there is no write.
 	epoch   uint64 // The epoch of the primary that replied.
@@ -36,8 +36,8 @@ func positionIn(data *store.Store, index uint64) logPosition {
 	return logPosition{index, at.Epoch, at.History}
 }
 
-// survivingIndex returns the last index, at most w.index, up to which the group's current log matches the log that the
-// write was made in.
+// survivingIndex returns w.index if the write is still in the group's log. If a failover has truncated the write, it
+// returns the last earlier index that has survived.
 func (w logPosition) survivingIndex(g *atollpb.Group) uint64 {
 	epochs := g.GetEpochs()
 	for i, e := range epochs {
@@ -63,8 +63,9 @@ func (w logPosition) merge(next logPosition) logPosition {
 	return next
 }
 
-// recordWrite records the session's latest write. WAIT also covers all earlier writes, so the last write of the
-// previous epoch is kept too. If that write was lost, it is kept until WAIT has reported the loss.
+// recordWrite records the session's latest write. WAIT also covers all earlier writes, so the session remembers its
+// last write of the previous epoch too. If a failover has lost that earlier write, it is not overwritten until WAIT has
+// reported the loss.
 func (s *Session) recordWrite(w logPosition) {
 	if w.epoch != s.writes.last.epoch && !s.writes.previousEpoch.lost(s.group()) {
 		s.writes.previousEpoch = s.writes.last
@@ -123,9 +124,10 @@ func (w *sessionWrites) mustWait(handle StoreHandle) bool {
 	return appliedPosition(handle).survivingIndex(handle.Group()) < w.awaited.index
 }
 
-// checkWaitReply replaces the reply to WAIT or WAITAOF, which begins at offset start, with MAYBE if a failover has lost
-// one of the session's writes. It uses a view acquired after the reply, which therefore knows the primary that counted
-// the replicas. For a forwarded session, the client's replica makes this check.
+// checkWaitReply replaces the reply to WAIT or WAITAOF with a MAYBE error if a failover has lost one of the session's
+// writes. start is the offset at which the reply begins. The check uses a view acquired after the reply was made, so
+// the view includes any failover before the reply. For a command that a replica has forwarded, the replica makes this
+// check.
 func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.isForwarded || p.failed || s.Out.Len() == start {
 		return

@@ -57,9 +57,9 @@ func (b byCommand) of(cmd *command) *commandStats {
 type commandStatsOwners struct {
 	mu   sync.Mutex
 	list []*namespaceState
-	// floor is the number of commands that a namespace must have executed to be admitted; 0 while the list has room.
-	// When the list is full, a namespace replaces the least busy member once it has executed twice as many commands.
-	// The factor keeps equally busy namespaces from replacing each other repeatedly.
+	// floor is the number of commands that a namespace must have executed to enter the list. It is 0 while the list has
+	// room. When the list is full, a new namespace replaces the least busy member once it has executed twice as many
+	// commands as that member. The factor keeps equally busy namespaces from replacing each other repeatedly.
 	floor atomic.Uint64
 }
 

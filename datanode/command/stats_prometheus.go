@@ -111,8 +111,9 @@ type NamespaceMetrics struct {
 	labelsMax int
 
 	mu sync.Mutex // Serializes scrapes.
-	// The "_other" counters must not decrease or jump when a namespace gains or loses its label. So they keep what a
-	// namespace counted before it got its label, and exclude what a namespace counted while it had one.
+	// The busiest namespaces have their own Prometheus label, and the rest are summed under "_other". That sum must not
+	// jump when a namespace gains or loses its label. So it keeps what a namespace counted before it got a label, and
+	// excludes what the namespace counted while it had a label.
 	labelled map[uint64]*metricSums // For each labelled namespace, its counts under "_other".
 	lost     map[uint64]*metricSums // For each formerly labelled namespace, its counts under its label.
 	crowded  bool                   // An earlier scrape had namespaces without a label.

@@ -25,8 +25,8 @@ func (e *Executor) recordPart(part *batchPart, each time.Duration) {
 	}
 }
 
-// countCommands counts the calls in plan, and charges the time each to every one. Consecutive calls of the same command
-// are counted in one update.
+// countCommands adds the commands in plan to the statistics. each is the execution time to record per command.
+// Consecutive calls of the same command are counted in one update.
 func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration) {
 	var last *command
 	executed, failed := 0, 0
@@ -53,7 +53,8 @@ func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration)
 // countCalls counts n calls of a command, of which failed replied with an error. took is their total time.
 func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
 	e.stats.commands[cmd.order].add(n, failed, took)
-	if s.ns.state != nil && s.registry != nil { // The client's node counts a forwarded command for the namespace.
+	// If a replica has forwarded the command, the replica counts it for the namespace.
+	if s.ns.state != nil && s.registry != nil {
 		s.ns.state.counters.observe(cmd.family, n, took)
 		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.add(n, failed, took)
@@ -87,8 +88,8 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	}
 }
 
-// refusedBytes returns the size of the replies to refused commands. Only rate limits need it, so it returns 0 if the
-// namespace has no rules.
+// refusedBytes returns the size of the error replies to refused commands. Only rate limits need this size, so the
+// result is 0 if the namespace has no limits.
 func (part *batchPart) refusedBytes() (n int) {
 	if part.session.ns.rules == nil {
 		return 0
@@ -103,8 +104,9 @@ func (part *batchPart) refusedBytes() (n int) {
 	return n
 }
 
-// countTraffic counts the bytes of a session's requests and replies, and charges the replies to the rate limit. Of the
-// out bytes, the refused bytes are not charged, so that a client that retries too early doesn't extend its own wait.
+// countTraffic counts the bytes of a session's requests and replies, and charges the replies to the rate limit. out is
+// the size of all replies, and refused is the size of the error replies to refused commands. These errors are not
+// charged, so that a client that retries too early doesn't extend its own wait.
 func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
 	e.countErrors(s)
 	st := s.ns.state

@@ -16,8 +16,8 @@ const (
 	// usageEvery is the minimum interval between two reports, and thus the shortest period over which rates are
 	// measured.
 	usageEvery = 900 * time.Millisecond
-	// steadyStep is how many unchanged namespaces each report repeats. catchUpStep applies instead until all namespaces
-	// were reported after a start or a call of Again.
+	// Each usage report repeats some unchanged namespaces in rotation. steadyStep is their usual number. After a start
+	// or a call of Usage.Again, the number is catchUpStep until all namespaces were reported.
 	steadyStep, catchUpStep = 200, 1000
 	// eventEvery is the minimum interval between two warnings about the same soft limit of a namespace.
 	eventEvery = time.Minute
@@ -67,7 +67,8 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 			continue
 		}
 		use := u.measure(st, ns, data, elapsed, now)
-		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0 // Report when the rates drop.
+		// Check an active namespace again, to report when its rates drop.
+		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0
 		if !sameUse(use, st.reported.use) {
 			if len(namespaces) < usesMax {
 				namespaces, st.reported.use = append(namespaces, use), use
@@ -101,7 +102,7 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 				return tokens, namespaces
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
-				use := proto.CloneOf(st.reported.use) // The rates are current, since changes were reported.
+				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
 				sum := data.Usage(ns.ID)
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)

@@ -68,7 +68,7 @@ type tracking struct {
 	lengths  []int                            // The distinct lengths of the prefixes, ascending.
 	ofLength map[int]int                      // The number of prefixes of each length.
 
-	expiredMu sync.Mutex // See invalidateExpired. It is locked before mu.
+	expiredMu sync.Mutex // Serializes the invalidation of keys that reads find expired. Locked before mu.
 }
 
 // tracker represents a session that tracks keys in one namespace, or has done so.
@@ -263,8 +263,9 @@ func (c *changes) reset() {
 // changesRetainBytes is the largest buffer of changed keys that is kept for the next command, in bytes.
 const changesRetainBytes = 64 << 10
 
-// listen makes the batch's transaction report the keys that it changes, if a client tracks keys of the namespace on
-// this node or on the replica that forwarded the command. The caller holds the batch's locks.
+// listen makes the batch's transaction report the keys that it changes. That is only needed if a client of the
+// namespace has CLIENT TRACKING on, either on this node or on the replica that forwarded the command. The caller holds
+// the batch's locks.
 func (sc *scratch) listen(st *namespaceState) {
 	if sc.changes.report != nil {
 		sc.changes.report.restart()
@@ -279,8 +280,8 @@ func (sc *scratch) listen(st *namespaceState) {
 	sc.tx.Listen(sc.listener)
 }
 
-// trackCommand sends invalidations for the keys that a call has changed or found expired, and records the keys that it
-// has read.
+// trackCommand does the client-side caching work after a command. It sends invalidations for the keys that the command
+// has changed or found expired, and records the keys that the command has read.
 func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	s, ch := c.Session, c.changes
 	if ch.report != nil {
@@ -361,9 +362,9 @@ func (s *Session) resetCaching(cmd *command) {
 // Watches reports whether the session is a subscriber or a monitor. Any goroutine may call it.
 func (s *Session) Watches() bool { return s.Subscribed() || s.push.monitoring.Load() }
 
-// takeInvalidations moves a tracking session's queued messages into its reply buffer. The caller holds the locks of the
-// keys that the session's commands read, so these keys can't change any more. first is true before the session's first
-// reply in this batch; that call also puts the queue on hold.
+// takeInvalidations moves the queued messages of a session with CLIENT TRACKING into its reply buffer. The caller holds
+// the locks of the keys that the session's commands read, so these keys can't change any more. first is true before the
+// session's first reply in this batch. That first call also holds back later messages until the replies are sent.
 func (s *Session) takeInvalidations(first bool) {
 	p, t := s.Pushes(), s.tracking.tracker.Load()
 	if p == nil || t == nil {
@@ -379,9 +380,9 @@ func (s *Session) takeInvalidations(first bool) {
 	}
 }
 
-// takeOwnInvalidations writes the messages that were queued during the session's last command, whose reply begins at
-// offset at. They follow the reply, as in Redis, except that the invalidation of a key which a read found expired
-// precedes it.
+// takeOwnInvalidations writes the messages that were queued during the session's last command. at is the offset at
+// which that command's reply begins. As in Redis, the messages follow the reply. But if the command was a read that
+// found a key expired, the invalidation of that key precedes the reply.
 func (s *Session) takeOwnInvalidations(at int) {
 	if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {
 		end := s.Out.Len()
@@ -396,8 +397,8 @@ func (s *Session) takeOwnInvalidations(at int) {
 }
 
 // keepsInvalidations reports whether the clients of a batch that ended with err may keep their caches. A batch that is
-// about to be restarted discards its replies, so the invalidations between them are moved to before the batch's first
-// reply.
+// about to be restarted discards its replies, but must not lose the invalidation messages between them. So
+// keepsInvalidations moves these messages in front of the batch's first reply.
 func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err error) bool {
 	switch {
 	case e.trackedStore.Load() != handle.Store():
@@ -431,18 +432,18 @@ func (e *Executor) invalidateSession(s *Session) {
 	}
 }
 
-// invalidateSessions tells all clients of a batch to drop their caches. It is needed if the batch failed, because
-// invalidations may have been discarded with its replies. It is also needed if the batch read from a store that has
-// been replaced, because the invalidation for that may have preceded the replies.
+// invalidateSessions tells all clients of a batch to drop their caches. This is needed in two cases. If the batch
+// failed, invalidations may have been discarded with its replies. If a full sync replaced the store during the batch,
+// the replies may show old values that a client would cache after it has dropped its cache.
 func (e *Executor) invalidateSessions(parts []batchPart) {
 	for i := range parts {
 		e.invalidateSession(parts[i].session)
 	}
 }
 
-// trackGeneration tells all tracking clients to drop their caches if the node's store was replaced. It must be called
-// before any read from the new store. While the clients are being notified, trackedStore is nil, so that each batch
-// that ends in the meantime invalidates its own sessions again.
+// trackGeneration tells all clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's
+// store. It must be called before any read from the new store. While the clients are being notified, trackedStore is
+// nil, so that each batch that ends in the meantime notifies its own clients again.
 func (e *Executor) trackGeneration(handle StoreHandle) {
 	if e.sessions.tracked.clients.Load() > 0 && e.trackedStore.Load() != handle.Store() {
 		e.switchTrackedStore(handle)
@@ -463,8 +464,8 @@ func (e *Executor) switchTrackedStore(handle StoreHandle) {
 	e.trackedStore.Store(handle.Store())
 }
 
-// Follow tells tracking clients to drop their caches if the node's store was replaced. It covers the time in which no
-// commands arrive, since otherwise the next batch does this.
+// Follow tells clients with CLIENT TRACKING to drop their caches if a full sync has replaced the node's store. Every
+// batch makes the same check, so Follow only matters while no commands arrive.
 func (e *Executor) Follow() {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return
@@ -475,7 +476,8 @@ func (e *Executor) Follow() {
 	}
 }
 
-// trackingListeners is the part of Listeners that sends invalidations.
+// trackingListeners returns store listeners that invalidate clients' cached keys after changes that no session makes,
+// such as log entries that a replica applies. The results are as for Listeners.
 func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener, done func()) {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return nil, nil
@@ -502,8 +504,8 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	}
 }
 
-// sweptTracked sends invalidations for the keys and hash fields that the sweeper has deleted. The caller holds the
-// keys' locks.
+// sweptTracked sends invalidations for the keys and hash fields that the background expiry has deleted. The caller
+// holds the keys' locks.
 func (e *Executor) sweptTracked(st *namespaceState, swept *store.Swept) {
 	if st.tracking.sessions.Load() == 0 {
 		return

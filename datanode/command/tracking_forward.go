@@ -59,8 +59,8 @@ func (tr *tracking) recentChanges() *recentChanges {
 	}
 }
 
-// trackedCall is a call to the primary whose keys matter for the client's cache. answered, beforeReply and afterReply
-// do nothing on a nil trackedCall.
+// trackedCall holds the client-side caching state of commands that a replica forwards to the primary. The methods
+// answered, beforeReply and afterReply do nothing on a nil trackedCall.
 type trackedCall struct {
 	ex       *Executor
 	session  *Session
@@ -83,8 +83,8 @@ type commandReport struct {
 	remembers bool
 }
 
-// trackCall prepares tracking for commands that are about to be forwarded. It returns nil if they need no key report.
-// Otherwise the caller must call beforeReply and afterReply.
+// trackCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the primary
+// need not report which keys the commands access. Otherwise the caller must call beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
 	mode, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if mode == nil && !switches {
@@ -190,8 +190,9 @@ func (c *trackedCall) afterReply() {
 		if !r.remembers {
 			continue
 		}
-		// Add the keys to the table before checking for recent changes. The applier records a change before it looks at
-		// the table, so at least one of the two sees the other.
+		// Add the keys to the tracking table before checking for recent changes. The goroutine that applies log entries
+		// does the reverse: it records a change, and then looks at the table. So a concurrent change is noticed by at
+		// least one of the two goroutines.
 		for _, key := range r.GetRead() {
 			e.trackKey(t, key, false)
 		}

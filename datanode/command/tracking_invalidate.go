@@ -224,9 +224,9 @@ func (e *Executor) redirectBroke(t *tracker, mode *trackingMode) {
 	}
 }
 
-// invalidateExpired sends the invalidations for keys that a read has found expired. Reads share their key locks, so
-// several can find the same key at once, and only the first still finds its readers in the table. The mutex makes the
-// others wait until the first has queued the invalidations, so that none of them replies before its own is queued.
+// invalidateExpired sends the invalidations for keys that a read has found expired. Reads take shared locks, so several
+// reads can find the same key expired at once. Only the first read sends the invalidations. The mutex makes the other
+// reads wait for that, so that no client gets its reply before its invalidation is queued.
 func (e *Executor) invalidateExpired(st *namespaceState, ch *changes) {
 	st.tracking.expiredMu.Lock()
 	defer st.tracking.expiredMu.Unlock()

@@ -10,7 +10,8 @@ import (
 // each key. Beyond the limit, the client is told to drop its whole cache.
 const keyReportBytesMax = 1 << 20
 
-// keyReport collects, on the primary, the keys that a forwarded command accesses. tracking_forward.go explains what the replica does with them.
+// keyReport collects, on the primary, the keys that a forwarded command reads and writes. The replica needs these keys
+// to track what its client caches (CLIENT TRACKING).
 type keyReport struct {
 	reads, writes bool // The kinds of access that the replica has asked for.
 	keys          map[string]keyAccess
@@ -107,7 +108,7 @@ func (r *keyReport) message(tx *store.Tx) *atollpb.KeyReport {
 			m.Written = append(m.Written, key)
 		}
 		switch {
-		case access&accessOverwritten != 0 && !own: // own can only be true with NOLOOP, where the client keeps its cached value.
+		case access&accessOverwritten != 0 && !own: // With NOLOOP, a client keeps its cached value after its own write.
 			m.Overwritten = append(m.Overwritten, key)
 		case access&accessRead != 0:
 			m.Read = append(m.Read, key)

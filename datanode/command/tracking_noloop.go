@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// deferredShare limits the deferred invalidations of a node to client-memory/deferredShare. Beyond that, NOLOOP clients
-// also get invalidations for their own writes.
+// A replica delays a NOLOOP client's invalidations while the client's write is forwarded. All delayed invalidations
+// together may use 1/deferredShare of the client-memory setting. Beyond that, invalidations are sent at once, even for
+// a client's own writes.
 const deferredShare = 64
 
 // deferral holds back the invalidations of a NOLOOP client on a replica while its command is forwarded. Only the
@@ -49,7 +50,8 @@ func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	for i, key := range n.keys {
 		keys[i] = bytes.Clone(key)
 		if !mode.bcast {
-			table.add(d.tracker, key, false) // Keep tracking the key: if the change is its own, the client keeps the value.
+			// Keep tracking the key. If the client itself made the change, it still caches the value.
+			table.add(d.tracker, key, false)
 		}
 	}
 	if d.list = append(d.list, invalidation{of: n.of, keys: keys, index: n.index}); d.timer == nil {
@@ -58,8 +60,8 @@ func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	return true
 }
 
-// onlyCompared is the maximum number of a blocking command's arguments that concerns compares with a changed key. For a
-// command with more arguments, every invalidation is deferred.
+// onlyCompared is the maximum number of a blocking command's arguments that are compared with a changed key, to find
+// out whether the command may have written that key. For a command with more arguments, every invalidation is deferred.
 const onlyCompared = 32
 
 // concerns reports whether the forwarded command may have caused invalidation n. The caller holds d.mu. The command's

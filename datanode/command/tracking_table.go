@@ -11,7 +11,7 @@ import (
 
 const (
 	trackingShards = 16
-	// trackingShare limits the tracking tables of all namespaces together to client-memory/trackingShare.
+	// The tracking tables of all namespaces together may use 1/trackingShare of the client-memory setting.
 	trackingShare = 8
 	// trackedKeyOverhead is the estimated memory of a tracked key without its name, and trackerOverhead that of each of
 	// its readers, in bytes.
@@ -23,8 +23,8 @@ const (
 	trackersFew = 32
 	// trackedKeysMaxDefault is the default of the tracking-table-max-keys setting.
 	trackedKeysMaxDefault = 1_000_000
-	// trackingEvicts is the most keys that are evicted for one new key. More are evicted only while they have freed
-	// fewer bytes than the new key's name takes.
+	// trackingEvicts is the usual limit on the keys that are evicted from the tracking tables to make room for one new
+	// key. Eviction goes on beyond the limit until it has freed as many bytes as the new key's name takes.
 	trackingEvicts = 16
 )
 
@@ -139,7 +139,7 @@ func (t *trackingTable) count(keys, items, bytes int) {
 	t.account.bytes.Add(int64(bytes))
 }
 
-// size estimates the memory of the table entry, for a key of name bytes.
+// size estimates the memory of the table entry in bytes. name is the length of the key.
 func (c *keyReaders) size(name int) int {
 	return name + trackedKeyOverhead + trackerOverhead*len(c.list)
 }
@@ -172,8 +172,8 @@ func (c *keyReaders) add(who *tracker) {
 	}
 }
 
-// all returns the readers to notify when session by changes the key. If by is itself a reader with NOLOOP, its tracker
-// is returned as own instead.
+// all returns the clients to notify of a change to the key. by is the session that made the change. If that session has
+// itself read the key with NOLOOP, it is not notified, and is returned as own instead.
 func (c *keyReaders) all(by *Session) (to []*tracker, own *tracker) {
 	for _, t := range c.list {
 		if mode := t.mode.Load(); mode != nil && mode.noLoop && t.session == by {
@@ -215,8 +215,9 @@ func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 	return true
 }
 
-// changed removes a changed key from the table, and returns the readers to notify. If the writer by is a reader with
-// NOLOOP, it stays in the table, because it must still hear of other clients' changes.
+// changed removes a changed key from the table, and returns the clients to notify. by is the session that made the
+// change. If that session has read the key with NOLOOP, it stays in the table, because it must still be notified of
+// other clients' changes.
 func (t *trackingTable) changed(key []byte, what store.Change, by *Session) (to []*tracker) {
 	part := t.shard(key)
 	part.mu.Lock()

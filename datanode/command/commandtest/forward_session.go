@@ -23,8 +23,8 @@ func (unsupportedSession) Call(context.Context, [][][]byte, command.PrimaryCallO
 func (unsupportedSession) Unblock(bool) {}
 func (unsupportedSession) Close()       {}
 
-// LocalPrimarySession is a command.PrimarySession whose primary is another Bench in the same process. Guest is the
-// primary's end of the session.
+// LocalPrimarySession implements command.PrimarySession, the session that a replica opens on the primary for a client.
+// The primary is another test node in the same process. Guest is the primary's end of the session.
 type LocalPrimarySession struct {
 	From  command.ForwardOrigin
 	Guest *command.ForwardedSession

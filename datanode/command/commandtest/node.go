@@ -86,7 +86,8 @@ type Bench struct {
 	Env      *command.Env
 }
 
-// New builds a bench over an empty store in memory, with the namespaces __namespace, A and B.
+// New returns a test node with an executor and an empty in-memory store. Its namespaces are the default namespace
+// (__namespace), a and b.
 func New(tb testing.TB) *Bench {
 	return NewWith(tb, command.All(), command.Limits{ForwardWrites: true})
 }

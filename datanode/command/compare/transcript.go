@@ -131,9 +131,9 @@ func transcript(t *testing.T, d *datadriven.TestData, c Conn, group int, scripts
 	return b.String()
 }
 
-// unaged returns the expected TTL in place of a smaller reply, if the time that the block took explains the difference.
-// Otherwise it returns the reply. Servers count in milliseconds and round to seconds, so a block that takes less than
-// 499 ms must match exactly.
+// unaged tolerates a TTL reply that is smaller than expected because time has passed. took is the duration of the
+// transcript's block of commands. If took explains the difference, unaged returns the expected TTL, and otherwise the
+// reply. Servers round TTLs to seconds, so a block that takes less than 499 ms must match exactly.
 func unaged(reply Value, expected string, took time.Duration) Value {
 	var want int64
 	if _, err := fmt.Sscanf(expected, "(integer) %d", &want); err != nil {
@@ -146,7 +146,7 @@ func unaged(reply Value, expected string, took time.Duration) Value {
 	return reply
 }
 
-// Split cuts a line into words; a word in double quotes is a Go string.
+// Split splits a line into words. A word in double quotes is parsed as a Go string literal.
 func Split(line string) ([]string, error) {
 	var words []string
 	for line = strings.TrimLeft(line, " "); line != ""; line = strings.TrimLeft(line, " ") {

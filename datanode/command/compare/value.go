@@ -60,8 +60,8 @@ func (v Value) render(b *strings.Builder, indent string) {
 	}
 }
 
-// Sorted returns v with its elements sorted. Each run of group consecutive elements, such as a field and its value,
-// stays together.
+// Sorted returns v with its elements sorted. The elements are moved in chunks of group elements, so that with a group
+// of 2 a field stays next to its value.
 func (v Value) Sorted(group int) Value {
 	if len(v.List)%group != 0 {
 		return v

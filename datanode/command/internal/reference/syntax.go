@@ -88,8 +88,9 @@ func (r *syntaxReader) sequence() (list []argument) {
 	}
 }
 
-// repeated returns how many arguments at the end of list are repeated by a, as in "key value [key value ...]", or 0.
-// The caller merges them with a.
+// repeated detects a syntax such as "key value [key value ...]", where a is the bracketed group and list holds the
+// arguments before it. It returns how many arguments at the end of list the group repeats, or 0. The caller merges
+// these arguments with the group.
 func (a *argument) repeated(list []argument) int {
 	once := *a
 	once.optional, once.multiple, once.repeatToken = false, false, false
@@ -125,8 +126,8 @@ func (r *syntaxReader) group() argument {
 	return a
 }
 
-// combine turns a sequence of arguments into one argument. A leading keyword becomes the token of the rest, if
-// possible.
+// combine turns a sequence of arguments into one argument. If possible, a leading keyword becomes that argument's
+// token, as in "COUNT count".
 func combine(list []argument) argument {
 	if len(list) == 1 {
 		return list[0]
