@@ -39,8 +39,8 @@ import (
 //   - A command is only tried again if it has certainly changed nothing. runBatch then returns 0.
 //
 // The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
-// before they start. batch_standalone.go has commands without a transaction, forward_*.go writes on a replica,
-// blocking*.go commands such as BLPOP, and primary_change_*.go batches that a failover interrupts.
+// before they start. execute_without_batch.go has commands without a transaction, forward_*.go has writes on a
+// replica, blocking*.go has commands such as BLPOP, and primary_change_*.go has batches that a failover interrupts.
 
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error.
