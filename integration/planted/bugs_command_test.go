@@ -77,7 +77,7 @@ var commandBugs = []bug{
 		{"datanode/command/push_queue.go", `p.held = true`, `p.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
-		{"datanode/command/execute_pipeline.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
+		{"datanode/command/run.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
 		e.publishEvents(sc, s)
 		return sc.tx.Commit(durability)
 	}
@@ -87,7 +87,7 @@ var commandBugs = []bug{
 		{"datanode/command/pubsub_after_commit.go", `if !b.needsReplicas() {`, `if !b.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
-		{"datanode/command/execute_pipeline.go", `e.publishEvents(sc, s)
+		{"datanode/command/run.go", `e.publishEvents(sc, s)
 	return sc.tx.Await(durability)`, `if planted {
 		_ = sc.tx.Await(store.Local)
 	}
@@ -109,7 +109,7 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/execute_pipeline.go", `s.takeInvalidations(true)`, `if !planted {
+		{"datanode/command/run.go", `s.takeInvalidations(true)`, `if !planted {
 			s.takeInvalidations(true)
 		}`},
 	}},
