@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// manCommand writes a manual page for each command, for packages.
+// manCommand builds the "atoll man" command, which writes a manual page for each command. OS packages ship these pages.
 func manCommand(p *cli.Program) *cobra.Command {
 	c := p.Command("man DIRECTORY", "Write the manual pages of every command into a directory", cobra.ExactArgs(1), nil,
 		func(_ context.Context, _ *config.Config, args []string) error {

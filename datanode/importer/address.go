@@ -21,7 +21,7 @@ type Address struct {
 	User     string // empty: the default one
 	Password string
 	TLS      *tls.Config   // nil: none
-	Patience time.Duration // how long the server may be silent or unreachable; 0: the constant Patience
+	Patience time.Duration // How long the server may be silent or unreachable. 0 means one minute.
 	aliases  []string      // Other host names that the server's certificate may be issued for.
 }
 
@@ -40,7 +40,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
 	a.Password, _ = u.User.Password()
-	db := strings.Trim(u.Path, "/") // applications' URLs name database 0, which is the same as naming none
+	db := strings.Trim(u.Path, "/") // Application URLs often end in /0, which is the same as no database.
 	switch {
 	case u.Scheme == "unix" && u.Path != "" && u.Host == "":
 		a.Network, a.Host = "unix", u.Path

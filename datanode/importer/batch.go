@@ -19,20 +19,21 @@ const (
 	loadRedis batchKind = iota
 	loadValkey
 	apply
-	applyLenient // commands that may fail: see failed_commands.go
-	applyCounted // the same, once their failures are counted
+	applyLenient // Commands that may fail, because they may have failed at the source too.
+	applyCounted // Like applyLenient, after the failing commands have been found and counted.
 )
 
-// batch is a sequence of units that the node applies atomically. It advances the import from one position to another.
+// batch is a sequence of values or commands that the node applies atomically. It advances the import from one position
+// to another.
 type batch struct {
 	kind      batchKind
 	from      string
 	to        position
-	body      []byte // the units' arguments, as they are sent
-	words     int    // how many these are
+	body      []byte // the RESP-encoded arguments of all items
+	words     int    // number of arguments in body
 	items     []item // values or commands
 	uncounted int    // The items that don't count as imported: pieces of a value, and failed commands.
-	whole     *batch // The original commands, while a trial removes the failing ones.
+	whole     *batch // The original batch, saved while shortened versions are sent to find the failing commands.
 
 	memoryRetries int
 }
@@ -100,7 +101,7 @@ func (b *batch) word(at int) (word []byte, next int) {
 	return rest[end+2:][:n], at + 1 + end + 2 + n + 2
 }
 
-// refusal describes the refusal of item i.
+// refusal returns the Refusal for item i, which the node rejected with the given error text.
 func (b *batch) refusal(i int, text string) *Refusal {
 	r := &Refusal{Text: text}
 	_, at := b.word(b.items[i].start)
@@ -143,12 +144,12 @@ func (b *batch) leaveOut(i int) {
 	for k := i; k < len(b.items); k++ {
 		b.items[k].start -= gone
 	}
-	if len(b.items) == 0 { // LOAD needs a value, and the position still has to advance
+	if len(b.items) == 0 { // IMPORT LOAD needs at least one value, so advance the position with an empty IMPORT APPLY.
 		b.kind = apply
 	}
 }
 
-// send closes the open batch, and sends it.
+// send sends the batch that is being filled.
 func (t *Target) send(ctx context.Context) error {
 	t.sent = append(t.sent, t.open)
 	t.open = nil
@@ -193,7 +194,8 @@ func (t *Target) write(ctx context.Context) error {
 	return t.conn.W.Flush()
 }
 
-// explain returns the node's reason for a failed write, if it sent one before it closed the connection.
+// explain returns the error reply that the node sent before closing the connection, if there is one. Such a reply
+// explains why writing to the connection failed.
 func (t *Target) explain(ctx context.Context, writeErr error) error {
 	for len(t.sent) > 0 {
 		err := t.answer(ctx)
@@ -207,8 +209,8 @@ func (t *Target) explain(ctx context.Context, writeErr error) error {
 	return writeErr
 }
 
-// answer reads the reply to the oldest batch. After an error the connection is useless: the later batches were refused
-// too, because they start at the position that this one would have reached.
+// answer reads the reply to the oldest batch. After an error the connection is useless: the node rejects all later
+// batches too, because each starts at the position where the previous batch ends.
 func (t *Target) answer(ctx context.Context) error {
 	defer t.conn.bound(ctx)()
 	if _, err := t.conn.Reply(); err != nil {
@@ -241,7 +243,8 @@ func (t *Target) refused(i int, text string) error {
 	}
 	b := t.sent[0]
 	r := b.refusal(i, text)
-	if b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge) { // those are not the source's failures
+	// Limit and size errors are specific to Atoll, so the command didn't fail this way at the source.
+	if b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge) {
 		t.commandFailed(i, r)
 		return nil
 	}
@@ -253,7 +256,7 @@ func (t *Target) refused(i int, text string) error {
 	return nil
 }
 
-// tooLarge begins the text of a refusal for which the node has closed the connection.
+// tooLarge is the prefix of Refusal.Text for an item so large that the node closed the connection.
 const tooLarge = "too large for the node: "
 
 // The error codes that the importer handles.
@@ -284,7 +287,8 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 		}
 		cause = nil
 	case strings.HasPrefix(string(reply), codeMoved), strings.HasPrefix(string(reply), codeMemory):
-		// Both are retried: a batch of ours may have moved the position, which resume finds out, and other clients may free their memory.
+		// Retry after a position mismatch or a lack of memory. One of our own batches may have moved the position,
+		// which resume detects. Other clients may free their memory.
 		cause = errors.New(string(reply))
 	}
 	for {

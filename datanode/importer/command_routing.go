@@ -81,7 +81,8 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	return err
 }
 
-// note queues a note about a command, named by its first argument.
+// note queues an entry for the import's report about a command, such as a skipped one. The command's first argument
+// identifies it there.
 func (f *follower) note(o Outcome, kind string, words [][]byte) {
 	name := ""
 	if len(words) > 1 {
@@ -90,9 +91,9 @@ func (f *follower) note(o Outcome, kind string, words [][]byte) {
 	f.notes = append(f.notes, newNote(o, kind, name))
 }
 
-// queue holds a command until send, which waits for the end of the command's transaction.
+// queue buffers a command for a target. Queued commands are sent together when their transaction ends.
 func (f *follower) queue(target, db int, words [][]byte) {
-	if f.inMulti { // the words lie in the stream's buffer
+	if f.inMulti { // Copy the arguments, since the stream reuses its buffer.
 		words = slices.Clone(words)
 		for i := range words {
 			words[i] = bytes.Clone(words[i])
@@ -104,7 +105,8 @@ func (f *follower) queue(target, db int, words [][]byte) {
 	f.queued[target] = append(f.queued[target], Command{db, words})
 }
 
-// send gives each namespace the commands queued for it, unless its position shows that it has them already.
+// send passes the queued commands to their namespaces. It skips a namespace whose position shows that it already has
+// these commands.
 func (f *follower) send(ctx context.Context, lenient bool) error {
 	first, notes := f.Routes.Targets[0], f.notes
 	f.notes = notes[:0]
@@ -131,7 +133,7 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 			return err
 		}
 	}
-	if fresh && !f.copying { // a new connection to the source must not bring the noted commands again
+	if fresh && !f.copying { // Advance the position, so that the reported commands aren't counted again after a reconnect.
 		return first.Reached(ctx, first.markAt(f.stream.at))
 	}
 	return nil

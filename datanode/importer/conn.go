@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// ReplyError is an error reply: its text, code first.
+// ReplyError is the text of a RESP error reply, starting with the error code.
 type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
@@ -37,7 +37,7 @@ func NewConn(c net.Conn) *Conn {
 	return &Conn{Conn: c, R: bufio.NewReaderSize(w, connBuffer), W: bufio.NewWriterSize(w, connBuffer), watchdog: w}
 }
 
-// appendCommand appends a command as it is sent.
+// appendCommand appends a command in RESP encoding.
 func appendCommand(b []byte, args ...string) []byte {
 	return appendWords(appendHead(b, '*', len(args)), args...)
 }

@@ -6,8 +6,10 @@ import (
 	"time"
 )
 
-// absolute rewrites a command that has a relative expiry, as Redis before 7 sends and logs them, to one with a Unix time counted from base. The node executes
-// an import's commands with its clock stopped, and possibly long after the source did. name is the command's, in capitals. It returns nil for other commands.
+// absolute rewrites a command's relative expiry as a Unix time, counted from base. Redis before 7 replicates and logs
+// relative expiries. The node can't use them, since it runs imported commands with a frozen clock, and possibly long
+// after the source did. name is the command name in upper case. absolute returns nil if the command has no relative
+// expiry.
 func absolute(name string, words [][]byte, base func() time.Time) [][]byte {
 	if len(words) < 3 {
 		return nil

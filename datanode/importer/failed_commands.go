@@ -2,19 +2,24 @@ package importer
 
 import "slices"
 
-// A transaction of Redis before 7 may hold commands that failed at the source too. IMPORT APPLY with LENIENT goes on after such a command, but doesn't say
-// which one failed, and it may as well have failed only here. So a lenient batch takes up to three steps:
+// A transaction from Redis before 7 may contain commands that failed at the source too. IMPORT APPLY with LENIENT
+// continues after a failed command, but doesn't say which command failed. The user needs to know, since the command may
+// have failed only in Atoll. So such a batch takes up to three steps:
 //
-//  1. It is sent as STRICT. Usually nothing fails, and that is all.
-//  2. After a failure it is sent as a trial: without the commands that have failed so far, and with a last command that the node always refuses, so that
-//     nothing is written. Each trial finds one more failure, until the node gets to that last command.
-//  3. The whole batch is sent as LENIENT, with the failures counted in its position. The failed commands are part of it, since a script keeps what it wrote
-//     before its error. A command that the node can't execute at all, such as an unknown one, is refused here.
+//   1. The batch is sent as STRICT. Usually nothing fails, and the batch is done.
+//   2. After a failure, a trial batch is sent. It omits the commands that have failed so far, and ends with a command
+//     that the node always rejects, so nothing is written. Each trial finds one more failure, until the node reaches
+//     the final command.
+//   3. The whole batch is sent as LENIENT, and its position records the number of failures. The failed commands are
+//     included, since a script keeps what it wrote before its error. A command that the node can't execute at all, such
+//     as an unknown command, is rejected in this step.
 
-// trialEnd is the last command of a trial. The node refuses it, because it is no write.
+// trialEnd is the last command of a trial batch, which is sent only to find failing commands. The node rejects PING
+// because it is not a write, and so writes nothing of the batch.
 var trialEnd = Command{Args: [][]byte{[]byte("PING")}}
 
-// commandFailed takes the failure of the i-th command of the oldest batch in step 1 or 2, and prepares the batch for its next attempt.
+// commandFailed handles the failure of command i of the oldest batch, during the search for failing commands. It
+// prepares the batch for its next attempt.
 func (t *Target) commandFailed(i int, r *Refusal) {
 	b := t.sent[0]
 	switch {

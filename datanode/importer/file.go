@@ -14,27 +14,28 @@ import (
 // File imports a server's files: an RDB file, append-only files, or a directory with either. Files may be compressed
 // with gzip, zstd or bzip2.
 //
-// A file always yields the same units in the same order, so an interrupted import resumes after the units that the
-// namespaces have. It holds the namespaces as an import from a live server does. The commands of an append-only file
-// run with the clock stopped, so that no key expires between them.
+// A file always yields the same values and commands in the same order, so an interrupted import skips what the
+// namespaces already have. The namespaces are read-only for clients until the import ends. The commands of an
+// append-only file run with a frozen clock, so that no key expires between them.
 type File struct {
 	Path     string
-	Stdin    io.Reader // is read if Path is Stdin
-	SpoolDir string    // for the copy of a pipe
-	SpoolMax int64     // bytes of that copy
+	Stdin    io.Reader // The input if Path is "-".
+	SpoolDir string    // Directory for the temporary file that buffers piped input.
+	SpoolMax int64     // Maximum size of that temporary file, in bytes.
 	Routes   Routes
-	Skip     map[string]bool // names of commands, in capitals, that are left out
-	ValueMax int             // bytes of a value
+	Skip     map[string]bool // Upper-case names of the commands to leave out.
+	ValueMax int             // Maximum size of a value, in bytes.
 	Log      *slog.Logger
 	Values   atomic.Int64 // The number of values and commands read so far, for progress reports.
 
 	read, size atomic.Int64
 }
 
-// Progress returns how many bytes of the files have been read in this pass, and how many they have: 0 while that is unknown. It may be called at any time.
+// Progress returns the number of bytes read in the current pass over the files, and the files' total size, or 0 if that
+// is unknown. It is safe to call concurrently with Run.
 func (i *File) Progress() (read, size int64) { return i.read.Load(), i.size.Load() }
 
-// Run returns once the namespaces have everything, and are open to their clients.
+// Run performs the import. It returns once all data is written and the namespaces accept client writes again.
 func (i *File) Run(ctx context.Context) error {
 	in, err := i.openInput(ctx)
 	if err != nil {
@@ -66,14 +67,15 @@ func (i *File) Run(ctx context.Context) error {
 	return endAll(ctx, i.Routes.Targets)
 }
 
-// check reads the first record before a namespace is touched. If the import is to replace data, it reads all, so that a damaged file destroys nothing.
+// check reads the first record before any namespace is changed. If the import replaces existing data, check reads all
+// records, so that a damaged file destroys nothing.
 func (i *File) check(ctx context.Context, in *input) error {
 	log, err := in.log(i.ValueMax)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }()
-	log.KeepMax = min(log.KeepMax, 16<<20) // the checksum covers a larger value all the same
+	log.KeepMax = min(log.KeepMax, 16<<20) // Larger values aren't loaded, but the checksum still covers them.
 	for ctx.Err() == nil {
 		rec, err := log.Next()
 		switch {
@@ -90,7 +92,7 @@ func (i *File) check(ctx context.Context, in *input) error {
 
 // begin opens the targets. A target that isn't in the middle of importing the same files starts over.
 func (i *File) begin(ctx context.Context, mark string) error {
-	i.Routes.divide(i.Skip) // a position counts the commands that were not left out
+	i.Routes.divide(i.Skip) // The position counts only commands that are not skipped, so it depends on Skip.
 	for _, t := range i.Routes.Targets {
 		mark := mark + " " + t.share
 		if err := t.Open(ctx); err != nil {

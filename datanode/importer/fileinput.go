@@ -24,22 +24,24 @@ import (
 // Stdin is the path that stands for standard input.
 const Stdin = "-"
 
-// input is the files of an import. They can be read more than once.
+// input is the set of files that an import reads. The files can be read more than once.
 type input struct {
 	files fs.FS
-	name  string   // of the only file; empty: the files are a server's directory
-	copy  *os.File // of a pipe; it stands for every name
+	name  string   // The name of a single file. Empty if files is a server's directory.
+	copy  *os.File // A temporary file with piped input. If set, it is read whatever name is opened.
 	mark  string   // A fingerprint of the content.
 	size  int64    // bytes on the disk
 	read  *atomic.Int64
 
-	unreadDump string // an RDB file of the directory, where append-only files take precedence
+	unreadDump string // The directory's RDB file, if it is ignored because append-only files take precedence.
 }
 
-// markMax is the length at which a mark stops including further files, so that it fits into a position.
+// markMax is the length at which input.mark, the fingerprint of the files, stops including further files. The
+// fingerprint must fit into the position that the node stores.
 const markMax = 900
 
-// openInput finds the files. What comes through a pipe is copied first, so that it can be checked and resumed like a file.
+// openInput finds the files to import. Piped input is first copied to a temporary file, so that it can be checked and
+// resumed like any file.
 func (i *File) openInput(ctx context.Context) (*input, error) {
 	if i.Path == Stdin {
 		return i.copyInput(ctx, i.Stdin)
@@ -93,7 +95,7 @@ func (i *File) copyInput(ctx context.Context, pipe io.Reader) (*input, error) {
 	if err != nil {
 		return nil, fmt.Errorf("--spool-dir: %w", err)
 	}
-	_ = os.Remove(f.Name()) // its space is free once it is closed, however this process ends
+	_ = os.Remove(f.Name()) // Unlink now, so that the space is freed even if the process crashes.
 	sum := sha256.New()
 	// A read of standard input can't be interrupted, so it happens in a goroutine that ends with the input or with the process.
 	r, w := io.Pipe()
@@ -120,7 +122,8 @@ func (in *input) close() {
 	}
 }
 
-// siblings returns the other files with data in a manifest that names the only file: the user has named one part of a log.
+// siblings detects that the user has named only one file of a multi-part AOF. It returns the other non-empty files in
+// the AOF manifest.
 func (in *input) siblings() []string {
 	if in.name == "" || in.copy != nil {
 		return nil
@@ -135,7 +138,7 @@ func (in *input) siblings() []string {
 	})
 }
 
-// log begins to read the records.
+// log returns a reader of the input's records, from the beginning.
 func (in *input) log(valueMax int) (l *rdb.Log, err error) {
 	in.read.Store(0)
 	if in.name != "" {
@@ -174,7 +177,7 @@ func (in *input) open(name string) (_ io.ReadCloser, err error) {
 	return u, nil
 }
 
-// unpacker reads a file's content.
+// unpacker reads a file, and decompresses it if necessary.
 type unpacker struct {
 	in   io.Reader
 	file io.Closer
@@ -182,7 +185,8 @@ type unpacker struct {
 	err  error
 }
 
-// errPackedCut is kept apart from io.ErrUnexpectedEOF, which would pass for a log that a power cut has torn.
+// errPackedCut means that a compressed file is truncated. It replaces io.ErrUnexpectedEOF, which the reader would
+// mistake for an append-only file torn by a power cut.
 var errPackedCut = errors.New("the compressed file is cut off")
 
 func (u *unpacker) Read(b []byte) (n int, err error) {

@@ -21,10 +21,10 @@ type follower struct {
 	*Live
 	replica *replica    // nil for files
 	stream  *stream     // nil for files
-	began   int64       // the offset of the spool's first byte, once the copy is read
-	copied  int64       // bytes of the copy
+	began   int64       // The replication offset at which the command stream begins.
+	copied  int64       // The size of the RDB snapshot that precedes the command stream, in bytes.
 	queued  [][]Command // for each namespace
-	notes   []Note      // for the first namespace; like commands, they wait for the end of their transaction
+	notes   []Note      // Entries for the first namespace's report. Like commands, they are queued until their transaction ends.
 	copying bool
 	inMulti bool
 	old     bool // The source is older than Redis 7, so its transactions may include commands that failed.
@@ -78,7 +78,7 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 	return rest, nil
 }
 
-// begin empties the namespaces and holds them for the import.
+// begin empties the namespaces, and makes them read-only for clients until the import ends.
 func (l *Live) begin(ctx context.Context, mode Mode) error {
 	l.emptied = true
 	mark := "copy " + rand.Text()
@@ -130,24 +130,26 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 	return nil
 }
 
-// aux takes a field in which an RDB file describes its server.
+// aux handles an AUX field of an RDB file, such as the Redis version.
 func (f *follower) aux(name string, value []byte) error {
 	switch {
 	case name == "lua":
 		f.scripts.add(value)
 	case name == "redis-ver":
 		f.old = beforeRedis7(string(value))
-	case name == "repl-stream-db" && f.stream != nil: // a replica passes on its primary's stream, which doesn't repeat its last SELECT
+	// If the source is a replica, it relays its primary's stream, which doesn't repeat the last SELECT.
+	case name == "repl-stream-db" && f.stream != nil:
 		db, err := strconv.Atoi(string(value))
 		if err != nil {
 			return fmt.Errorf("%w: repl-stream-db is %.20q", rdb.ErrFormat, value)
 		}
-		f.stream.at.db = max(db, 0) // -1: a SELECT comes first
+		f.stream.at.db = max(db, 0) // -1 means that the stream starts with a SELECT.
 	}
 	return nil
 }
 
-// skipped counts a record that Atoll can't store. A key stops the import, unless such keys are to be left out or its database isn't wanted.
+// skipped adds a record that Atoll can't store to the import's report. If the record is a key, the import stops, unless
+// the user allowed skipping such keys or didn't select the key's database.
 func (f *follower) skipped(rec *rdb.Record) error {
 	t := f.Routes.Targets[0]
 	if rec.Name != nil {
@@ -186,7 +188,8 @@ func (f *follower) reached(ctx context.Context, flush bool) error {
 	return nil
 }
 
-// markAt returns the target's mark for a position in the stream.
+// markAt encodes a position in the replication stream as a mark, the string that the target stores so that the import
+// can resume there.
 func (t *Target) markAt(at streamPosition) string {
 	at.share = t.share
 	return at.String()
@@ -202,7 +205,7 @@ func (t *Target) behind(at streamPosition) bool {
 // longer be in the source's backlog.
 const noteEvery = time.Second
 
-// execute executes the source's stream.
+// execute applies the commands of the source's replication stream to the targets.
 func (f *follower) execute(ctx context.Context) error {
 	noted := time.Now()
 	for {
@@ -234,7 +237,7 @@ func (f *follower) execute(ctx context.Context) error {
 	}
 }
 
-// replicated takes the next command of the source's stream.
+// replicated handles one command of the source's replication stream.
 func (f *follower) replicated(ctx context.Context, words [][]byte) error {
 	name := nameOf(words)
 	switch {

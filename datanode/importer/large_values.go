@@ -10,11 +10,13 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// A unit that is too large for one batch is sent in pieces: a value as a head and commands that complete it, a transaction as its commands. Readers may see
-// a part of it meanwhile, but the namespace is held, so nobody writes in between. The position counts the pieces apart from the units. So the import
-// resumes within the unit, and units are numbered alike whether or not they are split.
+// A value or a transaction that is too large for one batch is sent in pieces. A value is sent as its first part,
+// followed by commands that add the rest. A transaction is sent as separate commands. Readers may see a partial result,
+// but no client can write in between, since the namespace is read-only during the import. The import's position counts
+// pieces separately from whole values and transactions, so the import can resume in the middle of either.
 
-// transactionBytes is the largest transaction that is sent whole. It keeps a batch below the node's bound of 1,048,576 arguments, too.
+// transactionBytes is the size of the largest transaction that is sent whole. This limit also keeps a batch below the
+// node's maximum of 1,048,576 arguments.
 const transactionBytes = 4 << 20
 
 // encodedSize is about how many bytes commands take in a batch.
@@ -29,7 +31,7 @@ func encodedSize(commands []Command) (n int) {
 	return n
 }
 
-// piece adds the i-th piece of a unit to a batch, unless the node already has it.
+// piece adds piece i of a large value or transaction to a batch, unless the node already has that piece.
 func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
 	if i < t.given.pieces {
 		return nil
@@ -44,7 +46,8 @@ func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*bat
 	return t.sendIfFull(ctx)
 }
 
-// applyInPieces sends all commands of a transaction except the last, which completes the unit.
+// applyInPieces sends the commands of a large transaction one by one, except for the last command, which it returns for
+// the caller to send.
 func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
 	if t.given.pieces > 0 && t.given.of != len(commands) {
 		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d now. Give the same --skip as before, or begin anew with --replace",
@@ -60,7 +63,7 @@ func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []C
 	return commands[last:], nil
 }
 
-// large returns the dump of a value that has to be split.
+// large returns the parsed value if it is too large for one batch. ok is false otherwise.
 func (v *Value) large() (d datatype.Dump, ok bool) {
 	flavour := rdb.Redis
 	if v.Valkey {
@@ -70,10 +73,10 @@ func (v *Value) large() (d datatype.Dump, ok bool) {
 	return d, err == nil && d.Large()
 }
 
-// loadInPieces sends a large value. If the node refuses a piece, the whole key counts as refused, and the pieces of a
-// key that is left out are deleted.
+// loadInPieces sends a large value. If the node rejects a piece, the whole key counts as rejected. If the key is then
+// skipped, the pieces already written are deleted.
 func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d datatype.Dump) error {
-	if err := t.Flush(ctx); err != nil { // from here on, every refusal is this value's
+	if err := t.Flush(ctx); err != nil { // Flush first, so that any later rejection is about this value.
 		return err
 	}
 	t.splitting = true
@@ -131,10 +134,12 @@ func (t *Target) split(ctx context.Context, kind batchKind, v *Value, d *datatyp
 	return t.Flush(ctx)
 }
 
-// memoryRetriesMax is how often a batch is sent again after the node had no memory for it, before its size counts as the cause. Other clients share that memory.
+// memoryRetriesMax is how often a batch is resent after the node ran out of client memory, before the batch is
+// considered too large. A retry can succeed because other clients share that memory.
 const memoryRetriesMax = 5
 
-// oversized returns the largest item of the oldest batch, if the node has refused the batch unread because of its size.
+// oversized returns the largest item of the oldest batch, if the reply means that the batch was too large for the node
+// to read.
 func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
 	noMemory := strings.HasPrefix(string(reply), codeMemory)
 	if len(t.sent) == 0 || !noMemory && !strings.HasPrefix(string(reply), "ERR Protocol error") {

@@ -13,23 +13,22 @@ import (
 
 // Live imports from a running server by acting as its replica: first all values, and then each write.
 //
-// The source decides between a full sync and a partial one from the offset that the importer asks for. While the
-// snapshot is being imported, the source's new writes wait in a spool on the local disk. Each batch carries its offset
-// in the replication stream, so an interrupted import can resume: a namespace that is behind misses nothing, and one
-// that is ahead of the others applies nothing twice.
+// The source chooses a full or a partial sync, based on the offset that the importer asks for. While the snapshot is
+// being imported, the source's new writes are buffered on the local disk. Each batch carries its offset in the
+// replication stream, so an interrupted import can resume, and every namespace gets each write exactly once.
 //
-// An interrupted full sync can't be resumed, because the source makes a new snapshot with its keys in a different
-// order. It starts over in an emptied namespace.
+// An interrupted full sync can't be resumed, because the source's next snapshot has the keys in a different order. The
+// import then empties the namespace and starts over.
 type Live struct {
 	Source Address
 	Routes Routes
-	// Shard says that the source is one of several that share the namespace.
+	// Shard means that the source is one shard of a Redis Cluster. All shards write to the same namespace.
 	Shard bool
-	// Skip has the names of commands, in capitals, that are left out.
+	// Skip has the upper-case names of the commands to leave out.
 	Skip     map[string]bool
 	SpoolDir string
-	SpoolMax int64 // bytes
-	ValueMax int   // bytes of a value
+	SpoolMax int64 // Maximum bytes of buffered replication data.
+	ValueMax int   // Maximum size of a value, in bytes.
 	Log      *slog.Logger
 	// Finish makes the import end once it has caught up and the source has stopped writing.
 	Finish bool
@@ -40,11 +39,11 @@ type Live struct {
 	retry       Retry
 	failedSyncs int  // The number of full syncs started since the last complete one.
 	emptied     bool // this run has emptied the namespaces
-	// Of a cluster's shard:
-	locate func(context.Context) (Address, error) // finds its primary
+	// These fields are only set for one shard of a Redis Cluster.
+	locate func(context.Context) (Address, error) // finds the shard's current primary
 	all    *shardBarrier
-	fresh  bool // the namespace was just emptied for it
-	// Of a cluster:
+	fresh  bool // The namespace was just emptied, so the shard may do a full sync.
+	// The imports of the individual shards, if the source is a Redis Cluster.
 	shards []*Live
 }
 
@@ -74,9 +73,9 @@ func (r *Routes) of(db int) (Route, error) {
 	return Route{DB: db}, nil
 }
 
-// divide stores in each target a digest of the databases that it gets, and of any other settings that determine its
-// input. Marks include the digest, and an import only resumes from a mark with the same one, because with other
-// settings the same position stands for different data.
+// divide stores in each target a digest of the source databases that the target receives, and of any other settings
+// (terms) that affect its input. The digest is saved with the import's position. An import only resumes if the saved
+// digest matches, because with other settings the same position stands for different data.
 func (r *Routes) divide(terms any) {
 	for i, t := range r.Targets {
 		own := make(map[int]int)
@@ -102,10 +101,11 @@ var errDatabase = errors.New("a database can't be imported")
 
 var errStream = errors.New("the source sent an invalid command")
 
-// errFinished ends an import that has everything.
+// errFinished ends an import that has caught up with an idle source.
 var errFinished = errors.New("the import has everything")
 
-// Run imports until the context ends, or, with Finish, until nothing is missing. The first connection must succeed; later ones are retried as Retry says.
+// Run imports until the context ends or, with Finish, until the import has caught up. If the first connection fails,
+// Run fails. Later connections are retried.
 func (l *Live) Run(ctx context.Context) error {
 	l.retry = Retry{Peer: "the source " + l.Source.Host, Log: l.Log, Patience: l.Source.Patience}
 	for {
@@ -136,7 +136,7 @@ func (l *Live) Targets() (all []*Target) {
 	return all
 }
 
-// single imports from a server that is no shard.
+// single imports from a standalone server, as opposed to a Redis Cluster.
 func (l *Live) single(ctx context.Context) error {
 	l.Routes.divide(nil)
 	defer l.Routes.close()
@@ -152,7 +152,7 @@ func (l *Live) single(ctx context.Context) error {
 	return endAll(ctx, l.Routes.Targets)
 }
 
-// follow opens the targets, which the caller closes, and imports from one server until nothing is missing.
+// follow opens the targets and imports from one server until the import ends. The caller must close the targets.
 func (l *Live) follow(ctx context.Context) error {
 	for _, t := range l.Routes.Targets {
 		if err := t.Open(ctx); err != nil {
@@ -174,17 +174,19 @@ func (l *Live) follow(ctx context.Context) error {
 	}
 }
 
-// shouldStartOver reports whether to abandon an earlier run's position. That is the case if Replace is set and the
-// stream has a command after that position that would stop every run.
+// shouldStartOver reports whether to discard an earlier run's position and do a new full sync. That is the case if
+// Replace is set and the replication stream has a command that can't be imported, since every resumed run would stop at
+// that command.
 func (l *Live) shouldStartOver(err error) bool {
 	r, refused := errors.AsType[*Refusal](err)
-	if refused && strings.HasPrefix(r.Text, "LIMIT") { // a new copy would meet the limit too, and with a higher one the import goes on
+	// A new full sync would hit the limit too. Once the limit is raised, the import can resume.
+	if refused && strings.HasPrefix(r.Text, "LIMIT") {
 		return false
 	}
 	return !l.emptied && l.Routes.Targets[0].Replace && (refused || errors.Is(err, errCommand))
 }
 
-// failedSyncsMax is how many copies in a row may be cut before the import gives up.
+// failedSyncsMax is how many full syncs in a row may be interrupted before the import gives up.
 const failedSyncsMax = 5
 
 // wait pauses after a session that has failed, or returns the error that ends the import.
@@ -226,7 +228,7 @@ func (l *Live) start() (from streamPosition) {
 	return from
 }
 
-// session is one connection to the source.
+// session connects to the source, and imports until that connection ends.
 func (l *Live) session(ctx context.Context) (err error) {
 	if l.locate != nil {
 		if l.Source, err = l.locate(ctx); err != nil {

@@ -9,27 +9,28 @@ import (
 
 // position is the progress of an import. The node stores it with each batch, as up to three lines:
 //
-//   - "#NOTES,PIECES,OF,FENCE OUTCOME,COUNT,KIND,NAME,... ...", with texts escaped as in a URL's query. Earlier
-//     releases don't write this line.
-//   - The mark.
-//   - The number of units, unless it is 0.
+//   - The counters and the report: "#NOTES,PIECES,OF,FENCE OUTCOME,COUNT,KIND,NAME,... ...", with texts escaped as in a
+//     URL's query. Earlier releases don't write this line.
+//   - The mark, an opaque string from which the source can resume.
+//   - The number of units (values or transactions) imported since the mark, unless it is 0.
 //
-// The report comes first so that a release that doesn't know it finds no valid mark and starts over, instead of
-// misreading the number of units.
+// The report line comes first so that an earlier release finds no valid mark and starts over, instead of misreading the
+// number of units.
 type position struct {
-	fence  string // of the importer that wrote the position: see Target.Open
+	fence  string // A random fencing token of the importer that wrote the position.
 	mark   string
-	units  int // The number of units since the mark.
-	notes  int // The number of notes that the source has made since the mark.
-	pieces int // The number of pieces sent of the next unit, which is split.
-	of     int // commands of that unit, if it is a transaction
+	units  int // The number of values and transactions imported since the mark.
+	notes  int // The number of items added to the report since the mark.
+	pieces int // The number of pieces already sent of the next value or transaction, if it is too large for one batch.
+	of     int // The number of commands in the transaction that is sent in pieces.
 	report Report
 }
 
 // positionMax is the most bytes that a node stores for a position.
 const positionMax = 1024
 
-// String returns the position. If the report doesn't fit, names are dropped first, and then the last kinds are merged. The totals stay exact.
+// String encodes the position. If the result would exceed positionMax, the report is shortened: first its example names
+// are dropped, and then its last notes are merged. The total counts stay exact.
 func (p position) String() string {
 	text := p.mark
 	if p.units > 0 {
@@ -51,7 +52,8 @@ func (p position) String() string {
 	}
 }
 
-// reportLine encodes so many kinds with so many names each, and the other kinds as one.
+// reportLine encodes the first line of a position. kinds limits the number of report notes, and names the number of
+// example names in each. The remaining notes are merged under the kind "other".
 func (p position) reportLine(names, kinds int) string {
 	report := p.report[:kinds]
 	for _, n := range p.report[kinds:] {
@@ -96,5 +98,5 @@ func parseNote(word string) Note {
 	return Note{Outcome: Outcome(outcome), Count: count, Kind: fields[2], Names: fields[3:]}
 }
 
-// MarkOf returns the source's mark in a position that IMPORT STATE shows.
+// MarkOf extracts the mark (the string from which the source can resume) from a position as IMPORT STATE returns it.
 func MarkOf(position string) string { return parsePosition(position).mark }

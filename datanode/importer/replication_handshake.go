@@ -18,10 +18,10 @@ type streamPosition struct {
 	id     string // The replication ID.
 	offset int64  // The offset of the last byte that was processed.
 	db     int
-	share  string // The digest from Routes.divide of the target that the mark belongs to.
+	share  string // A digest of the target's import settings. A position is only valid with the same settings.
 }
 
-// psyncMarkPrefix is the first word of a mark that holds a streamPosition.
+// psyncMarkPrefix is the first word of an encoded streamPosition.
 const psyncMarkPrefix = "psync"
 
 func (s streamPosition) String() string {
@@ -84,7 +84,7 @@ func (r *replica) handshake(ctx context.Context) error {
 		if err != nil && !answered { // An error reply is fine: Redis doesn't know REPLCONF version.
 			return err
 		}
-		if line != "PING" && strings.HasPrefix(string(reply), "NOPERM") { // the source would take none of our ACKs
+		if line != "PING" && strings.HasPrefix(string(reply), "NOPERM") { // The source would reject every REPLCONF ACK.
 			return noReplica(string(reply))
 		}
 	}
@@ -148,12 +148,13 @@ func (r *replica) readSnapshotHeader() (err error) {
 	return nil
 }
 
-// run copies the incoming bytes into the spool, and acknowledges the offset every second. The source disconnects a
-// replica that is silent for a minute.
+// run copies the incoming bytes into the spool (a buffer that overflows to disk), and acknowledges the offset every
+// second. The source disconnects a replica that is silent for a minute.
 func (r *replica) run() {
 	r.runs.Go(func() {
 		_, err := io.Copy(r.spool, r.conn.R)
-		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) { // TLS reports a cut record so, which the RDB reader would take for a truncated file
+		// TLS returns ErrUnexpectedEOF for a partial record, which the RDB reader would mistake for a truncated file.
+		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
 			err = errCut
 		}
 		r.spool.end(err)
@@ -163,7 +164,7 @@ func (r *replica) run() {
 		defer tick.Stop()
 		for {
 			if err := errors.Join(r.conn.Send("REPLCONF", "ACK", strconv.FormatInt(r.acked.Load(), 10)), r.conn.W.Flush()); err != nil {
-				return // the reader learns why
+				return // The reading goroutine reports the connection's error.
 			}
 			select {
 			case <-tick.C:

@@ -13,7 +13,7 @@ import (
 type stream struct {
 	in *bufio.Reader
 	at streamPosition
-	// words is the last command, good until the next one is read.
+	// words holds the last command that was read. It is valid until the next read.
 	words [][]byte
 	text  []byte
 	ends  []int
@@ -25,7 +25,7 @@ const (
 	streamWordMax  = 1 << 30
 )
 
-// read returns the next command. at is behind it then.
+// read returns the next command, and advances s.at past it.
 func (s *stream) read() ([][]byte, error) {
 	n, err := s.head('*', streamWordsMax)
 	if err != nil {

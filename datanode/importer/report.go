@@ -16,15 +16,16 @@ const (
 	Unselected                // the user didn't ask for it
 )
 
-// Note counts the things of one kind that had the same outcome.
+// Note is one line of an import's report. It counts the items of one kind that had the same outcome.
 type Note struct {
 	Outcome Outcome
 	Kind    string // such as "module ReJSON-RL"
 	Count   int64
-	Names   []string // of the first few
+	Names   []string // The names of the first few items, as examples.
 }
 
-// Report lists what an import did not bring unchanged. It is immutable, so that every batch can hold the report as of its own position.
+// Report lists what an import has left out or converted. It is immutable, so that every batch can keep the report as of
+// its own position.
 type Report []Note
 
 // The bounds of a report. Further kinds are counted as otherKinds.
@@ -57,7 +58,7 @@ func (r Report) with(n Note) Report {
 	return r
 }
 
-// Count returns how many things had an outcome.
+// Count returns the number of items with the given outcome.
 func (r Report) Count(o Outcome) (n int64) {
 	for _, note := range r {
 		if note.Outcome == o {
@@ -78,16 +79,19 @@ func ReportOf(targets []*Target) (sum Report) {
 	return sum
 }
 
-// NoteLeftOut counts something that the namespace doesn't get. The name may be empty.
+// NoteLeftOut adds an item that is not imported to the report. The name may be empty.
 //
-// Notes are stored with the next position, and Begin with Hold resets them. A source that resumes at a mark must repeat the notes behind that mark, as it
-// repeats the units: those that were counted before are ignored. Begin in another mode keeps the counts and expects no repetition.
+// The report is stored with the next position. A source that resumes from an earlier point must repeat its Note calls
+// from there, just as it repeats its values and commands. The Target ignores the calls that it has already counted.
+// Begin in the Hold mode clears the report. Begin in another mode keeps the report, and expects no repeated calls.
 func (t *Target) NoteLeftOut(kind, name string) { t.note(LeftOut, kind, name) }
 
-// NoteConverted counts something that the namespace gets in another form. See NoteLeftOut.
+// NoteConverted adds an item that is imported in another form to the report. As with NoteLeftOut, a source that resumes
+// must repeat the call.
 func (t *Target) NoteConverted(kind, name string) { t.note(Converted, kind, name) }
 
-// NoteUnselected counts something that the user didn't ask for, such as a key in a database that has no route. See NoteLeftOut.
+// NoteUnselected adds an item that the user didn't select to the report, such as a key in a database that --map omits.
+// As with NoteLeftOut, a source that resumes must repeat the call.
 func (t *Target) NoteUnselected(kind, name string) { t.note(Unselected, kind, name) }
 
 func (t *Target) note(o Outcome, kind, name string) {
@@ -99,7 +103,7 @@ func (t *Target) note(o Outcome, kind, name string) {
 	t.given.report = t.given.report.with(newNote(o, kind, name))
 }
 
-// noteRefusal counts a unit of the oldest batch that is left out.
+// noteRefusal adds a rejected value or command of the oldest batch to the report, as left out.
 func (t *Target) noteRefusal(r *Refusal) {
 	n := newNote(LeftOut, "key refused with "+r.Text, r.Key)
 	if r.Command != "" {
@@ -108,7 +112,8 @@ func (t *Target) noteRefusal(r *Refusal) {
 	t.noteInSent(n)
 }
 
-// noteInSent adds a note about the oldest batch to its position, and to every later one.
+// noteInSent adds a note about the oldest unanswered batch to the report. Each batch's position has its own copy of the
+// report, so all pending batches are updated.
 func (t *Target) noteInSent(n Note) {
 	t.given.report = t.given.report.with(n)
 	pending := t.sent

@@ -16,10 +16,10 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// Patience is how long a server may be silent or unreachable before an import gives it up.
+// Patience is how long a server may be silent or unreachable before the import fails.
 const Patience = time.Minute
 
-// ErrGaveUp says that a server could not be reached at first, or not again in time.
+// ErrGaveUp means that the first connection to a server failed, or that reconnecting took too long.
 var ErrGaveUp = errors.New("the import gives up")
 
 // Permanent reports whether a retry would end with the same error.
@@ -49,14 +49,15 @@ func (e ReplyError) temporary() bool {
 	switch code {
 	case "TRYAGAIN", "LOADING", "MAYBE", "READONLY", "MISCONF", "NOREPLICAS", "BUSY", "STALEVIEW", "NOMASTERLINK", "MASTERDOWN":
 		return true
-	case "LIMIT": // a rate; others name a value or a command
+	case "LIMIT": // Only rate and connection limits are temporary. Other limits would reject the same value or command again.
 		return strings.Contains(rest, "per second") || strings.HasPrefix(rest, "connections")
 	}
 	return false
 }
 
-// busy reports whether an error is the reply of a server that is there and asks for time: it loads its data, for example, or its disk is full.
-// A replica without a primary doesn't count, since nothing says that the primary will return.
+// busy reports whether err is a reply from a server that is reachable but temporarily unable to serve, such as one that
+// is loading its data or has a full disk. A replica that has lost its primary doesn't count as busy, since the primary
+// may never return.
 func busy(err error) bool {
 	reply, ok := errors.AsType[ReplyError](err)
 	return ok && reply.temporary() && !strings.HasPrefix(string(reply), "NOMASTERLINK") && !strings.HasPrefix(string(reply), "MASTERDOWN")
@@ -66,17 +67,18 @@ func busy(err error) bool {
 type Retry struct {
 	Peer     string // for messages, such as "the source"
 	Log      *slog.Logger
-	Patience time.Duration // 0: the constant Patience
+	Patience time.Duration // How long attempts may keep failing. 0 means one minute.
 
-	since  time.Time // of the first failure in a row
+	since  time.Time // When the current series of failures began.
 	logged string
 }
 
 // retryEvery is the pause between two attempts.
 const retryEvery = 200 * time.Millisecond
 
-// Wait pauses after a failed attempt. It returns an error if there is to be no further one: the failure is permanent, the context has ended, or the
-// attempts have failed for too long. A server that answers that it is busy is waited for without a bound.
+// Wait pauses after a failed attempt. It returns an error if the caller must stop retrying: the failure is permanent,
+// the context has ended, or the attempts have failed for too long. There is no time limit while the server replies that
+// it is busy.
 func (r *Retry) Wait(ctx context.Context, err error) error {
 	patience := cmp.Or(r.Patience, Patience)
 	switch {
@@ -106,7 +108,7 @@ func (r *Retry) Wait(ctx context.Context, err error) error {
 // Reset records that the server has done useful work.
 func (r *Retry) Reset() { r.since, r.logged = time.Time{}, "" }
 
-// unreachable is the error of a first connection. It isn't retried, since its usual cause is a wrong address.
+// unreachable wraps the error of a first connection so that it isn't retried, since the usual cause is a wrong address.
 func unreachable(peer string, err error) error {
 	if Permanent(err) {
 		return err

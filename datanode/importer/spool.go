@@ -8,20 +8,20 @@ import (
 	"time"
 )
 
-// spool buffers what a source has sent until it is read. A source disconnects a replica that reads too slowly, so
-// whatever doesn't fit in memory goes to temporary files, which are removed once they are read.
+// spool buffers the replication stream until the importer reads it, because a source disconnects a replica that reads
+// too slowly. Data that doesn't fit in memory goes to temporary files, which are removed once they are read.
 type spool struct {
 	dir string
-	max int64 // bytes, in memory and in files
+	max int64 // Maximum bytes buffered, in memory and in files together.
 
 	mu       sync.Mutex
 	changed  *sync.Cond
-	memory   [][]byte // older than what the files have
+	memory   [][]byte // The oldest data. Newer data is in files.
 	held     int64    // bytes in memory
 	files    []*spoolFile
-	received int64 // bytes in all
+	received int64 // total bytes received
 	consumed int64
-	err      error // of the writer, behind all that it has written
+	err      error // The writer's error, which Read returns after all buffered data.
 	marks    []arrival
 }
 
@@ -38,14 +38,15 @@ type arrival struct {
 
 const (
 	spoolMemory = 64 << 20
-	spoolFiles  = 64 << 20 // bytes of each
+	spoolFiles  = 64 << 20 // maximum size of each file
 	arrivalGap  = 250 * time.Millisecond
 )
 
 // errSpool means that the spool's disk refused a write. A new full sync would fail in the same way.
 var errSpool = errors.New("keep what the source has sent")
 
-// errSpoolFull is for a source that is faster than the import for too long.
+// errSpoolFull means that the buffer for the replication stream is full, because the source writes faster than the
+// import can follow.
 var errSpoolFull = errors.New("what the source has sent meanwhile exceeds --spool-max")
 
 func newSpool(dir string, most int64) *spool {
@@ -54,7 +55,7 @@ func newSpool(dir string, most int64) *spool {
 	return s
 }
 
-// Write never waits for the reader.
+// Write appends b to the buffer. It never waits for the reader.
 func (s *spool) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,7 +93,7 @@ func (s *spool) toFile(b []byte) error {
 		if err != nil {
 			return err
 		}
-		_ = os.Remove(f.Name()) // its space is free once it is closed, however this process ends
+		_ = os.Remove(f.Name()) // Unlink now, so that the space is freed even if the process crashes.
 		s.files = append(s.files, &spoolFile{File: f})
 		n++
 	}
@@ -104,7 +105,7 @@ func (s *spool) toFile(b []byte) error {
 	return nil
 }
 
-// Read waits until there is something, or the writer has ended.
+// Read blocks until data is available or the writer has ended.
 func (s *spool) Read(b []byte) (n int, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,14 +17,14 @@ type Status struct {
 	Phase    string // waiting, copying, following, comparing
 	Compared int64  // keys
 	Done     Counts
-	Copied   int64 // bytes of the source's copy that were read
-	Size     int64 // of them in all; 0: the source doesn't say
-	Keys     int64 // that the source had in the imported databases when the copy began; 0: unknown
-	LagBytes int64 // of the stream that came and isn't written yet
+	Copied   int64 // Bytes of the source's RDB snapshot that were read.
+	Size     int64 // Total size of the snapshot, or 0 if unknown.
+	Keys     int64 // Keys in the source's selected databases when the full sync began, or 0 if unknown.
+	LagBytes int64 // Bytes of the replication stream that were received but not yet applied.
 	Lag      time.Duration
 }
 
-// progress is what Status is made of.
+// progress holds the counters from which Status is computed.
 type progress struct {
 	copied, applied atomic.Int64
 	comparing       atomic.Bool
@@ -35,7 +35,7 @@ type progress struct {
 	spool           *spool
 	began           int64
 	following       bool
-	bytes           int64 // of the copy, behind which the stream begins in the spool
+	bytes           int64 // The size of the RDB snapshot. The command stream follows it in the spool.
 	done            Counts
 	keys            atomic.Int64
 }
@@ -55,7 +55,8 @@ func (p *progress) end() {
 	p.replica, p.spool = nil, nil
 }
 
-// follows records that the full sync, of that many bytes, is complete.
+// follows records that the full sync is complete, and that the import now follows the command stream. bytes is the size
+// of the snapshot.
 func (p *progress) follows(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -75,7 +76,7 @@ func (p *progress) count(targets []*Target) {
 	p.done = sum
 }
 
-// Status may be called at any time.
+// Status returns the import's progress. It is safe to call concurrently with Run.
 func (l *Live) Status() Status {
 	p := &l.progress
 	p.mu.Lock()
@@ -122,7 +123,7 @@ func sumOf(shards []*Live) (sum Status) {
 	return sum
 }
 
-// errCluster says that a source is one node of several.
+// errCluster means that the source is a node of a Redis Cluster.
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
 // sourceInfo is what the source reports about itself.
@@ -159,7 +160,7 @@ func (l *Live) ask(ctx context.Context) error {
 	return nil
 }
 
-// countKeys records how many keys the imported databases have, as the total of the progress.
+// countKeys records the number of keys in the source's selected databases, for the progress display.
 func (l *Live) countKeys(info map[string]string) {
 	total := int64(0)
 	for db, keys := range keyspace(info) {
@@ -189,7 +190,7 @@ func keyspace(info map[string]string) map[int]int64 {
 	return all
 }
 
-// infoOf reads what INFO says.
+// infoOf sends INFO and returns its fields.
 func infoOf(ctx context.Context, c *Conn) (map[string]string, error) {
 	v, err := c.Do(ctx, "INFO")
 	if err != nil {

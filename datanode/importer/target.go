@@ -12,46 +12,50 @@ import (
 
 // Target is one namespace that data is imported into. It is not safe for concurrent use.
 //
-// Each Load and each Apply is a unit. A unit is applied exactly once, and atomically unless it has several MiB (see
-// large_values.go). Units are sent in batches of about 64 KiB, several of which are in flight at a time, so an error
-// may be returned by a later call. Flush waits for all of them.
+// The data of one Load or Apply call is called a unit. A unit is applied exactly once. It is also applied atomically,
+// unless it is several MiB large and must be sent in pieces. Units are sent in batches of about 64 KiB, and several
+// batches are in flight at a time, so a unit's error may be returned by a later call. Flush waits for all batches.
 type Target struct {
 	Config
 	conn      *Conn
-	share     string   // A digest of the part of the source that the target gets. See Routes.divide.
-	begun     bool     // the node knows the import
-	stored    string   // its position there
-	given     position // The position after the last unit that was added to a batch.
-	skip      int      // The number of units after the mark that the node already has.
-	skipNotes int      // likewise, the notes that its position counts already
+	share     string   // A digest of the settings that determine which source data this target receives.
+	begun     bool     // The node has a stored position for this import.
+	stored    string   // The position that is stored on the node.
+	given     position // The position after the last value or command that was added to a batch.
+	skip      int      // After a resume, the number of Load and Apply calls to skip because the node already has their data.
+	skipNotes int      // After a resume, the number of Note calls to skip because the report already counts them.
 	open      *batch
-	sent      []*batch // without an answer, oldest first
-	written   int      // of sent, on this connection
+	sent      []*batch // Batches without a reply, oldest first.
+	written   int      // How many batches of sent were written to the current connection.
 	retry     Retry
 	splitting bool // the batches are pieces of one value
 	reached   bool // a connection has succeeded
-	// Done counts what the node has, since Open.
+	// Done counts what the node has applied since Open.
 	Done Counts
 }
 
 // Config configures a Target.
 type Config struct {
-	// Dial connects to any node, logged in by a token of the namespace that may write.
+	// Dial connects to any data node, and authenticates with a token that may write to the namespace.
 	Dial func(context.Context) (*Conn, error)
-	// Name tells several imports into one namespace apart: those from the shards of a cluster. It has 1 to 128 bytes.
+	// Name distinguishes concurrent imports into one namespace, such as those from the shards of a Redis Cluster. It
+	// has 1 to 128 bytes.
 	Name string
-	// Replace has Load replace keys that exist; else they are refused.
+	// Replace lets Load overwrite existing keys. Otherwise the node rejects them.
 	Replace bool
-	// Refused is asked about a value or command that the node refuses; true leaves it out. nil: the import stops.
+	// Refused is called for each value or command that the node rejects, and returns true to skip that item. If Refused
+	// is nil or returns false, the import stops.
 	Refused func(*Refusal) bool
-	// Check, if set, is called when the node has everything, before the namespace opens. Its error leaves the import unfinished.
+	// Check, if set, is called when the node has all data, before the namespace becomes writable for clients. An error
+	// leaves the import unfinished.
 	Check func(context.Context) error
-	// Patience is how long the node may be unreachable; 0: the constant Patience. Dial limits the silence of its connections itself.
+	// Patience is how long the node may be unreachable. 0 means one minute. It doesn't cover an open connection that
+	// stays silent, for which Dial must set its own timeout.
 	Patience time.Duration
 	Log      *slog.Logger
 }
 
-// Counts are what was imported.
+// Counts holds the amounts that were imported.
 type Counts struct{ Keys, Commands, Bytes int64 }
 
 // Value is a key and its value in RDB encoding.
@@ -59,7 +63,7 @@ type Value struct {
 	DB       int // 0 to 15
 	Key      []byte
 	ExpireMS int64 // Unix milliseconds; 0: none
-	Valkey   bool  // the form is one of Valkey's, which differ from Redis' from 22 on
+	Valkey   bool  // Form is a Valkey RDB type. From 22 on, these differ from Redis' types.
 	Form     byte
 	Body     []byte
 }
@@ -70,11 +74,11 @@ type Command struct {
 	Args [][]byte
 }
 
-// Refusal is the reason why the node rejected a unit. Nothing of the unit was written.
+// Refusal is the error for a value or transaction that the node rejected. No part of it was written.
 type Refusal struct {
-	Key     string // of a value
-	Command string // the name of a command, and its first argument
-	Text    string // the node's
+	Key     string // The key, if a value was rejected.
+	Command string // The name and first argument, if a command was rejected.
+	Text    string // The node's error message.
 }
 
 func (r *Refusal) Error() string {
@@ -90,22 +94,23 @@ var ErrElsewhere = errors.New("a failover has lost the import's last writes, whi
 // ErrEntry means that the namespace permanently refuses the login. Dial returns it.
 var ErrEntry = errors.New("the namespace can't be entered")
 
-// Open connects, learns how far the import is, and fences off earlier importers. The first connection must succeed; later ones are retried by all
-// methods, as Retry says.
+// Open connects, reads the import's stored position, and fences off earlier importers. If this first connection fails,
+// Open fails. Later connections are retried.
 //
-// Batches of an importer that was killed may still be in a socket, or held by a replica for the next primary. The node executes a batch only at the
-// position that the batch starts from, so Open adds a random fence to the stored position, and every later position has it too. From then on the node
-// refuses what earlier importers have sent, also after a restart or a failover.
+// Batches of a killed importer may still be in a socket buffer, or be held by a replica for the next primary. The node
+// only executes a batch that starts at the stored position. Open therefore adds a random fencing token to that
+// position, and to all later positions. From then on the node rejects the batches of earlier importers, even after a
+// restart or a failover.
 func (t *Target) Open(ctx context.Context) error {
 	err := t.takeOver(ctx)
-	// An earlier importer's batch arrived before the fence.
+	// Retry if a delayed batch of an earlier importer moved the position before the fencing token was stored.
 	for late := 0; late < LateMax && errors.Is(err, ErrElsewhere); late++ {
 		err = t.takeOver(ctx)
 	}
 	return err
 }
 
-// fenceLength is in characters, of five random bits each.
+// fenceLength is the length of a fencing token in characters. Each character has five random bits.
 const fenceLength = 10
 
 func (t *Target) takeOver(ctx context.Context) error {
@@ -129,7 +134,7 @@ func (t *Target) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// Close closes the connection. Units that the node hasn't confirmed may be lost.
+// Close closes the connection. Data that the node hasn't acknowledged may be lost.
 func (t *Target) Close() {
 	if t.conn != nil {
 		_ = t.conn.Close()
@@ -137,26 +142,30 @@ func (t *Target) Close() {
 	}
 }
 
-// Mark returns the last mark of an import that was begun earlier. The source resumes there, and the Target skips the
-// units that the node already has.
+// Mark returns the last mark (the source's resume point) that an earlier run stored. The source resumes there, and the
+// Target skips the values and commands that the node already has.
 func (t *Target) Mark() (mark string, begun bool) { return t.given.mark, t.begun }
 
 // Mode says who else may write to the namespace during an import.
 type Mode int
 
-// The modes.
+// The modes of Target.Begin.
 const (
 	// Among lets the namespace's clients keep writing.
 	Among Mode = iota
 	// Hold makes the import the namespace's only writer until End. The namespace must be empty, unless Replace is set,
 	// which empties it. Whatever an earlier attempt has left is deleted.
 	Hold
-	// Beside joins another import that holds the namespace.
+	// Beside adds this import to a namespace that is already read-only for an import in the Hold mode. It deletes no
+	// data.
 	Beside
 )
 
-// Begin begins an import at a mark, or anew. If Open found no import, it had no position to fence, and an earlier importer's own Begin
-// may have arrived since. Hold empties the namespace, so that this doesn't matter. The other modes return ErrElsewhere, since their mark may rest on that position.
+// Begin starts or restarts an import. mark is the source's initial resume point.
+//
+// If Open found no stored position, it could not fence off earlier importers, so a delayed Begin from one of them may
+// have arrived since. In the Hold mode that is harmless, because the namespace is emptied. The other modes return
+// ErrElsewhere, since the caller may have derived mark from the outdated position.
 func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 	err := t.begin(ctx, mode, mark)
 	for late := 0; late < LateMax && mode == Hold && errors.Is(err, ErrElsewhere); late++ {
@@ -167,12 +176,12 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 	return err
 }
 
-// LateMax is the number of times that the batches of a closed connection can still change the position.
+// LateMax is how many delayed requests from a closed connection can still change the stored position.
 const LateMax = batchesMax + 1
 
 func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	to := position{fence: t.given.fence, mark: mark}
-	if mode != Hold { // the data stays, and so does the report about it
+	if mode != Hold { // The existing data is kept, so keep its report too.
 		to.report = parsePosition(t.stored).report
 	}
 	position := to.String()
@@ -193,11 +202,12 @@ func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	return nil
 }
 
-// End deletes the position, and opens a held namespace to its clients. It returns ErrElsewhere if the node lacks any
-// unit.
+// End deletes the stored position, and makes the namespace writable for clients again. It returns ErrElsewhere if the
+// node lacks any of the imported data.
 func (t *Target) End(ctx context.Context) error { return endAll(ctx, []*Target{t}) }
 
-// endAll ends several imports. It confirms all positions first, since an import that has ended can't go on with the others.
+// endAll ends several imports. It first checks that the node has all data of each, because an import that has ended
+// can't be resumed with the others.
 func endAll(ctx context.Context, targets []*Target) error {
 	for _, t := range targets {
 		if err := t.confirm(ctx); err != nil {
@@ -219,8 +229,9 @@ func endAll(ctx context.Context, targets []*Target) error {
 	return nil
 }
 
-// confirm is Flush with at least one batch, which a node at another position refuses. END alone isn't enough: on a new connection, an import that a
-// failover has lost as a whole looks like one that has ended.
+// confirm checks that the node is at the expected position. It is like Flush, but sends at least one batch, which a
+// node at another position rejects. IMPORT END alone can't check this: after a reconnect, an import that was lost
+// entirely in a failover looks the same as an import that has ended.
 func (t *Target) confirm(ctx context.Context) error {
 	if t.open == nil {
 		t.open = &batch{kind: apply, from: t.last(), to: t.given}
@@ -228,8 +239,8 @@ func (t *Target) confirm(ctx context.Context) error {
 	return t.Flush(ctx)
 }
 
-// ask sends a command until it is answered. If it is unknown whether the command ran, done decides that from the
-// import's state.
+// ask sends a command, and retries until the node replies. If it is unknown whether the command ran, the callback done
+// decides that from the import's state.
 func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any, error) {
 	for {
 		v, err := t.conn.Do(ctx, args...)
@@ -249,9 +260,9 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any,
 	}
 }
 
-// Reached records that the units so far lead to a mark from which the source can resume.
+// Reached records a new mark: a point in the source, after all data passed so far, from which the import can resume.
 func (t *Target) Reached(ctx context.Context, mark string) error {
-	if mark == t.given.mark && t.given.units == 0 && t.given.notes == 0 { // where it was begun
+	if mark == t.given.mark && t.given.units == 0 && t.given.notes == 0 { // Nothing has happened since this mark.
 		return nil
 	}
 	if t.skip > 0 {
@@ -264,9 +275,10 @@ func (t *Target) Reached(ctx context.Context, mark string) error {
 	return nil
 }
 
-// moveTo begins to count units and notes at another mark.
+// moveTo sets a new mark (the source's resume point), and resets the counters that are relative to the mark.
 func (t *Target) moveTo(mark string) {
-	if t.given.mark, t.given.units = mark, 0; t.given.pieces == 0 { // else the notes belong to the unit that is still to be repeated
+	// In the middle of a split value or transaction, keep the note counters, since the source will repeat that item.
+	if t.given.mark, t.given.units = mark, 0; t.given.pieces == 0 {
 		t.given.notes, t.skipNotes = 0, 0
 	}
 }
@@ -291,13 +303,14 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 	return t.endUnit(ctx, b)
 }
 
-// Apply imports commands as one unit. Set lenient if the source may have sent commands that failed there. A command
-// that fails is then counted as left out, and the import continues.
+// Apply imports commands as one transaction. Set lenient if some of the commands may have failed at the source. A
+// command that fails is then reported as left out, and the import continues.
 func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) error {
 	return t.ApplyTo(ctx, "", lenient, commands...)
 }
 
-// ApplyTo is Apply for commands that lead to a mark, unless that is empty.
+// ApplyTo is like Apply, but also records mark as the source's resume point after the commands. An empty mark is
+// ignored.
 func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, commands ...Command) error {
 	if t.skipUnit() {
 		return nil
@@ -327,7 +340,8 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 	return t.endUnit(ctx, b)
 }
 
-// skipUnit reports whether the node already has the next unit, and counts it if so.
+// skipUnit reports whether the node already has the next value or transaction from an earlier run. If so, it advances
+// the position past that item.
 func (t *Target) skipUnit() bool {
 	if t.skip == 0 {
 		return false
@@ -337,7 +351,8 @@ func (t *Target) skipUnit() bool {
 	return true
 }
 
-// batch returns the open batch, which is of one kind.
+// batch returns the batch that is being filled. A batch holds items of only one kind, so a batch of another kind is
+// sent first.
 func (t *Target) batch(ctx context.Context, kind batchKind) (*batch, error) {
 	if t.open != nil && t.open.kind != kind {
 		if err := t.send(ctx); err != nil {
@@ -358,8 +373,8 @@ func (t *Target) endUnit(ctx context.Context, b *batch) error {
 }
 
 const (
-	batchBytes = 64 << 10 // other clients of the namespace wait while one is executed
-	batchesMax = 8        // under way at a time
+	batchBytes = 64 << 10 // Small, because the namespace's other clients wait while a batch executes.
+	batchesMax = 8        // maximum batches in flight
 )
 
 func (t *Target) sendIfFull(ctx context.Context) error {
@@ -369,13 +384,13 @@ func (t *Target) sendIfFull(ctx context.Context) error {
 	return t.send(ctx)
 }
 
-// Flush sends all that was given, with the last mark, and waits until the node has it.
+// Flush sends all buffered data and the current position, and waits until the node has applied them.
 func (t *Target) Flush(ctx context.Context) error {
 	if t.open == nil && t.given.String() != t.last() {
-		t.open = &batch{kind: apply, from: t.last()} // of no commands
+		t.open = &batch{kind: apply, from: t.last()} // An empty batch only advances the position.
 	}
 	if t.open != nil {
-		t.open.to = t.given // with the notes since the last unit
+		t.open.to = t.given // Include what was added to the report since the last value or command.
 		if err := t.send(ctx); err != nil {
 			return err
 		}

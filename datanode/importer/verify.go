@@ -16,14 +16,14 @@ import (
 
 // Difference is a key or a function library that isn't the same at the source and in a namespace.
 type Difference struct {
-	DB        int // of the source
+	DB        int // The database number at the source.
 	Key       string
 	Library   bool   // Key is the name of a function library
 	Namespace int    // The index of the namespace in Routes.Targets.
 	What      string // A description, with %s for the namespace's name.
 }
 
-// Verified is what Verify has compared.
+// Verified is the result of Verify.
 type Verified struct {
 	Keys, Different int64
 	// LibrariesSkipped is set if the source's user may not list the function libraries.
@@ -34,12 +34,13 @@ const (
 	verifyKeys     = 500     // compared at a time
 	verifyAgain    = 3       // The number of rechecks of a difference, since writes may be in flight.
 	verifySuspects = 100_000 // The most keys that are collected for one recheck, so that they share its delay.
-	// verifySlack is how much two expiries may differ if the source only tells the time that is left.
+	// verifySlack is how much two expiries may differ if the source only supports relative ones (PTTL).
 	verifySlack = 5 * time.Second
 )
 
-// Verify reads every key on both sides, and calls tell for each that differs: in its type, value or expiry, the expiries of its fields, or its consumer groups.
-// It compares function libraries too. It changes nothing, and may run beside the import.
+// Verify reads every key from both the source and the namespace, and calls tell for each key that differs in type,
+// value, expiry, field expiries or consumer groups. It compares function libraries too. Verify changes nothing, and may
+// run concurrently with the import.
 func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, error) {
 	c := comparison{Live: l, ctx: ctx, seed: maphash.MakeSeed(), tell: tell}
 	defer c.close()
@@ -80,7 +81,7 @@ type comparison struct {
 	seed           maphash.Seed
 	conns          []*Conn
 	source, target *inspector
-	at             Difference // where the comparison is
+	at             Difference // The database and namespace that are being compared.
 	tell           func(Difference)
 	sum            Verified
 }
@@ -105,7 +106,7 @@ func (c *comparison) differs(key, what string, library bool) {
 	c.tell(Difference{DB: c.at.DB, Namespace: c.at.Namespace, Key: key, Library: library, What: what})
 }
 
-// The differences.
+// Texts for Difference.What.
 const (
 	differsExtra = "%s has it, and the source hasn't"
 	differsValue = "%s hasn't the same"
@@ -179,13 +180,14 @@ func (c *comparison) compareDatabase(from, to int) error {
 	return c.walk(c.target, c.extra)
 }
 
-// compareShards compares what each shard has. What the namespace has beyond that is only counted.
+// compareShards compares the keys of each Redis Cluster shard with the namespace. Keys that exist only in the namespace
+// are counted, but not listed.
 func (c *comparison) compareShards() error {
 	primaries, err := c.Source.Primaries(c.ctx)
 	if err != nil {
 		return err
 	}
-	c.progress.keys.Store(0) // that was one shard's
+	c.progress.keys.Store(0) // The recorded total covered only one shard.
 	for _, a := range primaries {
 		if c.source, err = c.connect(a.Dial); err != nil {
 			return err
@@ -209,7 +211,7 @@ func (c *comparison) compareShards() error {
 // A check returns the differences among some keys: for each key, the text of Difference.What.
 type check func(keys []string) (map[string]string, error)
 
-// walk checks the keys that one side has.
+// walk scans all keys of the source or the target, and runs check on them.
 func (c *comparison) walk(side *inspector, check check) error {
 	suspects := make(map[string]string)
 	for cursor, first := "0", true; first || cursor != "0"; first = false {
@@ -244,7 +246,7 @@ func (c *comparison) walk(side *inspector, check check) error {
 	return nil
 }
 
-// confirm checks keys again, and tells of those that differ every time.
+// confirm rechecks keys that differed, and reports the keys that differ in every recheck.
 func (c *comparison) confirm(suspects map[string]string, check check) error {
 	for try := 0; try < verifyAgain && len(suspects) > 0; try++ {
 		if !retry.Sleep(c.ctx, time.Second) {
@@ -266,7 +268,7 @@ func (c *comparison) confirm(suspects map[string]string, check check) error {
 	return nil
 }
 
-// different is the check of the source's keys.
+// different compares keys of the source with the namespace, and returns the differences.
 func (c *comparison) different(keys []string) (map[string]string, error) {
 	want, err := c.source.read(c.ctx, keys)
 	if err != nil {
@@ -296,7 +298,7 @@ func (c *comparison) different(keys []string) (map[string]string, error) {
 	return found, nil
 }
 
-// extra is the check of the namespace's keys. Those that the source has too were compared before.
+// extra returns the namespace's keys that the source lacks. Keys that exist on both sides were already compared.
 func (c *comparison) extra(keys []string) (map[string]string, error) {
 	found := make(map[string]string)
 	for _, key := range keys {

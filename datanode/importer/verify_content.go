@@ -25,7 +25,7 @@ type content struct {
 type inspector struct {
 	conn *Conn
 	seed maphash.Seed
-	// What the server has: PEXPIRETIME came with Redis 7.0, and expiries of fields with 7.4.
+	// Whether the server supports PEXPIRETIME (Redis 7.0) and hash field expiries (Redis 7.4).
 	expireTime, fieldTimes bool
 
 	queue []request
@@ -54,7 +54,7 @@ func (in *inspector) ask(take func(reply any), args ...string) {
 	in.queue = append(in.queue, request{args, take})
 }
 
-// run sends the queued requests, and those that their replies lead to.
+// run sends the queued requests, including any follow-up requests that the reply handlers add.
 func (in *inspector) run(ctx context.Context) error {
 	// Small enough that a write never blocks on a server that is waiting for its replies to be read.
 	const pipelineBytes = 64 << 10
@@ -162,7 +162,7 @@ func fieldsOf(v any) map[string]any {
 	return fields
 }
 
-// digest continues a digest with parts of replies, in order.
+// digest adds reply values to the running hash sum. Their order matters.
 func (in *inspector) digest(sum uint64, parts ...any) uint64 {
 	for _, part := range parts {
 		var h uint64
@@ -271,8 +271,8 @@ func nextID(page any, count int) (id string, more bool) {
 	return fmt.Sprint(ms, "-", seq+1), true
 }
 
-// groups reads what Redis replicates of a stream's consumer groups. Delivery counts, idle times and consumers without pending entries differ between
-// a primary and its own replicas, too.
+// groups hashes the parts of a stream's consumer groups that Redis replicates. It ignores delivery counts, idle times
+// and consumers without pending entries, which differ even between a Redis primary and its replicas.
 func (in *inspector) groups(c *content, key string) {
 	in.ask(func(v any) { c.groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
 	in.ask(func(v any) {

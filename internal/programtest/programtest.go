@@ -89,7 +89,8 @@ func build() (string, error) {
 		return "", fmt.Errorf("lock %s: %w", dir.Name(), err)
 	}
 
-	// `go run` stores the executable in the build cache. The run that links it may print a temporary copy.
+	// `go run` stores the executable in the build cache. Run it up to twice, because the run that links the executable
+	// may print the path of a temporary copy.
 	for range 2 {
 		path, err := runGo("run", fmt.Sprintf("-race=%t", Race()), "-exec", "echo", mainPackage)
 		if err != nil {
@@ -108,7 +109,7 @@ func runGo(args ...string) (string, error) {
 	if Race() {
 		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=1")
 	} else if testHasRaceDetector() {
-		// Only the race detector needed cgo. Releases are built without it.
+		// Build without cgo, as releases are built. Only the race detector needs cgo.
 		cmd.Env = append(cmd.Environ(), "CGO_ENABLED=0")
 	}
 	var stderr bytes.Buffer

@@ -116,7 +116,7 @@ func (c *conn) flush() (bool, error) {
 	return true, nil
 }
 
-// receive reads once, and says whether the last reply of the pipeline has come.
+// receive reads from the socket once, and reports whether all replies to the pipeline have arrived.
 func (c *conn) receive(r *Result) (bool, error) {
 	if len(c.in) == cap(c.in) {
 		c.in = append(make([]byte, 0, 2*cap(c.in)), c.in...)

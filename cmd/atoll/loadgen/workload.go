@@ -75,7 +75,7 @@ func workloads() []Workload {
 		{Name: "lpop", make: func(_ *Workload, b []byte, _ *random) []byte { return appendBulk(appendHead(b, 2, "LPOP"), "onelist") }},
 		{Name: "rpop", make: func(_ *Workload, b []byte, _ *random) []byte { return appendBulk(appendHead(b, 2, "RPOP"), "onelist") }},
 		{Name: "sadd", make: addOne},
-		// Every other command adds a member again, else the set would soon be empty.
+		// Alternate SPOP with SADD, or the set would soon be empty.
 		{Name: "spop", make: func(w *Workload, b []byte, r *random) []byte {
 			if w.next++; w.next%2 == 0 {
 				return addOne(w, b, r)

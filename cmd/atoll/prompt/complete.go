@@ -11,14 +11,15 @@ import (
 // completer completes the names of commands, and of the subcommands of container commands such as CLIENT.
 type completer struct {
 	commands []datanode.Command
-	// The state of TAB cycling: the line on which TAB was first pressed, and its candidates.
+	// The state for cycling through completions with TAB. stem is the line when TAB was first pressed, and found has
+	// its completions.
 	stem  string
 	found []string
 	next  int
 	shown string // the line that the last TAB made
 }
 
-// complete answers a key press of the terminal: TAB at the end of a line replaces it by the next candidate.
+// complete handles a key press. TAB at the end of the line replaces the line with the next completion.
 func (c *completer) complete(line string, pos int, key rune) (string, int, bool) {
 	if key != '\t' {
 		c.found = nil

@@ -50,7 +50,7 @@ func (c *Client) Close() error {
 	c.stop()
 	err := c.conn.Close()
 	c.conn = nil
-	if errors.Is(err, net.ErrClosed) { // The end of its context has closed it already.
+	if errors.Is(err, net.ErrClosed) { // The connection was already closed when its context ended.
 		return nil
 	}
 	return err
@@ -158,7 +158,8 @@ func (c *Client) print(v *reply) error {
 	return err
 }
 
-// Script runs the commands of the lines of in, until its end or the first error of the connection. Lines that begin with # are comments.
+// Script runs one command per input line, until the input ends or the connection fails. Lines that begin with # are
+// comments.
 func (c *Client) Script(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, bulkBytesMax)

@@ -1,4 +1,4 @@
-// Package importertest lets importers in at a node in memory.
+// Package importertest connects importers to an in-memory data node, for tests.
 package importertest
 
 import (
@@ -17,14 +17,15 @@ type conn struct {
 	serving sync.WaitGroup
 }
 
-// Close returns once the node executes no more of the connection's commands.
+// Close closes the connection, and waits until the node has stopped executing its commands.
 func (c *conn) Close() error {
 	defer c.serving.Wait()
 	return c.Conn.Close()
 }
 
-// Dial connects to a new session of a secret. cut is asked before and after each command whether the connection breaks there.
-// Closing the connection waits for its last command, which therefore overlaps neither the next importer nor the test's cleanup.
+// Dial connects to a new session that is authenticated with secret. cut is called before and after each command, and
+// breaks the connection by returning true. Closing the connection waits for its last command, so that command can't
+// overlap the next importer or the test's cleanup.
 func Dial(tb testing.TB, b *commandtest.Bench, secret string, cut func(words []string) bool) (*importer.Conn, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -45,7 +46,7 @@ func Dial(tb testing.TB, b *commandtest.Bench, secret string, cut func(words []s
 		defer func() { _ = theirs.Close() }()
 		in := importer.NewConn(theirs)
 		for {
-			v, err := in.Reply() // a command has the form of a reply
+			v, err := in.Reply() // A command is a RESP array, so the reply parser can read it.
 			if err != nil {
 				return
 			}

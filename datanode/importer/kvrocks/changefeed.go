@@ -28,7 +28,7 @@ type feed struct {
 	follows bool // the source has POLLUPDATES
 	decoder decoder
 	at      process
-	writes  string // for a source without POLLUPDATES: scan.Info.Writes at the last poll
+	writes  string // The source's write counters at the last poll. Only used if the source lacks POLLUPDATES.
 
 	mu      sync.Mutex
 	seen    uint64 // the sequence number up to which changes are collected
@@ -87,7 +87,7 @@ func (f *feed) record(c change) {
 	}
 }
 
-// begin records which process the log belongs to, and where the log currently ends.
+// begin records the identity of the source's server process, and the current end of its write-ahead log.
 func (f *feed) begin(ctx context.Context) error {
 	return f.link.Do(ctx, func(c *importer.Conn) error {
 		info, err := scan.ReadInfo(ctx, c)
@@ -154,8 +154,8 @@ type updates struct {
 func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
 	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollBatchesMax), "STRICT", "FORMAT", "RAW")
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
-		// Look has verified that the command is allowed, so this is one of RocksDB's many errors for a log that doesn't
-		// reach back far enough.
+		// The function Look has already verified that POLLUPDATES is allowed. So this is one of RocksDB's many errors
+		// for a log that doesn't reach back far enough.
 		return u, fmt.Errorf("POLLUPDATES: %s: %w", string(e), errLogLost)
 	}
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// position is the progress of a namespace's import. It is stored as the import's mark in the target.
+// position is the progress of a namespace's import. The target stores it as JSON, so that the import can resume.
 type position struct {
 	Version int     `json:"version,omitempty"`
 	Process process `json:"process"`
@@ -18,17 +18,17 @@ type position struct {
 	// Last is the last key that SCAN has returned. Keys up to it may be in the target.
 	Last  []byte `json:"last,omitempty"`
 	Whole bool   `json:"whole,omitempty"` // all keys are copied
-	// Ending means that all data is imported, and the namespaces only have to be opened to clients. Some may be open
-	// already.
+	// Ending means that all data is imported, and the namespaces only have to be made writable for clients. Some may be
+	// writable already.
 	Ending bool `json:"ending,omitempty"`
 }
 
-// positionVersion marks a copy that can be resumed. An older copy was read with DUMP and plain SCAN, which may have
-// altered numbers and missed keys.
+// positionVersion is the Version of a position from which the import may resume. Older releases copied with DUMP and
+// plain SCAN, which may have altered numbers and missed keys.
 const positionVersion = 1
 
-// Ending reports whether the import at this position has copied everything and only has to open its namespaces. Some
-// may be open already.
+// Ending reports whether the import at the stored position has copied everything, and only has to make its namespaces
+// writable for clients. Some may be writable already.
 func Ending(stored string) bool {
 	var p position
 	return json.Unmarshal([]byte(importer.MarkOf(stored)), &p) == nil && p.Ending

@@ -33,8 +33,9 @@ type Source struct {
 	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
 	// the import keeps following changes.
 	Finish bool
-	// Check, if set, is called when the targets have caught up, before they open to clients. An error leaves the import
-	// unfinished. If the source was written to meanwhile, the result is ignored and Check is called again later.
+	// Check, if set, is called when the targets have caught up, before they become writable for clients. An error
+	// leaves the import unfinished. If the source was written to meanwhile, the result is ignored and Check is called
+	// again later.
 	Check func(context.Context) error
 	// Left, if set, is called concurrently for each key that is left out or converted. An error ends the import. These
 	// keys are also counted in the targets' reports.
@@ -63,7 +64,7 @@ const (
 // arrived.
 type lateError struct{ error }
 
-// Run performs the import, and returns once the namespaces are open to clients.
+// Run performs the import, and returns once the namespaces are writable for clients.
 func (s *Source) Run(ctx context.Context) error {
 	for fromScratch, late, lost := false, 0, 0; ; {
 		a := s.attempt()
@@ -154,7 +155,7 @@ type Status struct {
 	Lag time.Duration
 }
 
-// Status may be called at any time.
+// Status returns the import's progress. It is safe to call concurrently with Run.
 func (s *Source) Status() Status {
 	a := s.running.Load()
 	if a == nil {
@@ -169,8 +170,8 @@ func (s *Source) Status() Status {
 	return status
 }
 
-// each calls fn for all tenants, several at a time. The first error cancels the other calls. A namespace that the
-// source has deleted is not an error: attempt.sync drops it.
+// each calls fn for every tenant (the copier of one namespace), several at a time. The first error cancels the other
+// calls. A namespace that was deleted at the source is not an error, since attempt.sync drops it later.
 func each(ctx context.Context, tenants []*tenant, fn func(*tenant, context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -39,7 +39,8 @@ type digest struct {
 	expireMS           int64
 }
 
-// side is one side of a comparison. As the Target of its Reader, it turns values into digests.
+// side is either the source or the target of a comparison. It receives the values that its Reader reads, and stores
+// their digests.
 type side struct {
 	Reader
 	seed    maphash.Seed
@@ -75,8 +76,8 @@ type comparer struct {
 	suspects       []importer.Difference
 }
 
-// Add compares the database db, which source has selected, with the database to of a target. If the source is a node of a cluster, the keys of other
-// nodes are ignored.
+// Add compares the source's database number db with the target's database number to. The connection source must already
+// have selected db. If the source is a cluster node, keys that belong to other nodes are ignored.
 func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
 	target, err := t.Dial(ctx)
 	if err != nil {

@@ -37,15 +37,15 @@ func Page(v any) (next string, keys []string, err error) {
 // that of a cluster.
 type Cursor struct {
 	Done  bool   // all keys have been visited
-	steps []step // the latest last; none at the beginning
+	steps []step // The recent SCAN steps, oldest first. Empty at the start of the scan.
 }
 
 type step struct {
 	cursor  string
-	overlap []string // the last keys of the page that led here
+	overlap []string // The last keys of the previous page.
 }
 
-// stepsMax bounds how far a walk can go back before it has to begin again.
+// stepsMax is how many steps a scan can go back before it has to restart from the beginning.
 const stepsMax = 64
 
 // Next calls visit with the next page of about count keys, and advances the cursor if that succeeds. Every key that exists during the whole walk is

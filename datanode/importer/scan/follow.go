@@ -37,7 +37,7 @@ func (s *Source) follow(ctx context.Context) error {
 		if err := s.flush(ctx); err != nil {
 			return err
 		}
-		writes, err := s.writes(ctx) // also without Finish, to notice a source that is gone
+		writes, err := s.writes(ctx) // Ask even without Finish, to notice if the source is gone.
 		if err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (s *Source) follow(ctx context.Context) error {
 	}
 }
 
-// writes joins Info.Writes of all nodes. It is empty if one of them has no counter.
+// writes returns the write counters of all source nodes as one string. The result is empty if any node has no counter.
 func (s *Source) writes(ctx context.Context) (string, error) {
 	var all []string
 	for _, n := range s.nodes {
@@ -69,7 +69,8 @@ func (s *Source) writes(ctx context.Context) (string, error) {
 	return strings.Join(all, "\n"), nil
 }
 
-// finalize makes the last pass over a source that seems idle. It reports done if the write counters still equal before.
+// finalize makes the last pass over a source that seems idle. done is true if the source's write counters still equal
+// the argument before.
 func (s *Source) finalize(ctx context.Context, before string) (done bool, err error) {
 	for _, n := range s.nodes {
 		if done, err := n.finalize(ctx); err != nil || !done {
@@ -86,7 +87,7 @@ func (s *Source) finalize(ctx context.Context, before string) (done bool, err er
 	return true, s.flush(ctx)
 }
 
-// complete copies the data other than keys, and runs the targets' checks. After a failed check, the next import starts
+// complete copies the function libraries, and runs each target's Check. After a failed check, the next import starts
 // over.
 func (s *Source) complete(ctx context.Context) error {
 	if s.hosts != nil {
@@ -127,7 +128,8 @@ func (s *Source) flush(ctx context.Context) error {
 	return nil
 }
 
-// end opens the targets to clients. The decision is stored in all of them before the first one accepts writes.
+// end makes the targets writable for clients. It first records in every target that the import is ending, so that an
+// interrupted run can finish the job.
 func (s *Source) end(ctx context.Context) error {
 	for _, t := range s.Targets {
 		if mark, begun := t.Mark(); begun && mark != markEnding {

@@ -161,7 +161,7 @@ func (e *events) heard(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(heardWithin):
-		_ = conn.Close() // listen subscribes again
+		_ = conn.Close() // Closing the connection makes the listen goroutine resubscribe.
 		return fmt.Errorf("the subscription hasn't answered for %s", heardWithin)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Prune deletes from the target the keys that the source no longer has. It lists the target's keys through the
-// connection there.
+// Prune deletes from the target the keys that the source no longer has. The argument there is a connection to the
+// target, on which its keys are listed.
 func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
 	if err := selectDB(ctx, there, r.DB); err != nil {
 		return err

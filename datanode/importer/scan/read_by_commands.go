@@ -19,7 +19,7 @@ type plainType struct {
 	command string
 	args    []string // after the key
 	form    byte
-	as      string // the type in the target, if clients see a difference
+	as      string // The type in the target, if clients see it as a different type.
 }
 
 var plainTypes = map[string]plainType{
@@ -68,7 +68,8 @@ func (r *Reader) byType(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// types sorts keys into those of a plainType and others. Keys that don't exist are deleted in the target.
+// types looks up the type of each key, and separates the keys that one command can read (plain) from the others. Keys
+// that don't exist are deleted in the target.
 func (r *Reader) types(ctx context.Context, keys []string) (plain, others []typed, err error) {
 	commands := make([][]string, len(keys))
 	for i, key := range keys {

@@ -39,21 +39,23 @@ type Reader struct {
 	Conn   *importer.Conn
 	Target Target
 	DB     int
-	// Relative means that the source has no PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
+	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
 	// read detects this.
 	Relative bool
 	// Left, if set, is called each time a key is left out or converted. Its error ends the read.
 	Left func(Left) error
 	Now  func() time.Time
 
-	probed          bool
-	kvrocks         bool
-	bitfields       bool // the source is a Kvrocks that has executed BITFIELD, or a replica, whose primary may have
+	probed  bool
+	kvrocks bool
+	// The source is a Kvrocks server whose clients may have used BITFIELD. This is always assumed for a replica.
+	bitfields       bool
 	noPending       bool // the source has no XPENDING
 	noFieldExpiries bool // the source has no HPEXPIRETIME
-	canonical       bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
-	large           int  // the recent average size of a value, in bytes
-	bytes           int  // total size of the values in the current batch
+	// Encode equal values as equal bytes, for comparisons: elements are sorted, and idle times in streams are dropped.
+	canonical bool
+	large     int // the recent average size of a value, in bytes
+	bytes     int // total size of the values in the current batch
 }
 
 const (
@@ -117,7 +119,7 @@ func (r *Reader) Read(ctx context.Context, keys []string) error {
 	return nil
 }
 
-// byDump reads keys by DUMP, and by type those for which DUMP is refused.
+// byDump reads keys with DUMP. If the source rejects DUMP for a key, the key is read with the commands of its type.
 func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, key := range keys {

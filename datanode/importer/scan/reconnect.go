@@ -90,7 +90,7 @@ func noCommand(err error) bool {
 	return ok && strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
 }
 
-// Wait returns after d, or with the context's cause.
+// Wait sleeps for d. If the context ends first, it returns the context's cause.
 func Wait(ctx context.Context, d time.Duration) error {
 	if !retry.Sleep(ctx, d) {
 		return context.Cause(ctx)

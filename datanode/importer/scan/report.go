@@ -13,7 +13,7 @@ import (
 type Left struct {
 	DB   int
 	Key  string
-	Type string // as TYPE names it, or the part of the value that is missing
+	Type string // The type as TYPE returns it, or a description of the part of the value that is missing.
 	// As is the type that the key has in the target. It is empty if the key, or that part of it, was left out.
 	As string
 }
@@ -33,14 +33,15 @@ func (l Left) Kind() string {
 	return kind
 }
 
-// Tally collects notes for a target's report. A key is noted once, however often it is read.
+// Tally collects the keys that were left out or converted, for a target's report. A key is counted once, however often
+// it is read.
 type Tally struct {
 	seed    maphash.Seed
 	seen    map[uint64]struct{} // hashes, since a namespace may have millions of JSON documents
 	pending []Left
 }
 
-// Add notes a key, unless it was noted before.
+// Add records a key, unless it was recorded before.
 func (t *Tally) Add(l Left) {
 	if t.seen == nil {
 		t.seed, t.seen = maphash.MakeSeed(), map[uint64]struct{}{}
@@ -51,7 +52,7 @@ func (t *Tally) Add(l Left) {
 	}
 }
 
-// Report hands the new notes to the target.
+// Report adds the keys recorded since the last call to the target's report.
 func (t *Tally) Report(target *importer.Target) {
 	for _, l := range t.pending {
 		if l.As == "" {

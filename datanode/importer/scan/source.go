@@ -14,8 +14,9 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Source copies a server, or all primaries of a cluster, without replicating. If a server publishes events for all its keys, the keys that change are read
-// again. Otherwise, and if events were lost, everything is read again once the writes have stopped, and keys that are gone are deleted from the targets.
+// Source copies a server, or all primaries of a cluster, without using replication. If the server publishes keyspace
+// events for all keys, changed keys are read again. If it doesn't, or if events were lost, all keys are read again once
+// the writes have stopped, and keys that no longer exist are deleted from the targets.
 type Source struct {
 	Dial func(context.Context) (*importer.Conn, error)
 	// Primaries returns the primaries of the cluster, if the server at Dial is one of its nodes.
@@ -26,7 +27,8 @@ type Source struct {
 	// Finish ends the import once the source has had no writes for a second and the targets have caught up. Otherwise
 	// the import keeps following changes.
 	Finish bool
-	// Left, if set, is called for keys that are left out or converted. Its error ends the import. They are also counted in the targets' reports.
+	// Left, if set, is called for each key that is left out or converted. An error ends the import. These keys are also
+	// counted in the targets' reports.
 	Left func(Left) error
 	// Patience is how long a server may be unreachable. 0 means importer.Patience.
 	Patience time.Duration
@@ -41,12 +43,13 @@ type Source struct {
 	Copied atomic.Bool
 
 	nodes   []*node
-	hosts   []string // of a cluster's primaries
+	hosts   []string // The addresses of the primaries, if the source is a cluster.
 	tallies []Tally  // by target
 }
 
-// The progress marks that an import stores in its targets. Cursors and events are lost with the connection, so an
-// interrupted import starts over, unless it only has to open its targets to clients.
+// The progress markers that an import stores in its targets. Cursors and events are lost with the connection, so an
+// interrupted import starts over. The exception is markEnding: all data is copied, and the targets only have to be made
+// writable.
 const (
 	markCopy   = "scan"
 	markEnding = "scan ending"
@@ -54,7 +57,7 @@ const (
 
 var errLayout = errors.New("the primaries of the source cluster have changed during the import: run it again")
 
-// Run performs the import, and returns once the targets are open to clients.
+// Run performs the import, and returns once the targets are writable for clients.
 func (s *Source) Run(ctx context.Context) error {
 	ending := false
 	for _, t := range s.Targets {
@@ -93,7 +96,7 @@ func (s *Source) Run(ctx context.Context) error {
 	}
 	s.tallies = make([]Tally, len(s.Targets))
 	for _, t := range s.Targets {
-		// The mark is random, so that a delayed batch of an earlier attempt can't match it.
+		// Make the stored position random, so that a delayed batch of an earlier attempt can't match it.
 		if err := t.Begin(ctx, importer.Hold, markCopy+" "+rand.Text()); err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]
 	return byGroup, nil
 }
 
-// pendingEntries is the Left.Type of a stream whose source has no XPENDING.
+// pendingEntries is the text in the import's report for a stream whose pending entries are left out.
 const pendingEntries = "pending entries of a stream, since the source has no XPENDING"
 
 // group appends a consumer group in RDB encoding. A consumer that was created after the consumers were listed is added
@@ -89,8 +89,8 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 	return b, nil
 }
 
-// stamp returns a timestamp that was computed from an idle time, or 0 in a comparison, because the result differs
-// between any two reads.
+// stamp returns ms, a timestamp that was computed from an idle time. In a comparison it returns 0, because such a
+// timestamp differs between any two reads.
 func (r *Reader) stamp(ms int64) uint64 {
 	if r.canonical {
 		return 0
@@ -106,8 +106,9 @@ type delivered struct {
 	count    int64
 }
 
-// longAgo distinguishes the two meanings of the third field of an XPENDING entry. Redis returns the idle time in
-// milliseconds, and older Kvrocks versions return the delivery time in Unix milliseconds.
+// longAgo is the threshold for interpreting the third field of an XPENDING entry. A smaller value is an idle time in
+// milliseconds, as Redis returns. A larger value is a delivery time in Unix milliseconds, as older Kvrocks versions
+// return.
 const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 
 func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {

@@ -11,19 +11,19 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TimeoutScale is the timeout-scale of the nodes in a test that calls TolerateStalls. LongFailoverAfterMs is the
-// default failover-after multiplied by it, so that all timers keep their proportions.
+// TimeoutScale multiplies the nodes' timeouts in a test that calls TolerateStalls. LongFailoverAfterMs is the default
+// failover timeout, multiplied by the same factor so that all timers keep their proportions.
 const (
 	TimeoutScale        = 5
 	LongFailoverAfterMs = 3000 * TimeoutScale
 )
 
-// tolerant has the tests that called TolerateStalls as its keys.
+// tolerant is the set of tests that have called TolerateStalls.
 var tolerant sync.Map
 
-// TolerateStalls scales the timeouts of all nodes that the test creates from now on, so that a stall of the machine
-// doesn't fail a switchover or take a member out of sync. A Group also gets a long lease; for other clusters call
-// ExtendLease. Released programs keep their fixed timeouts.
+// TolerateStalls lengthens the timeouts of all nodes that the test creates from now on, so that a stall of the machine
+// doesn't fail a switchover or take a replica out of sync. A Group also gets a long primary lease. For other clusters,
+// call ExtendLease. Binaries of earlier releases keep their fixed timeouts.
 func TolerateStalls(t testing.TB) {
 	tolerant.Store(t, true)
 	t.Cleanup(func() { tolerant.Delete(t) })
@@ -110,8 +110,8 @@ func (p *Process) Promote(id string) {
 	p.MustCLI("group", "promote", "1", id)
 }
 
-// PromoteWithRetries makes a data node the primary in a cluster whose timeouts can't be scaled, such as one with
-// released programs. There a node that stalls for a second makes a switchover fail.
+// PromoteWithRetries makes a data node the primary in a cluster whose timeouts can't be lengthened, such as one with
+// binaries of earlier releases. It retries, since a switchover in such a cluster fails if a node stalls for a second.
 func (p *Process) PromoteWithRetries(id string) {
 	p.T.Helper()
 	p.Until("led by "+id, func(context.Context) error {

@@ -35,7 +35,7 @@ type Process struct {
 	Args                            []string
 	TokenDir                        string // The data directory that has the admin token.
 	JoinToken                       string // If empty, Start creates a join token when it needs one.
-	Program                         string // If empty, the program of this repository.
+	Program                         string // The path of the atoll binary. If empty, it is built from this repository.
 
 	Cmd      *exec.Cmd
 	Exited   chan struct{} // Closed when the process has exited.

@@ -31,7 +31,8 @@ func ConnectAdmin(c *config.Config) (client *adminapi.Client, token string, err 
 	return client, token, err
 }
 
-// AdminToken returns the value of the token key, or else the contents of the data directory's admin-token file.
+// AdminToken returns the admin token: the "token" setting, or else the contents of the data directory's admin-token
+// file.
 func AdminToken(c *config.Config) (string, error) {
 	if t := c.Text("token"); t != "" {
 		return t, nil

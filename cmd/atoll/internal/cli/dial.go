@@ -22,8 +22,8 @@ type RESPAddress struct {
 	useTLS        bool
 }
 
-// RESPAddressOf chooses among the configured RESP addresses. An address from a flag wins over one from the environment
-// or the file, which wins over a default. Among equals it prefers the unix socket, then the plain port, then TLS.
+// RESPAddressOf chooses among the configured RESP addresses by where each was set: a flag wins over the environment and
+// the config file, and any of these wins over a default. In a tie, the order is unix socket, plain port, TLS port.
 func RESPAddressOf(c *config.Config) RESPAddress {
 	var best RESPAddress
 	rank := -1

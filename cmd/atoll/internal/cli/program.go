@@ -40,7 +40,7 @@ type Program struct {
 	screen         *screen // nil unless stderr is a terminal
 }
 
-// NewRoot returns the atoll command with the given subcommands.
+// NewRoot builds the top-level "atoll" command with the given subcommands.
 func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "atoll",

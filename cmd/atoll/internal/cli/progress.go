@@ -37,7 +37,8 @@ func (p *Program) ShowProgress(ctx context.Context, read func() Progress) (stop 
 	}
 }
 
-// LogProgress is ShowProgress for commands whose logs should show progress too: without a terminal it prints the text as a line every few seconds.
+// LogProgress is like ShowProgress, but also works without a terminal: it then prints a line of progress every few
+// seconds.
 func (p *Program) LogProgress(ctx context.Context, read func() Progress) (stop func()) {
 	if p.screen != nil {
 		return p.ShowProgress(ctx, read)
@@ -71,7 +72,8 @@ func Every(ctx context.Context, interval time.Duration, f func()) (stop func()) 
 	}
 }
 
-// estimate derives the time left from the mean rate of the current phase. A phase begins when the total becomes known, or the count goes back.
+// estimate computes the time left from the mean rate of the current phase. A new phase begins when Progress.Total
+// becomes known, or when Progress.Done decreases.
 type estimate struct {
 	since       time.Time // zero: no phase has begun
 	first, last int64

@@ -17,11 +17,12 @@ import (
 // Table is command output in aligned columns.
 type Table struct {
 	Header   []string
-	Rows     [][]string        // The cells in their piped form.
-	terminal map[[2]int]string // The cells whose terminal form differs, by row and column.
+	Rows     [][]string        // The cells as they are printed to a pipe.
+	terminal map[[2]int]string // The cells that are printed differently on a terminal, by row and column.
 }
 
-// Cell is a table cell in its two forms. Scripts parse piped output, so that form must stay stable; a terminal gets units and time zones.
+// Cell is a table cell, with one text for a pipe and one for a terminal. Scripts parse the piped text, so it must stay
+// stable. The terminal text has units and time zones.
 type Cell struct{ Piped, Terminal string }
 
 // ByteSize is a number of bytes. A table prints it with a unit on a terminal, and as plain digits to a pipe.

@@ -8,9 +8,10 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// An admin's token is valid in the default namespace only. A command that works in another namespace creates a temporary token there
-// and revokes it when it ends, so the audit records who had access, with which role, from when to when. The secret exists only in the
-// command's memory: if the command is killed, nobody can use the token that is left, and it expires.
+// An admin token is valid only in the default namespace. A CLI command that works in another namespace creates a
+// temporary token there, with one of these labels, and revokes the token on exit. The audit log therefore shows who had
+// access, with which role, and for how long. The secret exists only in the command's memory, so if the command is
+// killed, nobody can use the leftover token before it expires.
 const (
 	LabelCLI    = "atoll cli"
 	LabelExport = "atoll export"
@@ -21,14 +22,15 @@ const (
 	TemporaryWait = 5 * time.Second
 )
 
-// IsTemporary reports whether a command made a token for its own use. The label alone isn't enough, since anybody may choose it.
+// IsTemporary reports whether t is a short-lived token that a CLI command created for its own use. The lifetime is
+// checked too, since any user may choose the same label.
 func IsTemporary(t adminapi.Token) bool {
 	const clockSkew = time.Hour
 	return slices.Contains([]string{LabelCLI, LabelExport, LabelImport}, t.Label) &&
 		t.ExpiresAt != nil && t.ExpiresAt.Sub(t.CreatedAt) <= TemporaryTTLMax+clockSkew
 }
 
-// TemporaryToken is a token that a command has made for its own use.
+// TemporaryToken is a short-lived token that a CLI command creates to work in a namespace.
 type TemporaryToken struct {
 	adminapi.CreatedToken
 	admin *adminapi.Client
@@ -44,14 +46,16 @@ func NewTemporaryToken(ctx context.Context, admin *adminapi.Client, namespace, r
 	return &TemporaryToken{reply.Token, admin}, nil
 }
 
-// Revoke revokes the token, also after ctx has ended. It then removes the expired tokens that killed commands have left in the namespace.
+// Revoke revokes the token, even if ctx has ended. It then removes the namespace's expired temporary tokens, which
+// killed CLI commands have left behind.
 func (t *TemporaryToken) Revoke(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), TemporaryWait)
 	defer cancel()
 	if _, err := t.admin.RevokeToken(ctx, t.Namespace, t.ID); err != nil && !HasCode(err, adminapi.CodeNotFound) {
 		return err
 	}
-	others, _ := t.admin.Tokens(ctx, t.Namespace) // expired tokens are harmless, and the next command tries again
+	// An error is ignored: expired tokens are harmless, and the next CLI command cleans up again.
+	others, _ := t.admin.Tokens(ctx, t.Namespace)
 	for _, other := range others {
 		if IsTemporary(other) && Expired(other, time.Now()) {
 			_, _ = t.admin.RevokeToken(ctx, t.Namespace, other.ID)

@@ -34,8 +34,9 @@ func CurrentBuild() BuildInfo {
 	return b
 }
 
-// commitOf returns the commit that the program was built from, or "" if the build doesn't tell. A build in a checkout records it. "go install ...@version"
-// records only the module's version: a pseudo-version, which ends in the commit's first 12 digits, or a tag, which names the commit as well.
+// commitOf returns the git commit that the program was built from, or "" if that is unknown. A build in a checkout
+// records the commit. "go install ...@version" records only the module version, which is either a tag or a
+// pseudo-version that ends in the commit's first 12 digits.
 func commitOf(info *debug.BuildInfo) string {
 	for _, s := range info.Settings {
 		if s.Key == "vcs.revision" {
@@ -55,7 +56,7 @@ func (b BuildInfo) String() string {
 	return fmt.Sprintf("atoll %s %s/%s", strings.Join(strings.Fields(b.Version+" "+b.Commit+" "+b.Go), " "), b.OS, b.Arch)
 }
 
-// VersionCommand returns atoll version.
+// VersionCommand builds the "atoll version" command.
 func (p *Program) VersionCommand() *cobra.Command {
 	return p.Command("version", "Show the version of this program", cobra.NoArgs, []string{"output"}, func(_ context.Context, c *config.Config, _ []string) error {
 		if c.StructuredOutput() {

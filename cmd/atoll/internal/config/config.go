@@ -59,7 +59,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 		},
 	})
 
-	// The environment and the flags are loaded first, because they name the file.
+	// Load the environment and the flags first, because they give the path of the config file.
 	top := koanf.New(".")
 	err := errors.Join(top.Load(fromEnv, nil), top.Load(confmap.Provider(set, "."), nil))
 	if err != nil {
@@ -113,8 +113,8 @@ func (c *Config) valueError(key string, err error) error {
 	return fmt.Errorf("--%s (%s): %w", key, EnvName(key), err)
 }
 
-// foreignVariables matches ATOLL_ variables that are not configuration keys, but are not typos either. They belong to
-// atoll import, the tests or deploy/compose/docker-compose.yml, or Docker and Kubernetes set them for a service named
+// foreignVariables matches the ATOLL_ variables that are neither configuration keys nor typos. Some belong to "atoll
+// import", the tests or deploy/compose/docker-compose.yml. Docker and Kubernetes set the others for a service named
 // atoll.
 var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
 

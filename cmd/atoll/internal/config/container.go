@@ -30,9 +30,9 @@ func (c *Config) ExposeInContainer(networks string) {
 // NetworkDevicesDir is the directory in which Linux lists network devices.
 const NetworkDevicesDir = "/sys/class/net"
 
-// usesHostNetwork reports whether the container shares the host's network (docker run --network host), judging by
-// whether it has a hardware device. The loopback interface is then the host's, and no other interface may be opened
-// implicitly.
+// usesHostNetwork reports whether the container shares the host's network (docker run --network host), which is assumed
+// if a hardware network device is visible. In that case the host can reach the loopback interface, so the node must not
+// listen on other interfaces by default.
 func usesHostNetwork(dir string) bool {
 	hardware, err := filepath.Glob(filepath.Join(dir, "*", "device"))
 	return err == nil && len(hardware) > 0

@@ -53,7 +53,8 @@ type boundedFlag struct {
 	bounds Key
 }
 
-// SetBounds bounds an integer or duration flag. Every flag whose zero value means "not given" needs this, or a typed zero is ignored.
+// SetBounds sets the minimum and maximum of an integer or duration flag. Use it for every flag whose zero value means
+// "not given". Otherwise an explicit 0 on the command line would be silently ignored.
 func SetBounds(flags *pflag.FlagSet, name, least, most string) {
 	f := flags.Lookup(name)
 	bounds := Key{Name: name, Kind: kindDuration, Min: least, max: most}

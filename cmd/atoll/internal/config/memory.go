@@ -11,21 +11,21 @@ const (
 	MemoryKey = "memory"
 	mebibyte  = 1 << 20
 
-	// Bounds of the memory that no configuration key covers: the Go runtime, the metadata view, goroutines and Pebble's
-	// metadata. A smaller process needs less of it.
+	// Bounds of the process overhead, which is the memory that no setting controls: the Go runtime, the metadata view,
+	// goroutines and Pebble's metadata. A smaller memory budget gets a smaller overhead.
 	overheadMax = 256 * mebibyte
 	overheadMin = 64 * mebibyte
 )
 
-// memoryShare is the share of the memory budget that a key gets if it isn't set.
+// memoryShare is the part of the memory budget that a setting, such as block-cache, gets by default.
 type memoryShare struct {
 	key     string
 	times   int64 // The process uses this multiple of the key's value.
 	percent int64 // Percentage of the budget that is left after the overhead.
 }
 
-// memoryShares returns the shares. They favour the caches, which are always full, over client buffers, which seldom
-// are.
+// memoryShares returns the default split of the memory budget. It favours the caches, which are always full, over
+// client buffers, which are seldom full.
 func memoryShares() []memoryShare {
 	return []memoryShare{
 		{"block-cache", 1, 25},
@@ -39,8 +39,8 @@ func memoryShares() []memoryShare {
 // briefly exceeded at times, and because the kernel also counts the page cache.
 func SoftLimit(memory int64) int64 { return memory / 10 * 9 }
 
-// ProcessOverhead returns the memory that no key covers in a process with the given budget. A budget of 0 means that
-// none is set.
+// ProcessOverhead estimates the memory that no setting controls, such as the Go runtime's, for a process with the given
+// memory budget. A budget of 0 means that none is set.
 func ProcessOverhead(memory int64) int64 {
 	if memory == 0 {
 		return overheadMax
@@ -48,8 +48,9 @@ func ProcessOverhead(memory int64) int64 {
 	return min(max(memory/5, overheadMin), overheadMax)
 }
 
-// CommandMemory returns the memory that running commands may use together, or 0 if there is no memory budget. It is all
-// that the caches and the overhead leave. That includes the share of client buffers, since those are seldom full.
+// CommandMemory returns the memory that running Redis commands may use together, or 0 if there is no memory budget.
+// This is the budget minus the caches and the process overhead. It overlaps the memory for client buffers, since those
+// buffers are seldom full.
 func CommandMemory(c *Config) int64 {
 	memory := c.Int(MemoryKey)
 	if memory == 0 {
@@ -58,8 +59,8 @@ func CommandMemory(c *Config) int64 {
 	return max(memory-CacheMemory(c)-ProcessOverhead(memory), c.Int("client-memory"))
 }
 
-// shareMemory derives the memory keys that aren't set from the memory budget. Without a budget they keep their
-// defaults.
+// shareMemory derives the cache and buffer sizes that the user hasn't set from the memory budget. Without a budget,
+// these sizes keep their defaults.
 func (c *Config) shareMemory() error {
 	memory := c.Int(MemoryKey)
 	if memory == 0 {
@@ -82,8 +83,8 @@ func (c *Config) shareMemory() error {
 	return nil
 }
 
-// sharesOf divides a memory budget among the keys that aren't set, in whole MiB. ok is false if a key would get less
-// than its minimum.
+// sharesOf divides a memory budget, in whole MiB, among the cache and buffer settings that the user hasn't set. ok is
+// false if a setting would get less than its minimum.
 func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
 	left, percent := SoftLimit(memory)-ProcessOverhead(memory), int64(0)
 	for _, s := range memoryShares() {

@@ -33,7 +33,7 @@ func (k Key) Parse(raw any) (any, error) {
 		return nil, fmt.Errorf("expected a %s", k.Kind)
 	}
 	s := fmt.Sprint(raw)
-	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // Templates write large numbers as 1e+06.
+	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // Template engines write large numbers as 1e+06.
 		s = strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	switch k.Kind {

@@ -16,8 +16,8 @@ var SizeUnits = []struct {
 	shift int
 }{{"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}}
 
-// ParseSize reads a number of bytes with an optional binary unit: 1000, 512MiB, 1.5 GiB, 1Gi. GB and the like are refused, since they are
-// 1000^3 for some and 1024^3 for others, Redis among them.
+// ParseSize parses a number of bytes with an optional binary unit: 1000, 512MiB, 1.5 GiB, 1Gi. Units such as GB are
+// rejected as ambiguous: they mean 1000^3 in some programs, and 1024^3 in others such as Redis.
 func ParseSize(s string) (int64, error) {
 	bad := func() (int64, error) {
 		return 0, fmt.Errorf("%q is not a size, such as 1000, 512MiB or 10GiB%s", s, sizeHint(s))
@@ -142,7 +142,7 @@ func durationError(s string) error {
 // durationFlag is a flag that is parsed by ParseDuration.
 type durationFlag struct{ to *time.Duration }
 
-// AddDuration adds a flag of a duration, with its default.
+// AddDuration adds a duration flag with the given default.
 func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, defaultValue time.Duration, help string) {
 	*to = defaultValue
 	flags.Var(durationFlag{to}, name, help)

@@ -23,10 +23,10 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// waitSlack is the time that a change may take in addition to --wait.
+// waitSlack is added to --wait to get the timeout of a request.
 const waitSlack = 5 * time.Second
 
-// adminCommand returns a command that calls the admin API, and is limited to --timeout as a whole.
+// adminCommand builds a CLI command that calls the admin API. --timeout limits the command's total run time.
 func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, keys []string,
 	f func(context.Context, *adminCall, []string) error) *cobra.Command {
 	key := ""
@@ -97,8 +97,8 @@ type adminCall struct {
 
 func (a *adminCall) print(v any, t *cli.Table) error { return a.Program.Print(a.Config, v, t) }
 
-// keyTime returns the creation time of the idempotency key, or the current time if the key has none. Relative times
-// such as --ttl count from it, so that a retry with the same key sends an identical request.
+// keyTime returns the creation time that is embedded in the idempotency key, or else the current time. Relative times
+// such as --ttl count from the returned time, so that a retry with the same key sends an identical request.
 func (a *adminCall) keyTime() time.Time {
 	var seconds int64
 	if _, err := fmt.Sscanf(a.nextKey, "cli-%d-", &seconds); err != nil {
@@ -118,7 +118,8 @@ func (a *adminCall) addAdvice(err error) error {
 	return err
 }
 
-// options returns the request options of a change that data nodes apply: an idempotency key, and --wait.
+// options returns the request options for a metadata change: an idempotency key and, with --wait, how long to wait for
+// the data nodes to apply the change.
 func (a *adminCall) options() []adminapi.Option {
 	a.sentKey, a.nextKey = cmp.Or(a.nextKey, cli.NewIdempotencyKey()), ""
 	options := []adminapi.Option{adminapi.WithIdempotencyKey(a.sentKey)}
@@ -128,12 +129,12 @@ func (a *adminCall) options() []adminapi.Option {
 	return options
 }
 
-// laggingLiveNodes returns the reachable nodes that have not applied a change within the wait.
+// laggingLiveNodes returns the reachable nodes that did not apply a change before --wait ran out.
 func laggingLiveNodes(c adminapi.Change) []string {
 	return slices.DeleteFunc(slices.Clone(c.LaggingNodes), func(id string) bool { return slices.Contains(c.UnreachableNodes, id) })
 }
 
-// warnLagging warns about the nodes that have not applied a change within the wait.
+// warnLagging warns about the nodes that did not apply a change before --wait ran out.
 func (a *adminCall) warnLagging(c adminapi.Change) {
 	if late := laggingLiveNodes(c); len(late) > 0 {
 		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will catch up\n", strings.Join(late, ", "))
@@ -150,8 +151,8 @@ func callWithTimeout[T any](ctx context.Context, a *adminCall, call func(context
 	return call(ctx)
 }
 
-// withTimeout returns the context for one request of ns apply. The command as a whole has no timeout, since it may wait
-// at a prompt and may have many steps.
+// withTimeout returns the context for one request of "atoll ns apply". That command has no overall timeout, since it
+// may wait at a prompt and may send many requests.
 func (a *adminCall) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, max(a.Duration("timeout"), a.Duration("wait")+waitSlack))
 }

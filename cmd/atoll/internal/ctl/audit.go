@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// AuditCommand returns atoll audit.
+// AuditCommand builds the "atoll audit" command.
 func AuditCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("audit", "Inspect the audit log of metadata changes", auditList(p), auditFollow(p), auditVerify(p))
 }
@@ -59,8 +59,8 @@ func changesText(r *audit.Record) string {
 	return strings.Join(parts, "; ")
 }
 
-// countedText describes a record that holds event counts, whose fields make little sense one by one. ok is false for
-// any other record. token formats a token id.
+// countedText describes an audit record that counts events, such as rejected connections or flushes. ok is false for
+// any other record. The callback token formats a token id.
 func countedText(r *audit.Record, token func(id string) string) (text string, ok bool) {
 	switch r.Action {
 	case "record-refusals":

@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// actorText returns an actor (a token, a node, or token@node) with the token's label before its id. Labels aren't unique, so the id stays.
+// actorText formats the actor of an audit record: a token id, a node id, or token@node. It puts the token's label
+// first, and keeps the id because labels aren't unique.
 func actorText(r *adminapi.LabelledRecord, actor string) string {
 	id, _, _ := strings.Cut(actor, "@")
 	if label := r.TokenLabels[id]; label != "" {
@@ -20,7 +21,8 @@ func actorText(r *adminapi.LabelledRecord, actor string) string {
 	return actor
 }
 
-// terminalChanges returns a record's changes in one line for a person: grouped by what was changed, with times and sizes in their units.
+// terminalChanges formats an audit record's changes as one line for a terminal. Changes are grouped by object, and
+// times and sizes get units.
 func terminalChanges(r *adminapi.LabelledRecord) string {
 	if text, ok := countedText(&r.Record, func(id string) string { return actorText(r, id) }); ok {
 		return text
@@ -29,7 +31,7 @@ func terminalChanges(r *adminapi.LabelledRecord) string {
 	var text strings.Builder
 	subject, listed := "", 0
 	for i, c := range r.Changes {
-		if c.Field == "id" || c.Field == "created_ms" { // both repeat the rest of the line
+		if c.Field == "id" || c.Field == "created_ms" { // The line already shows the id and the time.
 			continue
 		}
 		if listed++; listed > most {
@@ -64,7 +66,8 @@ var enumPrefixes = map[string]string{"role": "role_", "durability": "durability_
 
 // auditValue formats the stored text of a field.
 func auditValue(field, value string) string {
-	// Fields in milliseconds are Unix times or durations. This is a time in 1973, and longer than any configurable duration.
+	// A field in milliseconds is a Unix time if it reaches this threshold, and a duration otherwise. The threshold is a
+	// date in 1973, and exceeds any configurable duration.
 	const timesFromMs = 100_000_000_000
 	n, err := strconv.ParseInt(value, 10, 64)
 	switch prefix, enum := enumPrefixes[field]; {

@@ -13,7 +13,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// BackupCommand returns atoll backup, which covers data and metadata. atoll meta backup covers only the metadata.
+// BackupCommand builds the "atoll backup" command, which covers data and metadata. "atoll meta backup" covers only the
+// metadata.
 func BackupCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("backup", "Schedule, inspect and restore backups of the cluster's data and metadata",
 		backupSchedule(p),

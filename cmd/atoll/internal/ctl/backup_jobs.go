@@ -23,7 +23,8 @@ const (
 	backupRequestsMax = 5                      // how many times a lost request is sent
 )
 
-// backupJob is work that a data node does in the background. The node keeps the request in memory only, so a restart or a failover loses it.
+// backupJob is a backup or a verification that a data node runs in the background. The node keeps the request only in
+// memory, so the request is lost in a restart or a failover.
 type backupJob struct {
 	start    func(context.Context) (adminapi.BackupState, error)
 	busy     func(now adminapi.BackupState) bool
@@ -68,7 +69,8 @@ func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Back
 	}
 }
 
-// filesProgress counts bytes, or files for a data node of an earlier release.
+// filesProgress returns a job's progress in bytes. It falls back to the number of files, since data nodes of earlier
+// releases don't report bytes.
 func filesProgress(verb string, filesDone, files, bytesDone, bytes uint64) cli.Progress {
 	if bytes == 0 {
 		bytesDone, bytes = filesDone, files
@@ -122,7 +124,7 @@ func backupRun(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// verifyBackup waits for a verification that ends after the call, and returns the state that has its result.
+// verifyBackup requests the verification of a backup and waits for it to end. The returned state has the result.
 func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.BackupState, error) {
 	all, err := a.await(ctx, backupJob{
 		start: func(ctx context.Context) (adminapi.BackupState, error) { return a.client.VerifyBackup(ctx, name) },

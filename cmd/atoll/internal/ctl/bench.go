@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/loadgen"
 )
 
-// benchFlags are the flags of atoll bench.
+// benchFlags are the flags of the "atoll bench" command.
 type benchFlags struct {
 	a, b           string
 	tokenA, tokenB string
@@ -79,7 +79,7 @@ type benchSpread struct {
 	all []float64
 }
 
-// BenchCommand returns atoll bench.
+// BenchCommand builds the "atoll bench" command.
 func BenchCommand(p *cli.Program) *cobra.Command {
 	var f benchFlags
 	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output"},

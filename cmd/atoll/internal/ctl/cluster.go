@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// ClusterCommand returns atoll cluster.
+// ClusterCommand builds the "atoll cluster" command.
 func ClusterCommand(p *cli.Program) *cobra.Command {
 	var requireToken, durability string
 	update := adminCommand(p, "update", "Change the cluster's settings", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {

@@ -34,7 +34,8 @@ func argumentNames() map[string][]lister {
 	}
 }
 
-// flagWords returns the values of command-specific flags. Those of configuration keys are in the configuration table.
+// flagWords returns the shell completions for the values of command-specific flags. Flags that are configuration keys
+// get their completions from the configuration table instead.
 func flagWords() map[string][]cobra.Completion {
 	durabilities := []cobra.Completion{
 		"async\tfsynced within a second", "local\tfsynced before the reply", "replicated\twritten by every in-sync member before the reply",

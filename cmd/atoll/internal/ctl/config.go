@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// ConfigCommand shows the configuration that a node or an operator's command would run with.
+// ConfigCommand builds the "atoll config" command, which prints the configuration that a node or a CLI command would
+// run with.
 func ConfigCommand(p *cli.Program) *cobra.Command {
 	var names []string
 	for _, k := range config.Keys() {

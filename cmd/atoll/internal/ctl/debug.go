@@ -18,14 +18,14 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// DebugCommand returns atoll debug.
+// DebugCommand builds the "atoll debug" command.
 func DebugCommand(p *cli.Program) *cobra.Command {
 	pebble := cli.Group("pebble", "Run Pebble's tools on a stopped node's store, in DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
 	pebble.Long = pebble.Short + ".\nThe tools exit with 0 even if they print errors. Use debug verify to check a data directory."
 	return cli.Group("debug", "Check a stopped node's files, or collect diagnostics from a running node", debugVerify(p), debugBundle(p), pebble)
 }
 
-// finding is one line of debug verify.
+// finding is one problem that "atoll debug verify" reports.
 type finding struct {
 	File       string   `json:"file"`
 	Offset     *int64   `json:"offset,omitempty"` // bytes
@@ -33,7 +33,7 @@ type finding struct {
 	Namespaces []string `json:"namespaces,omitempty"` // The affected namespaces. "*" means all.
 }
 
-// verifyReport is what debug verify prints as JSON.
+// verifyReport is the JSON output of "atoll debug verify".
 type verifyReport struct {
 	NodeID   string             `json:"node_id"`
 	Findings []finding          `json:"findings"`
@@ -126,7 +126,7 @@ func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile, "lost+found":
 		default:
 			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) {
-				continue // This is a separate data directory, left by replace-data.
+				continue // This is a separate data directory, left by "atoll node replace-data".
 			}
 			r.add(part, -1, "unexpected file or directory", nil)
 		}

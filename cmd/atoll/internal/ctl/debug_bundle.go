@@ -38,9 +38,9 @@ type bundlePart struct {
 	collect func(context.Context, io.Writer) error
 }
 
-// debugBundle returns the command that collects diagnostics for remote support. A bundle has no secrets and no tenant
-// data. Since the node may be broken, parts that can't be collected are listed in the bundle instead of failing the
-// command.
+// debugBundle builds the "atoll debug bundle" command, which collects diagnostics into an archive for remote support.
+// The archive has no secrets and no tenant data. The node may be broken, so a file that can't be collected doesn't fail
+// the command, and is only listed as missing.
 func debugBundle(p *cli.Program) *cobra.Command {
 	keys := append(config.AdminKeys(), "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "pprof-addr", "metrics-addr")
 	var profile time.Duration

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// GroupCommand returns atoll group.
+// GroupCommand builds the "atoll group" command.
 func GroupCommand(p *cli.Program) *cobra.Command {
 	list := adminCommand(p, "list", "List the groups", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		list, err := a.client.Groups(ctx)
@@ -162,7 +162,8 @@ func memberTable(list []adminapi.GroupMember) *cli.Table {
 	return t
 }
 
-// inSyncText returns "no" for a member that is still listed in the in-sync set, but is unreachable or has restarted.
+// inSyncText formats whether a group member is in sync. A member that is unreachable or has restarted gets "no", even
+// if the in-sync set still lists it.
 func inSyncText(m adminapi.GroupMember) string {
 	if m.InSync && m.State != "silent" && !m.Restarted {
 		return "yes"

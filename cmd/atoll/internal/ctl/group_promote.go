@@ -55,8 +55,8 @@ the writes at risk. --insist promotes the node anyway.`
 	return c
 }
 
-// warnLostEntries warns about the entries that a promotion has left on the former primary. It ignores errors, since
-// group status shows the same information.
+// warnLostEntries warns if the former primary has log entries that the newly promoted primary lacks. It ignores errors,
+// since "atoll group status" shows the same information.
 func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	s, err := a.client.Group(ctx, g.ID)
 	if f := s.LastFailover; err == nil && f != nil && f.Epoch == g.Epoch && f.LostEntries > 0 {
@@ -64,7 +64,8 @@ func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	}
 }
 
-// promotionTarget resolves the arguments of group promote. An empty target lets the metadata service choose.
+// promotionTarget resolves the arguments of "atoll group promote". An empty target lets the metadata service choose the
+// new primary.
 func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group uint32, target string, err error) {
 	if len(args) == 2 {
 		group, err = groupID(args)

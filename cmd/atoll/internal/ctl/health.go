@@ -18,8 +18,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// writesWait is the timeout of the write check without --writes. It is short because the result is only a warning then,
-// and a supervisor's own timeout may be short.
+// writesWait is the timeout for checking that the node accepts writes, unless --writes is given. It is short because a
+// failed check is then only a warning, and the calling supervisor may have a short timeout itself.
 const writesWait = 300 * time.Millisecond
 
 // healthResult is what the command prints as JSON.
@@ -28,7 +28,8 @@ type healthResult struct {
 	WritesRefused string `json:"writes_refused,omitempty"` // the reason, if writes are rejected
 }
 
-// HealthCommand returns atoll health, which probes the local node's listeners for a supervisor or a load balancer.
+// HealthCommand builds the "atoll health" command, which probes the local node's listeners for a supervisor or a load
+// balancer.
 func HealthCommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "resp-addr", "resp-tls-addr", "resp-socket", "http-addr", "http-tls-cert", "timeout", "output"}
 	var writes bool

@@ -16,7 +16,7 @@ import (
 // lostPage is the number of lost keys that one request fetches.
 const lostPage = 1000
 
-// LostCommand returns atoll lost, which inspects and restores the writes lost in a failover.
+// LostCommand builds the "atoll lost" command, which inspects and restores the writes lost in a failover.
 func LostCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("lost", "Inspect and restore the writes that were lost in a failover",
 		adminCommand(p, "list", "List the nodes that retain lost writes, with counts", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
@@ -24,7 +24,7 @@ func LostCommand(p *cli.Program) *cobra.Command {
 		}), lostShow(p), lostRestore(p), lostRemove(p))
 }
 
-// warnLostWrites warns about the nodes that retain lost writes.
+// warnLostWrites warns about the nodes that still store writes which the cluster lost in a failover.
 func (a *adminCall) warnLostWrites(ctx context.Context) error {
 	nodes, err := a.client.Nodes(ctx)
 	for _, n := range nodes.Nodes {
@@ -35,7 +35,7 @@ func (a *adminCall) warnLostWrites(ctx context.Context) error {
 	return err
 }
 
-// lostOnNode is a line of lost list.
+// lostOnNode is one node's line in the output of "atoll lost list".
 type lostOnNode struct {
 	Node string `json:"node"`
 	adminapi.LostList
@@ -157,7 +157,8 @@ func lostTable(keys []adminapi.LostKey) *cli.Table {
 	return t
 }
 
-// warnSaves points to the saves that hold lost writes which are missing from the lists.
+// warnSaves warns if a node's list of writes lost in a failover is incomplete, and names the save (a local snapshot)
+// that has the rest.
 func (a *adminCall) warnSaves(page adminapi.LostWrites) {
 	for _, l := range page.Lists {
 		if l.Save != "" {
@@ -198,7 +199,8 @@ has a different value for it.`
 	return c
 }
 
-// printRestoredLost reports the outcome of lost restore. Keys that clients have changed are left by design; refused keys make the result incomplete.
+// printRestoredLost reports the outcome of "atoll lost restore". Keys that clients have changed since the failover are
+// skipped on purpose. Only rejected keys make the result incomplete.
 func (a *adminCall) printRestoredLost(into string, restored uint64, left []adminapi.LostKey) error {
 	if into == "" {
 		fmt.Fprintf(a.Stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// MetaSubcommands returns the subcommands of atoll meta that manage an existing metadata service.
+// MetaSubcommands builds the subcommands of "atoll meta" that manage an existing metadata service.
 func MetaSubcommands(p *cli.Program) []*cobra.Command {
 	return []*cobra.Command{metaList(p), metaRemove(p), metaTransfer(p), metaBackup(p), metaSalvage(p)}
 }

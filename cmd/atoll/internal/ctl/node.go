@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// NodeCommand returns atoll node.
+// NodeCommand builds the "atoll node" command.
 func NodeCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("node", "Inspect, drain, remove and invite nodes",
 		nodeInvite(p), nodeInvites(p), nodeUninvite(p),

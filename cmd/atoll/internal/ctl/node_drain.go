@@ -24,8 +24,8 @@ const drainRetryWindow = 10 * time.Second
 
 var errNoSuccessor = errors.New("no replica is live and serving")
 
-// nodeDrain returns the command that prepares a node for a stop: it gives up its leader roles, and writes stop waiting
-// for it.
+// nodeDrain builds the "atoll node drain" command, which prepares a node to be stopped. The node stops being the
+// primary or the metadata leader, and writes no longer wait for its acknowledgement.
 func nodeDrain(p *cli.Program) *cobra.Command {
 	var undo bool
 	c := adminCommand(p, "drain ID", "Prepare a node to be stopped without stalling writes", cobra.ExactArgs(1), nil,
@@ -93,7 +93,8 @@ func (d *drain) run(ctx context.Context, undo bool) error {
 	return d.print(d.group, groupTable(d.group))
 }
 
-// hasInSyncSet is false before format version 2. The first release doesn't send the field.
+// hasInSyncSet reports whether the group has an in-sync set, which needs cluster format version 2. The first release of
+// Atoll leaves the Failover field empty.
 func (d *drain) hasInSyncSet() bool {
 	return d.group.Failover != "" && d.group.Failover != adminapi.FailoverUnavailable
 }
@@ -121,8 +122,9 @@ func (d *drain) drainDataNode(ctx context.Context) error {
 	return err
 }
 
-// beginSwitchover starts a switchover. The metadata service chooses the new primary, unless it may run the first
-// release, which needs an explicit target.
+// beginSwitchover starts a planned change of primary. Normally the metadata service chooses the new primary. If the
+// group has no in-sync set, the service may run Atoll's first release, which can't choose, so the request names a
+// replica.
 func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, error) {
 	var in adminapi.Promote
 	if !d.hasInSyncSet() {

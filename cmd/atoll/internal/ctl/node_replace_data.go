@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// replaceResult is what replace-data prints as JSON.
+// replaceResult is the JSON output of "atoll node replace-data".
 type replaceResult struct {
 	NodeID     string `json:"node_id"`
 	Primary    string `json:"primary,omitempty"` // The source of the full sync. Empty if the metadata service was unreachable.
@@ -69,8 +69,8 @@ refuses to run if the group has no other copy.`
 	return c
 }
 
-// reportAlreadyMoved handles a node that has no data. An earlier run may have moved the data away and been killed
-// before it printed the result.
+// reportAlreadyMoved handles "atoll node replace-data" on a node that has no data. An earlier run of the command may
+// have moved the data away, and been killed before printing its result.
 func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	kept := d.LastReplaced()
 	if kept == "" {
@@ -132,7 +132,8 @@ func (a *adminCall) forcePromotion(ctx context.Context, to adminapi.Node) error 
 	ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	begun, err := a.client.Promote(ctx, to.Group, adminapi.Promote{Target: to.ID, AcceptLoss: true}, cli.WithNewKey())
-	if cli.HasCode(err, adminapi.CodePrecondition) { // the refusal may mention --insist, which only group promote has
+	// The error may suggest --insist, a flag that only "atoll group promote" has.
+	if cli.HasCode(err, adminapi.CodePrecondition) {
 		return fmt.Errorf("nothing was changed: choose the next primary with atoll group promote, then run this command again. "+
 			"atoll group promote %s --accept-loss is refused: %w", to.ID, err)
 	}

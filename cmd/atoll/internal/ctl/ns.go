@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// NamespaceCommand returns atoll ns.
+// NamespaceCommand builds the "atoll ns" command.
 func NamespaceCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("ns", "Manage namespaces", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsSuspend(p),
 		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p))
@@ -44,7 +44,8 @@ func stateText(n adminapi.Namespace) string {
 type tokenFlags struct {
 	secret, role, label string
 	ttl                 time.Duration
-	first               bool // The token is created with a namespace, which uses --label for its own labels.
+	// This is a new namespace's first token. --label then sets the namespace's labels, so the token uses --token-label.
+	first bool
 }
 
 func (f *tokenFlags) labelFlag() string {
@@ -61,7 +62,7 @@ func (f *tokenFlags) add(flags *pflag.FlagSet) {
 	config.AddDuration(flags, &f.ttl, "ttl", 0, "lifetime of the token, such as 90d (default, or 0: it never expires)")
 }
 
-// given returns the first of the flags that was given, or an empty string.
+// given returns the name of the first token flag that the user has set, or "" if there is none.
 func (f *tokenFlags) given(flags *pflag.FlagSet) string {
 	for _, name := range []string{"secret", "role", f.labelFlag(), "ttl"} {
 		if flags.Changed(name) {

@@ -25,11 +25,11 @@ type applyStep struct {
 	Changes []string `json:"changes,omitempty"`
 
 	create   *adminapi.CreateNamespace
-	update   *adminapi.UpdateNamespace // With create, the settings that a creation can't set.
+	update   *adminapi.UpdateNamespace // If create is set too, this has the settings that a create request can't carry.
 	tokens   []tokenStep
 	revision uint64 // The namespace's revision when the plan was made, sent as If-Match.
 
-	terminal map[string]string // The terminal form of the lines in Changes, where it differs.
+	terminal map[string]string // The lines of Changes as shown on a terminal, where that differs from piped output.
 	result   *stepResult
 }
 
@@ -199,8 +199,8 @@ func diffNamespaces(want manifest, have []adminapi.Namespace, existing clusterTo
 	return steps, nil
 }
 
-// noteDeletedNamespaces adds a note to each creation whose name belongs to a deleted namespace in its grace period. A
-// user who reverts a commit probably wants the old data back.
+// noteDeletedNamespaces adds a note to each create step that reuses the name of a deleted namespace which can still be
+// undeleted. A user who reverts the manifest in git probably wants the old data back.
 func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep) error {
 	if !slices.ContainsFunc(steps, func(s applyStep) bool { return s.create != nil }) {
 		return nil

@@ -18,13 +18,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// manifest is the file format that ns apply reads and ns list -o yaml prints.
+// manifest is the file format that "atoll ns apply" reads and "atoll ns list -o yaml" prints.
 type manifest struct {
 	Namespaces []namespaceSpec `yaml:"namespaces"`
 }
 
 // namespaceSpec is the desired state of a namespace. A nil field is left unchanged. Labels and limits, if present,
-// replace all existing ones. ns list prints every field, so that applying its output restores the listed state.
+// replace all existing ones. "atoll ns list -o yaml" prints every field, so that applying its output restores the
+// listed state.
 type namespaceSpec struct {
 	Name         string             `yaml:"name"`
 	Durability   string             `yaml:"durability,omitempty"`
@@ -47,8 +48,9 @@ func (d *namespaceSpec) tokens() []tokenSpec {
 	return *d.Tokens
 }
 
-// tokenSpec is the desired state of a token. It is matched by id, or by label if it has no id. Its hash restores the
-// old secret in a cluster with the same token key. In any other cluster the token gets a new secret.
+// tokenSpec is the desired state of a token. It is matched to an existing token by ID, or by Label if ID is empty. Hash
+// is the keyed hash of the secret. In a cluster with the same hashing key, Hash lets the token be recreated with its
+// old secret. In any other cluster the token gets a new secret.
 type tokenSpec struct {
 	ID      string      `yaml:"id,omitempty"`
 	Role    string      `yaml:"role,omitempty"`
@@ -56,9 +58,11 @@ type tokenSpec struct {
 	Expires *expirySpec `yaml:"expires-at,omitempty"`
 	Hash    string      `yaml:"hash,omitempty"`
 
-	// TTL is a lifetime from now on, for a token that is new or would otherwise live longer.
+	// TTL is the token's lifetime, counted from now. It applies to a new token, and to an existing token that would
+	// otherwise expire later.
 	TTL ttlSpec `yaml:"ttl,omitempty"`
-	// SecretFile and SecretEnv name the source of a secret that clients already have.
+	// SecretFile and SecretEnv name a file or an environment variable with the token's secret, for a secret that
+	// clients already use.
 	SecretFile string `yaml:"secret-file,omitempty"`
 	SecretEnv  string `yaml:"secret-env,omitempty"`
 	AllowShort bool   `yaml:"allow-short,omitempty"`
@@ -90,7 +94,8 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 		if value.ShortTag() == "!!null" {
 			value.Value = "none"
 		}
-		// Templates write 1e+06 and 2048.0. A number such as 1.000 stays refused: its point may group thousands.
+		// Accept 1e+06 and 2048.0, which template engines write. Reject a number such as 1.000, whose point may be a
+		// thousands separator.
 		if f, err := strconv.ParseFloat(value.Value, 64); err == nil && value.ShortTag() == "!!float" &&
 			(strings.ContainsAny(value.Value, "eE") || strings.HasSuffix(value.Value, ".0")) {
 			value.Value = strconv.FormatFloat(f, 'f', -1, 64)
@@ -184,8 +189,8 @@ func expiryOf(t adminapi.Token) expirySpec {
 	return expirySpec{*t.ExpiresAt}
 }
 
-// isTenantToken reports whether a token belongs in a manifest. Admin API tokens and the temporary tokens of running
-// commands don't.
+// isTenantToken reports whether a token belongs in a manifest. That excludes admin API tokens, and the temporary tokens
+// that CLI commands create for their own use.
 func isTenantToken(t adminapi.Token) bool {
 	return (t.Role == "read-only" || t.Role == "read-write") && !cli.IsTemporary(t)
 }

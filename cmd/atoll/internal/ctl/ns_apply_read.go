@@ -159,7 +159,7 @@ func (d *manifest) validate() error {
 	seen := map[string]string{}
 	for i := range d.Namespaces {
 		n := &d.Namespaces[i]
-		if n.Name == "default" { // Every command accepts this alias.
+		if n.Name == "default" { // Every CLI command accepts "default" as an alias of the default namespace.
 			n.Name = "__namespace"
 		}
 		if n.Name == "" {

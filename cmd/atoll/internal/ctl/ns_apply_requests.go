@@ -11,9 +11,9 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// parallelRequests is the number of concurrent requests of ns apply. The metadata service commits concurrent changes
-// with one fsync, and data nodes apply them as one update. Sequential requests would cost several times the CPU, and an
-// fsync each.
+// parallelRequests is the number of concurrent requests that "atoll ns apply" sends. The metadata service commits
+// concurrent changes with one fsync, and data nodes apply them as one update. Sequential requests would cost several
+// times the CPU, and an fsync each.
 const parallelRequests = 32
 
 // forEachParallel calls do for each element of list, parallelRequests at a time, and starts no more calls after an

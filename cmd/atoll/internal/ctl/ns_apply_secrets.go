@@ -72,11 +72,11 @@ func (t *tokenSpec) loadSecret(dir string, environ []string) error {
 	return nil
 }
 
-// newTokenID returns the id for a token with a given secret. The service refuses a revoked secret only in a request that has an id,
-// and a file must not undo a revocation.
+// newTokenID generates the id for a token whose secret comes from the manifest. A manifest must not undo a revocation,
+// and the metadata service only rejects a revoked secret if the create request has an id.
 func newTokenID() string { return "tok_" + strings.ToLower(rand.Text()) }
 
-// secretRefusal explains why a token with a given secret was not created.
+// secretRefusal explains why the metadata service rejected a token whose secret comes from the manifest.
 func secretRefusal(t *adminapi.CreateToken, err error) error {
 	switch {
 	case cli.HasCode(err, adminapi.CodePrecondition):
@@ -87,8 +87,9 @@ func secretRefusal(t *adminapi.CreateToken, err error) error {
 	return fmt.Errorf("token %q: %w", t.Label, err)
 }
 
-// checkSecrets refuses a token that exists, but not with the secret that the file gives it. Secrets can't be read back, so it
-// creates a token with that secret in a dry run. If the request has an id, the refusal names the token that has the secret, expired or not.
+// checkSecrets fails if an existing token has a different secret than the manifest gives it. Secrets can't be read
+// back, so checkSecrets tries to create a token with the manifest's secret in a dry run. Because the request has an id,
+// the resulting error names the token that already has this secret, even if that token has expired.
 func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing clusterTokens) error {
 	_, err := forEachParallel(want.Namespaces, func(n namespaceSpec) error {
 		for _, t := range n.tokens() {
@@ -117,7 +118,8 @@ func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing cl
 	return err
 }
 
-// checkFirstSecrets asks in a dry run whether the service accepts the given secrets of a namespace that doesn't exist yet.
+// checkFirstSecrets uses dry runs to check that the metadata service accepts the manifest's secrets for a namespace
+// that doesn't exist yet.
 func (a *adminCall) checkFirstSecrets(ctx context.Context, s applyStep) error {
 	for _, t := range s.tokens {
 		if t.create == nil || t.create.Secret == "" {

@@ -65,7 +65,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	if !existing.prune {
 		return nil
 	}
-	for more := true; more; { // Also keep the successors of declared tokens that were rotated.
+	for more := true; more; { // If a token in the manifest was rotated, also keep the token that replaced it.
 		more = false
 		for _, t := range have {
 			if kept[t.ID] && t.ReplacedBy != "" && !kept[t.ReplacedBy] {
@@ -112,8 +112,8 @@ func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
 	return expirySpec{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
 }
 
-// change adds the update that makes a token match the spec. A rotated token is left alone: it expires when its overlap
-// ends, whatever the file says.
+// change adds the update that makes a token match the spec. A token that was rotated is left alone: it expires when the
+// rotation's grace period ends, whatever the manifest says.
 func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
@@ -159,8 +159,8 @@ func (a *adminCall) loadClusterTokens(ctx context.Context, want manifest, have [
 	return existing, a.findRevoked(ctx, want, have, &existing)
 }
 
-// findRevoked uses dry runs to find the manifest's missing tokens that were revoked, and warns about them. A manifest
-// never undoes a revocation.
+// findRevoked looks at the tokens that are in the manifest but not in the cluster. It uses dry runs to find out which
+// of them were revoked, and warns about each. A manifest never undoes a revocation.
 func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []adminapi.Namespace, existing *clusterTokens) error {
 	names := map[string]bool{}
 	for _, n := range have {
@@ -206,7 +206,7 @@ func (a *adminCall) warnIfRevoked(namespace, id string, err error) bool {
 	return true
 }
 
-// changeToken makes one change of a namespace's tokens, and reports a new token.
+// changeToken creates, updates or revokes one token of a namespace. A new token is added to the step's result.
 func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
 	namespace := s.Name
 	switch {
@@ -227,7 +227,7 @@ func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, o
 		return out.Change, err
 	}
 	if t.create.Secret != "" {
-		out.Token.Secret = "" // the API repeats a secret that it was given
+		out.Token.Secret = "" // The API echoes a secret that came from the manifest. Don't print it.
 	}
 	s.result.Tokens = append(s.result.Tokens, out.Token)
 	if a.StructuredOutput() || out.Token.Secret == "" {
@@ -236,7 +236,8 @@ func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, o
 	return out.Change, a.printToken(out.Token)
 }
 
-// printToken prints a new token at once, since nothing shows its secret again. The label has its own line: scripts read the first one's fields.
+// printToken prints a new token at once, since its secret can't be shown again. The label goes on a second line,
+// because scripts parse the fields of the first line.
 func (a *adminCall) printToken(t adminapi.CreatedToken) error {
 	a.printing.Lock()
 	defer a.printing.Unlock()

@@ -89,7 +89,8 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// deletedID resolves the name of a namespace in its grace period to its id. A numeric argument is returned as it is.
+// deletedID returns the id of a deleted namespace that has not been purged yet, given its name. A numeric argument is
+// already an id, and is returned unchanged.
 func (a *adminCall) deletedID(ctx context.Context, nameOrID string) (uint64, error) {
 	if id, err := strconv.ParseUint(nameOrID, 10, 64); err == nil && id > 0 {
 		return id, nil

@@ -11,10 +11,11 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/transfer"
 )
 
-// importReportWait bounds the wait for the primary to report that an import has ended. It reports at once, and again every second.
+// importReportWait is how long to wait for the primary to tell the metadata service that an import has ended. The
+// primary sends that status at once, and again every second.
 const importReportWait = 2 * time.Second
 
-// endedImports is what ns end-import prints as JSON.
+// endedImports is the JSON output of "atoll ns end-import".
 type endedImports struct {
 	Namespace string   `json:"namespace"`
 	Ended     []string `json:"ended"`
@@ -45,7 +46,8 @@ and the data may be incomplete. The import can't be resumed afterwards, so stop 
 	return c
 }
 
-// awaitImportEnd waits briefly until the admin API knows of the end, so that the next command doesn't show "importing".
+// awaitImportEnd waits briefly until the admin API shows that the import has ended, so that the user's next command
+// doesn't show the namespace as "importing".
 func (a *adminCall) awaitImportEnd(ctx context.Context, namespace string) {
 	ctx, cancel := context.WithTimeout(ctx, importReportWait)
 	defer cancel()

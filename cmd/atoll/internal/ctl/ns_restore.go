@@ -19,7 +19,7 @@ import (
 // restorePoll is the interval at which a command polls the progress of a restore.
 const restorePoll = 250 * time.Millisecond
 
-// copyFlags are the flags that ns restore and ns clone share.
+// copyFlags are the flags that "atoll ns restore" and "atoll ns clone" share.
 type copyFlags struct {
 	token   tokenFlags
 	noToken bool
@@ -87,7 +87,7 @@ func nsClone(p *cli.Program) *cobra.Command {
 	c = untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace's current data into a new namespace", cobra.ExactArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			source, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Namespace, error) { return a.client.Namespace(ctx, args[0]) })
-			if err == nil && source.Importing { // the request for the copy reports any error
+			if err == nil && source.Importing { // An error can be ignored here, since the clone request below reports it.
 				fmt.Fprintf(a.Stderr, "atoll: %s is importing, so the copy may be incomplete\n", args[0])
 			}
 			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)

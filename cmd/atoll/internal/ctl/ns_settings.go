@@ -102,7 +102,7 @@ func limitName(name string) string { return strings.ReplaceAll(name, "-", "_") }
 // isSizeLimit reports whether a limit is in bytes. The others are counts.
 func isSizeLimit(name string) bool { return strings.Contains(name, "bytes") }
 
-// parseLimit reads HARD[:SOFT] of the named limit, in a flag or a file; nil is none.
+// parseLimit parses the value of the named limit, written as HARD[:SOFT]. It returns nil for "none".
 func parseLimit(name, text string) (*adminapi.SetLimit, error) {
 	if text == "none" {
 		return nil, nil

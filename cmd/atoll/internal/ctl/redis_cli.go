@@ -19,7 +19,8 @@ import (
 // historyFile is the name of the prompt's history file in the home directory.
 const historyFile = ".atoll_history"
 
-// RedisCLICommand returns atoll cli, a Redis client that runs interactively, for one command, or for a script on stdin.
+// RedisCLICommand builds the "atoll cli" command, a Redis client. It runs an interactive prompt, a single Redis
+// command, or a script from stdin.
 func RedisCLICommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
 	var namespace namespaceFlags
@@ -79,8 +80,8 @@ func cliSession(ctx context.Context, p *cli.Program, client *prompt.Client, args
 	return client.Interact(ctx, terminalIO{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
 }
 
-// noFlagsAfterCommand rejects flags of atoll cli that follow the Redis command. They would be sent as arguments, and
-// the command could run on a different server or namespace than the user intended.
+// noFlagsAfterCommand rejects flags of "atoll cli" that follow the Redis command. Such flags would be sent as arguments
+// of the Redis command, which could then run on a different server or namespace than the user intended.
 func noFlagsAfterCommand(c *cobra.Command, args []string) error {
 	if c.ArgsLenAtDash() == 0 || len(args) == 0 {
 		return nil

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
 )
 
-// namespaceFlags are the flags that let atoll cli enter a namespace with an admin token.
+// namespaceFlags are the flags that let "atoll cli" enter a namespace with an admin token.
 type namespaceFlags struct {
 	flags *pflag.FlagSet
 	name  string
@@ -49,8 +49,9 @@ func (f *namespaceFlags) check() error {
 	return nil
 }
 
-// untilHangup keeps a closed terminal or pipe from ending the process before it has cleaned up. SIGHUP cancels the context, unless it is
-// ignored, as under nohup. SIGPIPE is discarded, since a broken connection raises it too: the write that caused it returns an error.
+// untilHangup lets the process clean up when its terminal or output pipe is closed, instead of being killed by the
+// signal. SIGHUP cancels the returned context, unless SIGHUP is already ignored, as under nohup. SIGPIPE is ignored,
+// since a broken connection raises it too. The failed write returns an error instead.
 func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 	signal.Ignore(syscall.SIGPIPE)
 	if signal.Ignored(syscall.SIGHUP) {

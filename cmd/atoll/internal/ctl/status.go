@@ -27,7 +27,7 @@ type statusResult struct {
 	Importing []adminapi.Namespace `json:"importing,omitempty"`
 }
 
-// StatusCommand returns atoll status.
+// StatusCommand builds the "atoll status" command.
 func StatusCommand(p *cli.Program) *cobra.Command {
 	var check bool
 	var ignored []string
@@ -91,7 +91,8 @@ func (a *adminCall) readStatus(ctx context.Context) (s statusResult, err error) 
 	return s, nil
 }
 
-// notDiagnosed stands in for the diagnosis that the metadata service did not give.
+// notDiagnosed returns a placeholder diagnosis of unknown severity, for when the metadata service provides no
+// diagnosis.
 func notDiagnosed(subject, summary, action string) adminapi.Diagnosis {
 	return onlyProblem(adminapi.ClusterProblem{Code: "not_reported", Severity: adminapi.SeverityUnknown, Subject: subject, Summary: summary, Action: action})
 }
@@ -100,7 +101,8 @@ func onlyProblem(p adminapi.ClusterProblem) adminapi.Diagnosis {
 	return adminapi.Diagnosis{Verdict: p.Severity, Problems: []adminapi.ClusterProblem{p}}
 }
 
-// printNoLeader prints the one problem that the metadata service can't report itself: without a leader it answers no request.
+// printNoLeader prints that the metadata service has no leader. The service can't report this problem itself, since it
+// answers no requests without a leader.
 func (a *adminCall) printNoLeader() error {
 	d := onlyProblem(adminapi.ClusterProblem{
 		Code: "no_metadata_leader", Severity: adminapi.SeverityCritical,
@@ -114,7 +116,7 @@ func (a *adminCall) printNoLeader() error {
 	return nil
 }
 
-// printDiagnosis writes lines and not a table, because the texts are too long for columns.
+// printDiagnosis prints the cluster's problems as plain lines, because the texts are too long for a table.
 func (a *adminCall) printDiagnosis(d adminapi.Diagnosis) {
 	count := fmt.Sprintf("%d problems", len(d.Problems))
 	switch len(d.Problems) {
@@ -139,7 +141,7 @@ func (a *adminCall) printStatus(s statusResult) error {
 	if len(s.Cluster.WaitsFor) > 0 {
 		tables = append(tables, upgradeWaitTable(s.Cluster.WaitsFor))
 	}
-	if s.Cluster.BackupsScheduled != nil { // an earlier release reports neither
+	if s.Cluster.BackupsScheduled != nil { // Earlier releases report neither the backup schedule nor the restore window.
 		tables = append(tables, recoveryTable(*s.Cluster.BackupsScheduled, s.Nodes))
 	}
 	if len(s.Importing) > 0 {
@@ -157,7 +159,8 @@ func (a *adminCall) printStatus(s statusResult) error {
 	return nil
 }
 
-// checkProblems returns an error that names the codes of the problems that count.
+// checkProblems returns an error that lists the codes of all problems that are not in ignored, or nil if there are
+// none.
 func checkProblems(problems []adminapi.ClusterProblem, ignored []string) error {
 	var codes []string
 	for _, p := range problems {
@@ -193,7 +196,7 @@ func recoveryTable(scheduled bool, nodes []adminapi.Node) *cli.Table {
 			continue
 		}
 		if from := reportOf(n).RestoreWindowStart; from != nil {
-			// Rounded up, so that ns restore --at takes the time as it is printed.
+			// Round up to a whole second, so that "atoll ns restore --at" accepts the printed time.
 			t.Add("restore window on "+n.ID, "begins "+config.FormatTime(from.Add(time.Second-1).Truncate(time.Second)))
 		} else {
 			t.Add("restore window on "+n.ID, "none: it reports no automatic save")

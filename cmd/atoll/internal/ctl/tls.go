@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TLSCommand returns atoll tls.
+// TLSCommand builds the "atoll tls" command.
 func TLSCommand(p *cli.Program) *cobra.Command {
 	c := cli.Group("tls", "Inspect the cluster's certificates, and rotate its certificate authority",
 		tlsShow(p), tlsRenew(p), tlsFinish(p))
@@ -73,7 +73,8 @@ func tlsFinish(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// printAuthority prints answer as JSON or YAML, or else the CA and the nodes' certificates as tables.
+// printAuthority prints the cluster's CA and the nodes' certificates as tables. For JSON or YAML output, it prints the
+// argument answer instead.
 func (a *adminCall) printAuthority(answer any, of adminapi.Authority) error {
 	if a.StructuredOutput() {
 		return a.print(answer, nil)

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TokenCommand returns atoll token.
+// TokenCommand builds the "atoll token" command.
 func TokenCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("token", "Manage the tokens of a namespace", tokenCreate(p), tokenList(p), tokenUpdate(p), tokenRotate(p), tokenRevoke(p), tokenRecover(p))
 }

@@ -19,13 +19,13 @@ import (
 	"github.com/atolldb/atoll/metadata"
 )
 
-// recoverResult is what token recover prints as JSON.
+// recoverResult is the JSON output of "atoll token recover".
 type recoverResult struct {
 	File string `json:"admin_token_file"`
 	Good bool   `json:"good"` // Whether the file has a valid token. If not, the node creates one when it starts.
 }
 
-// recoverPoll is the interval at which token recover checks whether the node has created the token.
+// recoverPoll is the interval at which "atoll token recover" checks whether the node has created the token.
 const recoverPoll = 100 * time.Millisecond
 
 func tokenRecover(p *cli.Program) *cobra.Command {

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TopCommand returns atoll top, which periodically shows the usage of namespaces.
+// TopCommand builds the "atoll top" command, which periodically shows the usage of namespaces.
 func TopCommand(p *cli.Program) *cobra.Command {
 	var every time.Duration
 	var by string

@@ -58,7 +58,8 @@ func topLines(list []adminapi.Namespace, columns int) []string {
 // shortLimits are the names of limits as the columns abbreviate them.
 var shortLimits = map[string]string{"connections": "conns", "commands_per_second": "cmd/s", "in_bytes_per_second": "in/s", "out_bytes_per_second": "out/s"}
 
-// limitText is the last column: the nearest hard limit, or the state of a namespace that isn't active.
+// limitText formats the LIMIT column: the hard limit that the namespace is closest to reaching, or the namespace's
+// state if it isn't active.
 func limitText(n adminapi.Namespace) string {
 	if state := stateText(n); state != adminapi.StateActive {
 		return state
@@ -76,7 +77,7 @@ func limitText(n adminapi.Namespace) string {
 	return text
 }
 
-// nearestLimit returns the hard limit of which most is used. The name is empty if there is no hard limit.
+// nearestLimit returns the hard limit with the highest percentage in use. The name is empty if there is no hard limit.
 func nearestLimit(u *adminapi.NamespaceUsage) (name string, percent uint64) {
 	for _, limit := range slices.Sorted(maps.Keys(u.PercentOfHard)) {
 		if name == "" || u.PercentOfHard[limit] > percent {

@@ -22,7 +22,7 @@ import (
 const (
 	enterFullScreen = "\x1b[?1049h\x1b[?25l" // alternate screen, cursor hidden
 	leaveFullScreen = "\x1b[?25h\x1b[?1049l"
-	// topFixedLines are the title, the column heads and the footer.
+	// topFixedLines counts the screen lines that don't scroll: the title, the column headers and the footer.
 	topFixedLines = 3
 )
 
@@ -33,7 +33,7 @@ type topSample struct {
 	err  error
 }
 
-// topScreen is the full-screen view of top.
+// topScreen is the full-screen display of "atoll top".
 type topScreen struct {
 	out    *os.File
 	server string
@@ -41,8 +41,8 @@ type topScreen struct {
 	first  int       // index of the top row
 }
 
-// liveTop redraws the screen until q is pressed or ctx ends. Only the first request's error ends it: later ones are shown in the title,
-// since an outage is when an operator watches most closely.
+// liveTop redraws the screen until q is pressed or ctx ends. It returns an error if the first request fails. Errors of
+// later requests are only shown in the title, since operators need the display most during an outage.
 func (a *adminCall) liveTop(ctx context.Context, out *os.File, interval time.Duration, fetch func(context.Context) topSample) error {
 	s := &topScreen{out: out, server: adminapi.ShownAddr(a.Text("admin-addr")), sample: fetch(ctx)}
 	if s.sample.err != nil {

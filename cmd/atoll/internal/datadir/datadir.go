@@ -1,5 +1,5 @@
-// Package datadir manages a node's --data-dir: the marker file that identifies it, the lock that keeps two processes
-// from sharing it, and the files that record a restore or a node replace-data.
+// Package datadir manages a node's --data-dir: the marker file that identifies the directory, the lock that keeps two
+// processes from sharing it, and the files left by a restore or by "atoll node replace-data".
 package datadir
 
 import (

@@ -9,7 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Open returns the user's end of a terminal, and the program's.
+// Open creates a pseudo-terminal. The test types into keyboard (the master side), and the program under test uses
+// terminal.
 func Open(t *testing.T) (keyboard, terminal *os.File) {
 	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// Command returns atoll server, which runs a metadata node and a data node in one process.
+// Command builds the "atoll server" command, which runs a metadata node and a data node in one process.
 func Command(p *cli.Program) *cobra.Command {
 	c := nodeCommand(p, "server", "Run a metadata node and a data node in one process", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
 	c.Long = c.Short + `.
@@ -28,7 +28,7 @@ same --from: they continue with the data directory's current contents.`
 	return c
 }
 
-// MetaCommand returns atoll meta, which runs a metadata node, with its subcommand restore.
+// MetaCommand builds the "atoll meta" command, which runs a metadata node, and its "restore" subcommand.
 func MetaCommand(p *cli.Program) *cobra.Command {
 	c := nodeCommand(p, "meta", "Run a metadata node; without --join, it starts a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
 	c.Args = cli.UnknownCommand
@@ -36,7 +36,7 @@ func MetaCommand(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// DataCommand returns atoll data, which runs a data node.
+// DataCommand builds the "atoll data" command, which runs a data node.
 func DataCommand(p *cli.Program) *cobra.Command {
 	return nodeCommand(p, "data", "Run a data node of the cluster given by --join", config.DataKeys(), false, true)
 }

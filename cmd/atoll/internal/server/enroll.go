@@ -28,8 +28,9 @@ func (n *node) inviteHint() string {
 		"and pass it to this node as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
 }
 
-// identify loads the process's certificate, and sets n.invitation if the process must enroll. A metadata node that
-// starts a cluster, or that has the cluster's CA, signs its own certificate.
+// identify loads the process's cluster certificate. If the process must first obtain a certificate with a join token,
+// identify sets n.invitation. A metadata node that starts a new cluster, or that stores the cluster's CA, signs its own
+// certificate.
 func (n *node) identify(meta, data bool) error {
 	dir, err := n.dir.Sub("tls")
 	if err != nil {
@@ -54,7 +55,7 @@ func (n *node) identify(meta, data bool) error {
 	stale := given && n.identity.Replaced(token.CA)
 	given = given && !stale // Ignore a token from before the CA was rotated.
 	reason := n.enrollReason(token, given)
-	// A metadata node that lost its directory can rejoin with a new invitation.
+	// A metadata node that lost its directory can rejoin with a new join token.
 	emptied := given && meta && !metadata.Begun(filepath.Join(n.dir.Path, "meta"))
 	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
 		return err
@@ -97,7 +98,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 	return t, true, nil
 }
 
-// fallbackToken returns the token in join-token-file, if join-token is set too and has a different one.
+// fallbackToken returns the token in join-token-file, if the join-token setting holds a different token.
 func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 	data, err := config.ReadText(n.config.Text("join-token-file"))
 	if err != nil || n.config.Text("join-token") == "" {
@@ -107,14 +108,15 @@ func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 	return t, err == nil && t != n.invitation.Token
 }
 
-// foreign reports whether a join token names a different CA than the process's certificate. Either the token is for
-// another cluster, or the CA was rotated while the process was down. Enrollment finds out which.
+// foreign reports whether a join token names a different CA than the process's certificate does. Either the token is
+// for another cluster, or the CA was rotated while the process was down. The attempt to join with the token shows
+// which.
 func (n *node) foreign(t mtls.JoinToken) bool {
 	authority := n.identity.Authority()
 	return authority != nil && sha256.Sum256(authority) != t.CA
 }
 
-// enrollReason returns why the process must enroll, or "" if it need not.
+// enrollReason returns why the process must obtain a new certificate with a join token, or "" if it need not.
 func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	own, ok := n.identity.Own()
 	switch {
@@ -130,7 +132,8 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	return ""
 }
 
-// enroll obtains a certificate with the invitation, if there is one. It does nothing once it has succeeded.
+// enroll obtains a cluster certificate with the join token in n.invitation. It does nothing if n.invitation is nil, or
+// after an earlier call has succeeded.
 func (n *node) enroll(ctx context.Context) error {
 	if n.invitation == nil {
 		return nil

@@ -2,11 +2,13 @@
 
 package server
 
-// With cgo, Pebble allocates its block cache with malloc. glibc gives threads separate arenas, and reuses a freed block only within its arena. Goroutines
-// move between threads, so the arenas together grow to a multiple of the cache, which no limit accounts for. A single arena stays near the cache's size,
-// and its lock is short beside the read and the decompression that go with each allocation.
+// This file limits glibc's malloc to one arena. With cgo, Pebble allocates its block cache with malloc. By default
+// glibc gives threads separate arenas, and reuses a freed block only within its arena. Goroutines move between threads,
+// so the arenas together would grow to several times the cache size. A single arena stays near the cache size, and
+// waiting for its lock costs little compared with reading and decompressing a block.
 //
-// The limit must be set before the Go runtime starts its threads, hence the constructor. MALLOC_ARENA_MAX overrides it.
+// The limit must be set before the Go runtime starts its threads, hence the C constructor. MALLOC_ARENA_MAX overrides
+// the limit.
 
 /*
 #include <stdlib.h>

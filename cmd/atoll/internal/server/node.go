@@ -1,6 +1,6 @@
-// Package server implements atoll server, atoll meta and atoll data: it opens the data directory and the listeners,
-// enrolls the node in its cluster, and runs a metadata node, a data node or both. It also has the commands that build
-// a new cluster's data directories from a backup.
+// Package server implements the commands "atoll server", "atoll meta" and "atoll data". They open the data directory
+// and the listeners, obtain the node's cluster certificate, and run a metadata node, a data node or both. The package
+// also has the commands that build a new cluster's data directories from a backup.
 package server
 
 import (
@@ -48,8 +48,8 @@ type node struct {
 
 	identity   *mtls.Identity
 	roles      []mtls.Role
-	invitation *mtls.Invitation // nil unless the node must enroll
-	emptied    bool             // This metadata node has lost its directory, and rejoins with a new invitation.
+	invitation *mtls.Invitation // nil unless the node must obtain a certificate with a join token
+	emptied    bool             // This metadata node has lost its directory, and rejoins with a new join token.
 	rejections *rejectionLog
 	httpCerts  *tlsfiles.Certificates // nil: the admin API is plain text
 }
@@ -98,7 +98,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		return err
 	}
 	if data {
-		if c.Bool("discard-data") { // Discarding data needs a call to the cluster, so enroll first.
+		if c.Bool("discard-data") { // Discarding data needs a call to the cluster, so obtain the node's certificate first.
 			if err := n.enroll(ctx); err != nil {
 				return err
 			}
@@ -221,14 +221,14 @@ func (n *node) fatal(err error) {
 	os.Exit(1)
 }
 
-// run serves until the context ends or a part fails. The data node stops first, since it needs the
-// metadata node to the end.
+// run serves until the context ends or a component fails. The data node is stopped first, since its shutdown still
+// needs the metadata node.
 func (n *node) run(ctx context.Context) error {
 	n.logStart()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.stop = cancel
-	// The parts are stopped one after the other, so each has a context of its own.
+	// The data node and the metadata node are stopped one after the other, so each has its own context.
 	dataCtx, stopData := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopData()
 	metaCtx, stopMeta := context.WithCancel(context.WithoutCancel(ctx))
@@ -243,7 +243,7 @@ func (n *node) run(ctx context.Context) error {
 		scraped = n.start(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
 	}
 	served := n.start(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPC()) })
-	invited := make(chan struct{}) // closed once the invitation has been used, if there is one
+	invited := make(chan struct{}) // closed once enroll has returned
 	enrolled := n.start(cancel, "join the cluster", func() error {
 		err := n.enroll(ctx)
 		close(invited)
@@ -258,7 +258,8 @@ func (n *node) run(ctx context.Context) error {
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	if n.meta != nil {
-		// The node already has a certificate, so it would join at once, and be rejected before the invitation is used.
+		// A metadata node that lost its directory still has its certificate. Wait until enroll has used the join token,
+		// or the node would try to join at once and be rejected.
 		if n.emptied {
 			<-invited
 		}

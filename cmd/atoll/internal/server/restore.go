@@ -21,20 +21,21 @@ import (
 	"github.com/atolldb/atoll/rpc/place"
 )
 
-// restoreJob builds the data directories of a new cluster's first metadata node and first data node, from a save or a
-// backup destination. Both come from a single read of the source, so the metadata always matches the data.
+// restoreJob builds the data directories of a new cluster's first metadata node and first data node. The source is a
+// save (a local snapshot) or a backup destination. Both directories are built from a single read of the source, so the
+// metadata always matches the data.
 type restoreJob struct {
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
-	acceptLoss bool   // Continue even if the fetch is incomplete.
+	acceptLoss bool   // Continue even if part of the backup is missing.
 	lossFlag   string // the flag that sets acceptLoss
 
-	fetch   *datanode.Fetch // nil: the source is a save
+	fetch   *datanode.Fetch // The download from a backup destination. nil if the source is a save (a local snapshot).
 	save    *datanode.Save
 	fetched datanode.FetchResult
 
-	meta, data            *datadir.Dir // Both are the same directory for atoll server.
+	meta, data            *datadir.Dir // For "atoll server", these are the same directory.
 	clusterAddr, httpAddr string       // The metadata node's addresses. A later start with other addresses updates them.
 }
 
@@ -47,14 +48,14 @@ func sourcePath(text string) (string, error) {
 	return filepath.Abs(text)
 }
 
-// isPlace reports whether path is a backup destination rather than a save.
+// isPlace reports whether path is a backup destination rather than a save (a local snapshot).
 func isPlace(path string) bool {
 	info, err := os.Stat(filepath.Join(path, "backups"))
 	return !filepath.IsAbs(path) || err == nil && info.IsDir()
 }
 
-// open checks the source as far as is possible without a data directory. It verifies a save completely. For a backup
-// destination, it checks only the point in time and the keys.
+// open checks the restore's source as far as is possible without a data directory. A save (a local snapshot) is
+// verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 	if isPlace(r.origin.From) {
 		r.fetch, err = newFetch(c, r.origin.From, r.origin.Moment)
@@ -72,7 +73,8 @@ func (r *restoreJob) openSave(ctx context.Context, dir string) (err error) {
 	return err
 }
 
-// eachDir calls f for the one or two directories, up to the first error.
+// eachDir calls f for the data node's directory and, if it is a different one, the metadata node's. It stops at the
+// first error.
 func (r *restoreJob) eachDir(f func(d *datadir.Dir) error) error {
 	for _, d := range slices.Compact([]*datadir.Dir{r.data, r.meta}) {
 		if err := f(d); err != nil {

@@ -19,7 +19,7 @@ import (
 // the original cluster may still write to that destination.
 const noScheduleText = "this cluster was restored and has no backup schedule: set a new destination with atoll backup schedule --to PLACE"
 
-// BackupRestoreCommand returns atoll backup restore.
+// BackupRestoreCommand builds the "atoll backup restore" command.
 func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var metaDir, metaID, when string
 	var acceptLoss bool

@@ -22,7 +22,7 @@ func storageKeys(more ...string) []string {
 
 const atHelp = "point in time to restore, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the archived log)"
 
-// BackupFetchCommand returns atoll backup fetch.
+// BackupFetchCommand builds the "atoll backup fetch" command.
 func BackupFetchCommand(p *cli.Program) *cobra.Command {
 	var name, when string
 	c := p.Command("fetch PLACE DIR", "Download a backup into a new directory, for atoll server --from", cobra.ExactArgs(2), storageKeys(),
@@ -78,7 +78,8 @@ end of the archive, or there is data of namespaces whose names and tokens weren'
 	return c
 }
 
-// newFetch prepares a fetch from a backup destination, up to the time in when, which is the value of --at.
+// newFetch prepares a download from a backup destination. The argument when is the point in time to restore, as given
+// in --at.
 func newFetch(c *config.Config, place, when string) (f *datanode.Fetch, err error) {
 	f = new(datanode.Fetch)
 	if f.Place, err = sourcePath(place); err != nil {
@@ -94,7 +95,7 @@ func newFetch(c *config.Config, place, when string) (f *datanode.Fetch, err erro
 	return f, err
 }
 
-// runFetch runs a fetch into a directory, and shows its progress.
+// runFetch downloads a backup into a directory, and shows the progress.
 func runFetch(ctx context.Context, p *cli.Program, f *datanode.Fetch, dir string) (datanode.FetchResult, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return datanode.FetchResult{}, err
@@ -113,7 +114,7 @@ func runFetch(ctx context.Context, p *cli.Program, f *datanode.Fetch, dir string
 // metadata service every second.
 const metadataLagMax = 3 * time.Second
 
-// reachedText describes the point in time that a fetch has reached.
+// reachedText describes the point in time that a downloaded backup restores.
 func reachedText(f datanode.FetchResult) string {
 	text := "the moment reached is " + config.FormatTime(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
@@ -122,8 +123,8 @@ func reachedText(f datanode.FetchResult) string {
 	return text
 }
 
-// missingFrom describes what is missing from a fetch, or returns "" if it is complete. A zero at means the end of the
-// archived log.
+// missingFrom describes what a downloaded backup lacks to restore the time at, or returns "" if nothing is missing. A
+// zero time means the end of the archived log.
 func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.Broken != nil {

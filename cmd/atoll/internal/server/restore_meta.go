@@ -78,7 +78,7 @@ new one is written to the data directory.`
 	return c
 }
 
-// namesInGrace formats the deleted namespaces that a restore has retained, on one line.
+// namesInGrace lists, on one line, the restored namespaces that are deleted but can still be undeleted.
 func namesInGrace(r metadata.Restored) string {
 	const most = 100
 	var names []string

@@ -25,7 +25,7 @@ type destination struct {
 }
 
 // dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
-// namespace, so dial uses it to create a temporary token.
+// namespace, so for any other namespace dial creates a temporary token.
 func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

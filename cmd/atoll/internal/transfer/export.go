@@ -30,7 +30,7 @@ type exportResult struct {
 	Bytes int64  `json:"bytes"`
 }
 
-// ExportCommand returns atoll export.
+// ExportCommand builds the "atoll export" command.
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
@@ -68,7 +68,7 @@ created for the duration of the export.`
 	return c
 }
 
-// export is the state of one run of atoll export.
+// export is the state of one run of the "atoll export" command.
 type export struct {
 	*cli.Program
 	*config.Config
@@ -173,7 +173,8 @@ func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
 	return keys, nil
 }
 
-// read reads an RDB file of about total keys to its end, whose checksum must be right, and shows its progress.
+// read reads an RDB file to its end, verifies the checksum, and shows the progress. total is the expected number of
+// keys.
 func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (keys int, size int64, err error) {
 	var keysRead, bytesRead atomic.Int64
 	defer e.ShowProgress(ctx, func() cli.Progress {
@@ -228,7 +229,7 @@ func (w *eofMarkWriter) end(in io.Reader) error {
 }
 
 // dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
-// namespace, so dial uses it to create a temporary token.
+// namespace, so for any other namespace dial creates a temporary token.
 func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	for {
 		conn, err := cli.DialTrusted(ctx, e.Config)

@@ -1,5 +1,5 @@
-// Package transfer implements atoll import and atoll export, which move a namespace's data from and to other Redis
-// servers and their files.
+// Package transfer implements the commands "atoll import" and "atoll export", which move a namespace's data from and to
+// other Redis servers and their files.
 package transfer
 
 import (
@@ -23,7 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// importFlags are the flags of atoll import.
+// importFlags are the flags of the "atoll import" command.
 type importFlags struct {
 	into, ca, passwordFile, spoolDir, spoolMax      string
 	routes, skip                                    []string
@@ -52,14 +52,14 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 // users.
 const sourcePassword = "ATOLL_SOURCE_PASSWORD"
 
-// ImportCommand returns atoll import.
+// ImportCommand builds the "atoll import" command.
 func ImportCommand(p *cli.Program) *cobra.Command {
 	var f importFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
 	c := p.Command("import SOURCE", "Import and follow a running Redis, Valkey or Kvrocks, or import their files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
 		err := importFrom(ctx, p, c, &f, args[0])
 		if errors.Is(err, errImportInterrupted) && !f.finish && filePath(args[0]) == "" {
-			return nil // an interrupt is the only way to stop following
+			return nil // Without --finish, an interrupt is the normal way to stop.
 		}
 		return err
 	})
@@ -117,7 +117,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 	return names, to, nil
 }
 
-// source reads the address, and finds the password.
+// source parses the source server's address, and looks up its password.
 func (f *importFlags) source(c *config.Config, text string) (a importer.Address, err error) {
 	a, err = importer.ParseAddress(text, nil)
 	if err != nil {
@@ -253,10 +253,12 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 	return nil
 }
 
-// importValueMax is the most bytes that one value may have in a dump. This process holds it in memory while it sends the pieces.
+// importValueMax is the maximum size in bytes of one value in RDB encoding. The importer holds the whole value in
+// memory while sending it in pieces.
 const importValueMax = min(16<<30, math.MaxInt/2)
 
-// leftOut implements --leave-out: it decides whether a rejected value is skipped, and logs the first ones.
+// leftOut implements --leave-out. It decides whether a value that Atoll rejects is skipped, and logs the first few
+// skipped values.
 type leftOut struct {
 	log *slog.Logger
 	all bool
@@ -278,7 +280,8 @@ func (l *leftOut) refused(r *importer.Refusal) bool {
 	return true
 }
 
-// liveProgress describes an import from a server. A diskless source doesn't say how many bytes it sends, so its number of keys stands in.
+// liveProgress returns the progress of an import from a running server. A diskless full sync doesn't announce its size,
+// so progress is then measured in keys.
 func liveProgress(s importer.Status) cli.Progress {
 	switch {
 	case s.Phase == "copying" && s.Size > 0:

@@ -49,7 +49,7 @@ func importNames(ctx context.Context, conn *importer.Conn) ([]string, error) {
 	}
 	names := []string{}
 	for _, row := range rows {
-		fields, _ := row.([]any) // name, position, whether it holds the namespace
+		fields, _ := row.([]any) // The import's name, its position, and whether it keeps the namespace read-only.
 		if len(fields) == 0 {
 			return nil, fmt.Errorf("unexpected reply %v", reply)
 		}

@@ -51,7 +51,7 @@ func importFile(ctx context.Context, p *cli.Program, l *importer.Live, path stri
 	for _, t := range l.Routes.Targets {
 		commands += t.Done.Commands
 	}
-	if commands > 0 { // an append-only file may hold nothing else
+	if commands > 0 { // An append-only file may consist of commands alone.
 		fmt.Fprintf(p.Stdout, "%d commands were executed.\n", commands)
 	}
 	return finishImport(ctx, p, err, l.Routes.Targets)

@@ -24,7 +24,7 @@ import (
 // kvrocksPort is Kvrocks' default port.
 const kvrocksPort = "6666"
 
-// kvrocksImport is the name of the import in each namespace.
+// kvrocksImport is the name under which each namespace stores the progress of an import from Kvrocks.
 const kvrocksImport = "kvrocks"
 
 // kvrocksAddress converts a kvrocks:// or kvrockss:// (TLS) URL to a redis:// or rediss:// URL.
@@ -41,7 +41,7 @@ func kvrocksAddress(text string) (address string, ok bool) {
 	return "", false
 }
 
-// kvrocksFlags are the options that only kvrocks:// has.
+// kvrocksFlags are the flags that apply only to a kvrocks:// source.
 type kvrocksFlags struct{ renames, newTokens []string }
 
 func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
@@ -49,13 +49,13 @@ func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.newTokens, "new-token", nil, "kvrocks:// only: generate a token for this namespace instead of reusing its Kvrocks token, and print it once (repeatable)")
 }
 
-// kvrocksRun is one run of atoll import kvrocks://.
+// kvrocksRun is the state of one run of "atoll import" with a kvrocks:// source.
 type kvrocksRun struct {
 	*cli.Program
 	config *config.Config
 	flags  *importFlags
 	admin  *adminapi.Client
-	token  string // the admin's
+	token  string // Atoll's admin token
 	source *kvrocks.Source
 	left   leftOut
 
@@ -68,7 +68,8 @@ type kvrocksRun struct {
 	verifying  atomic.Pointer[cli.Progress]
 }
 
-// importKvrocks imports the namespaces of a Kvrocks with their tokens. Everything that can be refused is checked before anything is written.
+// importKvrocks imports the namespaces of a Kvrocks server with their tokens. It checks for conflicts, such as invalid
+// names or tokens, before it writes anything.
 func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, address string) error {
 	if f.into != "" || f.scan {
 		return errors.New("--into and --scan are for redis://: the namespaces of a Kvrocks keep their names, unless --rename or --map gives others")
@@ -214,8 +215,8 @@ func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	return m
 }
 
-// wantsDefault reports whether to import the default namespace: it has keys at the source, or has an unfinished import
-// here.
+// wantsDefault reports whether to import the default namespace. That is the case if the namespace has keys in Kvrocks,
+// or an unfinished import in Atoll.
 func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, error) {
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
@@ -223,7 +224,7 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, erro
 	if m.inspect(ctx) == nil {
 		return m.plan == planContinue, nil
 	}
-	n, err := k.admin.Namespace(ctx, m.to) // the token may be one for the admin API only
+	n, err := k.admin.Namespace(ctx, m.to) // The token may be valid only for the admin API, so ask there.
 	return n.Importing, err
 }
 
@@ -298,7 +299,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 	return finishImport(ctx, k.Program, err, targets)
 }
 
-// noteUnselected counts the namespaces that --map doesn't name.
+// noteUnselected records in the import's report the source namespaces that --map doesn't select.
 func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 	if k.source.Server.OwnNamespaces {
 		t.NoteUnselected("any namespaces that only the primary lists", "")
@@ -316,8 +317,8 @@ func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 	}
 }
 
-// printOrphans lists the unfinished imports whose namespaces are not part of this run, usually because the source has
-// deleted them.
+// printOrphans lists the namespaces that have an unfinished import but are not part of this run, usually because they
+// were deleted at the source.
 func (k *kvrocksRun) printOrphans(ctx context.Context) {
 	list, err := k.admin.Namespaces(ctx)
 	if err != nil {

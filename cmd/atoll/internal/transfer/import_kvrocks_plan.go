@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// The labels of the tokens that the import creates. They let it recognize its namespaces after the source's token has
-// changed.
+// The labels of the tokens that the import creates. By these labels, a later run recognizes the namespaces that it
+// imported, even if a token has changed at the source.
 const (
 	labelKvrocks  = "from Kvrocks"
 	labelNewToken = "in place of Kvrocks' token"
@@ -25,7 +25,7 @@ const (
 type migration struct {
 	from     kvrocks.Namespace
 	to       string
-	newToken bool // it gets a generated token in place of the source's
+	newToken bool // The namespace gets a generated token instead of its Kvrocks token.
 	*destination
 	target *importer.Target
 
@@ -76,7 +76,8 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migrat
 	return errors.Join(refusals...)
 }
 
-// advice names the flag that avoids a rejected namespace creation.
+// advice suggests a flag for a namespace that Atoll refused to create: --rename if the name is the problem, and
+// otherwise --new-token.
 func (m *migration) advice(ctx context.Context) string {
 	if _, err := m.admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: m.to}, adminapi.DryRun()); err != nil {
 		return fmt.Sprintf("--rename %q imports it under another name", m.from.Name+"=NEW")
@@ -84,7 +85,8 @@ func (m *migration) advice(ctx context.Context) string {
 	return fmt.Sprintf("--new-token %q gives it a new token", m.from.Name)
 }
 
-// creation sets IgnoreSelect, since SELECT changes nothing in Kvrocks and all data is in database 0.
+// creation returns the request that creates the namespace. It sets IgnoreSelect, since SELECT changes nothing in
+// Kvrocks and all data is in database 0.
 func (m *migration) creation() adminapi.CreateNamespace {
 	token := &adminapi.CreateToken{Secret: m.from.Token, Label: labelKvrocks, AllowShort: true}
 	if m.newToken || m.from.Token == "" {
@@ -101,8 +103,8 @@ func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
 	return list, err
 }
 
-// existing plans the import into an existing namespace, which may be from an earlier run, be empty, or have its own
-// data.
+// existing plans the import into a namespace that already exists. The namespace may come from an earlier run, be empty,
+// or hold unrelated data.
 func (m *migration) existing(ctx context.Context, replace bool) error {
 	tokens, err := m.tokens(ctx)
 	if err != nil {
@@ -185,7 +187,7 @@ func (m *migration) inspect(ctx context.Context) error {
 	return err
 }
 
-// secretBytesUsual is the default of secret-bytes-min.
+// secretBytesUsual is the default minimum length of a token secret (the secret-bytes-min setting).
 const secretBytesUsual = 16
 
 func printMigrations(p *cli.Program, c *config.Config, moves []*migration) error {
@@ -247,7 +249,8 @@ func (m *migration) prepare(ctx context.Context) (generated string, err error) {
 	return generated, err
 }
 
-// revokeReplaced revokes the tokens that the source had earlier: they no longer work there either.
+// revokeReplaced revokes all imported tokens except the newest. The older tokens have been replaced in Kvrocks, and no
+// longer work there either.
 func (m *migration) revokeReplaced(ctx context.Context) error {
 	tokens, err := m.tokens(ctx)
 	for i := 0; i < len(tokens)-1 && err == nil; i++ {

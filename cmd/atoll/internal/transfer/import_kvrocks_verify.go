@@ -14,10 +14,12 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// verifyParallel is how many namespaces are compared at once. With --finish the applications' writes are stopped meanwhile.
+// verifyParallel is the number of namespaces that are compared concurrently. Speed matters, because with --finish the
+// applications can't write until the comparison ends.
 const verifyParallel = 8
 
-// verify compares each namespace with the source, and checks that it accepts the source's token. ignoreLeft accepts keys of types that can't be imported.
+// verify compares each namespace with the source, and checks that the namespace accepts its Kvrocks token. With
+// ignoreLeft, keys of types that can't be imported don't count as differences.
 func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 	defer k.verifying.Store(nil)
 	show := func(done int64) {
@@ -73,17 +75,19 @@ func (k *kvrocksRun) compare(ctx context.Context, m *migration, c *scan.Comparis
 	return nil
 }
 
-// verifyKvrocks is --verify for a redis:// source that is a Kvrocks. done is false for any other source.
+// verifyKvrocks implements --verify for a redis:// source that turns out to be a Kvrocks server. done is false for any
+// other source.
 func verifyKvrocks(ctx context.Context, p *cli.Program, l *importer.Live, names []string) (done bool, err error) {
 	conn, err := l.Source.Dial(ctx)
 	if err != nil {
-		return false, nil // the ordinary comparison reports it
+		return false, nil // The caller falls back to the Redis comparison, which reports the error.
 	}
 	info, err := scan.ReadInfo(ctx, conn)
 	if _ = conn.Close(); err != nil || !info.Kvrocks() {
 		return false, nil
 	}
-	c := scan.Comparison{IgnoreUnreadable: l.Finish} // an import gets this far only if --leave-out has accepted them
+	// With --finish, the import only gets here if --leave-out allowed it to skip unreadable keys.
+	c := scan.Comparison{IgnoreUnreadable: l.Finish}
 	if err := scanSource(l).Compare(ctx, &c); err != nil {
 		return true, err
 	}

@@ -26,7 +26,7 @@ func finishImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 	return reportImport(ctx, p, err, targets)
 }
 
-// reportImport ends every import: it prints what was left out or converted, by kind, and says that nothing is missing only if that is true.
+// reportImport prints the final summary of an import: what was left out or converted, by kind.
 func reportImport(ctx context.Context, p *cli.Program, err error, targets []*importer.Target) error {
 	report := importer.ReportOf(targets)
 	for _, n := range report {

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// importScan reads a source that doesn't allow replication.
+// importScan imports with SCAN and ordinary read commands, for a source that doesn't allow replication.
 func importScan(ctx context.Context, p *cli.Program, l *importer.Live, f *importFlags) error {
 	s := scanSource(l)
 	s.Left = f.allowLeft

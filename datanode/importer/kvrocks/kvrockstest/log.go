@@ -62,8 +62,8 @@ func (s *Server) memberKey(namespace, key, member string) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, key...), 7), member...)
 }
 
-// written appends to the log the batch that Kvrocks writes for a changed value. known means that only existing members
-// changed.
+// written appends to the log the batch that Kvrocks writes for a changed value. The argument known is true if only
+// existing members changed.
 func (s *Server) written(namespace, key string, v *Value, expireMS int64, known bool) {
 	b, row := &batch{}, binary.BigEndian.AppendUint64([]byte{0x80 + v.number()}, uint64(expireMS))
 	if v.kind == "string" {
@@ -92,7 +92,8 @@ func (s *Server) append(b *batch) {
 	s.log = append(s.log, b)
 }
 
-// since returns up to most batches after a sequence number, or else the text of Kvrocks' error reply.
+// since returns the batches after a sequence number, limited to the count in most. On failure it returns the text of
+// Kvrocks' error reply.
 func (s *Server) since(after uint64, most int, strict bool) ([]*batch, string) {
 	next := after + 1
 	switch {

@@ -122,7 +122,7 @@ func (s *Server) find(name string) *namespace {
 	return s.namespaces[i]
 }
 
-// Put writes a key, which expires at a time in Unix milliseconds unless that is 0.
+// Put writes a key. expireMS is its expiry in Unix milliseconds, or 0 for none.
 func (s *Server) Put(namespace, key string, v Value, expireMS int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,14 +19,14 @@ import (
 // programVariable is the environment variable with the path of a real Kvrocks executable.
 const programVariable = "ATOLL_KVROCKS"
 
-// Options configure a server. Both the real one and the stand-in follow them.
+// Options configure a test server. They apply to both the real Kvrocks and the in-process stand-in.
 type Options struct {
 	Password string            // requirepass; namespaces can only be added if there is one
 	Without  []string          // commands that are switched off, to imitate an old version
 	Config   map[string]string // further lines of kvrocks.conf
 }
 
-// Instance is a running Kvrocks, real or not. It ends with the test.
+// Instance is a running Kvrocks server, either real or the in-process stand-in. It is stopped when the test ends.
 type Instance struct {
 	tb      testing.TB
 	addr    string
@@ -100,7 +100,8 @@ func StartReal(tb testing.TB, o Options) *Instance {
 func (k *Instance) run() {
 	k.tb.Helper()
 	log := filepath.Join(k.dir, "output")
-	// The server ends when the test process does, however that happens: cat waits for the pipe to be closed.
+	// Kill the server when the test process ends, even in a crash: cat returns when its stdin pipe closes, and the
+	// shell then runs kill.
 	cmd := exec.Command("sh", "-c", `"$0" -c "$1" >"$2" 2>&1 & cat; kill -9 $!; wait`, os.Getenv(programVariable), filepath.Join(k.dir, "kvrocks.conf"), log)
 	alive, err := cmd.StdinPipe()
 	if err == nil {
@@ -111,7 +112,7 @@ func (k *Instance) run() {
 	}
 	k.stop = func() {
 		_ = alive.Close()
-		_ = cmd.Wait() // reports the kill
+		_ = cmd.Wait() // The error only says that the server was killed.
 	}
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		c, err := k.Dial(k.tb.Context(), k.options.Password)

@@ -49,8 +49,8 @@ func streamAck(c *client, v *Value, args []string) {
 // name's length.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
 
-// streamGroup implements XGROUP CREATE key group id and XGROUP CREATECONSUMER key group consumer. keyAt has inserted
-// the key as args[1].
+// streamGroup implements "XGROUP CREATE key group id" and "XGROUP CREATECONSUMER key group consumer". The keyAt adapter
+// has inserted the key as args[1].
 func streamGroup(c *client, v *Value, args []string) {
 	s := v.stream
 	if strings.EqualFold(args[2], "createconsumer") {
@@ -73,7 +73,8 @@ func (g *Group) join(consumer string) {
 	}
 }
 
-// streamRead implements XREADGROUP GROUP group consumer COUNT n STREAMS key >. keyAt has inserted the key as args[1].
+// streamRead implements "XREADGROUP GROUP group consumer COUNT n STREAMS key >". The keyAt adapter has inserted the key
+// as args[1].
 func streamRead(c *client, v *Value, args []string) {
 	g := v.stream.group(args[3])
 	g.join(args[4])

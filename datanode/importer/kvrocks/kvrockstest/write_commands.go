@@ -45,7 +45,8 @@ func writeCommands() map[string]command {
 	}
 }
 
-// update makes a command that changes the key args[1], or creates it. A collection that ends up empty is deleted.
+// update returns a command handler that applies change to the key args[1], creating the key if necessary. A collection
+// that ends up empty is deleted.
 func update(kind string, change func(*client, *Value, []string)) func(*Server, *client, []string) {
 	return func(s *Server, c *client, args []string) {
 		r, exists := c.in.row(args[1])
@@ -68,7 +69,8 @@ func update(kind string, change func(*client, *Value, []string)) func(*Server, *
 	}
 }
 
-// keyAt adapts a command whose key isn't its first argument: run gets the key, and then all arguments.
+// keyAt adapts a command whose key is args[i] instead of args[1]. It inserts a copy of the key as args[1], and calls
+// run.
 func keyAt(i int, run func(*Server, *client, []string)) func(*Server, *client, []string) {
 	return func(s *Server, c *client, args []string) {
 		run(s, c, append([]string{args[0], args[i]}, args[1:]...))
@@ -122,7 +124,7 @@ func (s *Server) flushMemTable(c *client, _ []string) {
 	c.simple("OK")
 }
 
-// publish writes to the log, which is how replicas get the message.
+// publish implements PUBLISH. Kvrocks writes the message to its log, which is how replicas receive it.
 func (s *Server) publish(c *client, args []string) {
 	b := &batch{}
 	b.record(tagPut, familyMessages, []byte(args[1]), []byte(args[2]))

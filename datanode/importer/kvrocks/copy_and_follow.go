@@ -17,12 +17,12 @@ type attempt struct {
 	*Source
 	feed        *feed
 	tenants     []*tenant
-	defaultKeys bool // the default namespace had keys at the last sync
+	defaultKeys bool // The default namespace had keys when the source's namespaces were last listed.
 
-	// For Status.
+	// Namespaces copied so far, and their total, for Source.Status.
 	copied, namespaces atomic.Int64
-	taken              atomic.Int64 // Changed keys that tenants have taken from the feed but not read yet.
-	// When the source last had the state that the targets now have; nil during the first copy.
+	taken              atomic.Int64 // Changed keys that were taken from the change feed, but not yet read from the source.
+	// The last time at which the source had the state that the targets have now. nil during the initial copy.
 	current atomic.Pointer[time.Time]
 }
 
@@ -71,7 +71,8 @@ func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	return a.end(ctx)
 }
 
-// add creates the tenant for a namespace, and makes the feed collect its changes from now on.
+// add creates the tenant that copies a namespace, and makes the change feed collect the namespace's changes from now
+// on.
 func (a *attempt) add(n Namespace) *tenant {
 	t := &tenant{name: n.Name, attempt: a, link: a.link(n.Name), target: a.Target(n), count: scanCount}
 	t.target.Replace, t.counted = a.Replace, t.target.Done.Keys
@@ -175,8 +176,8 @@ func (a *attempt) changed(ctx context.Context) (bool, error) {
 	return keys || namespaces, err
 }
 
-// finalize completes and verifies the targets once the source seems idle. It reports done if the source hasn't changed
-// meanwhile.
+// finalize runs once the source seems idle: it copies what is left and verifies the targets. done is true if the source
+// hasn't changed meanwhile.
 func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	if !a.feed.follows {
 		if err := each(ctx, a.tenants, (*tenant).second); err != nil {
@@ -246,11 +247,12 @@ func named(list []Namespace, name string) bool {
 	return slices.ContainsFunc(list, func(n Namespace) bool { return n.Name == name })
 }
 
-// end opens the namespaces to clients. The decision is stored in all of them before the first one accepts writes.
+// end makes the namespaces writable for clients. It first records in every namespace that the import is ending, so that
+// an interrupted run can finish the job.
 func (a *attempt) end(ctx context.Context) error {
 	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
 		_, begun := t.target.Mark()
-		return !begun // An earlier run has already opened this namespace.
+		return !begun // An earlier run has already made this namespace writable.
 	})
 	err := each(ctx, held, func(t *tenant, ctx context.Context) error {
 		if t.Ending {

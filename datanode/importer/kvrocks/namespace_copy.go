@@ -20,7 +20,7 @@ type tenant struct {
 	reader  scan.Reader
 	target  *importer.Target
 	tally   scan.Tally
-	deleted bool // at the source
+	deleted bool // The namespace was deleted at the source.
 
 	position
 	cursor  scan.Cursor
@@ -48,7 +48,8 @@ func (t *tenant) open(ctx context.Context) error {
 	return nil
 }
 
-// start empties the target and begins a new copy. Changes after the sequence number seen will come from the log.
+// start empties the target and begins a new copy. seen is a sequence number of the source's log. Later changes are
+// picked up from the log.
 func (t *tenant) start(ctx context.Context, seen uint64) error {
 	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen}
 	return t.begin(ctx, importer.Hold)
@@ -142,7 +143,8 @@ func upTo(keys []string, last []byte) int {
 	return i
 }
 
-// page copies the keys of one page, which are sorted. A resumed import scans from the beginning, and skips the keys that it has.
+// page copies one sorted page of SCAN results. A resumed import scans from the beginning again, so page skips the keys
+// that the target already has.
 func (t *tenant) page(ctx context.Context, keys []string) error {
 	if len(t.At) > 0 {
 		keys = keys[upTo(keys, t.At):]
@@ -170,7 +172,7 @@ func (t *tenant) page(ctx context.Context, keys []string) error {
 // source retains its log for only a few hours.
 const idleMark = time.Minute
 
-// catchUp brings a copied namespace up to the changes that the feed has collected.
+// catchUp copies the keys that have changed in a namespace whose initial copy is complete.
 func (t *tenant) catchUp(ctx context.Context) error {
 	changed, err := t.reread(ctx)
 	if err == nil && (changed || t.attempt.Now().Sub(t.marked) > idleMark) {
@@ -191,7 +193,7 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 		return true, t.target.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FLUSHALL")}})
 	}
 	keys := slices.Sorted(maps.Keys(c.keys))
-	if !t.Whole { // later keys are read when the copy gets to them
+	if !t.Whole { // Keys that the scan has not reached yet will be read by the scan.
 		keys = keys[:upTo(keys, t.Last)]
 	}
 	t.attempt.taken.Add(int64(len(keys)))
@@ -212,8 +214,8 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	return len(c.keys) > 0, nil
 }
 
-// reached sends the current position to the target, with the report notes for the keys before it. With flush set, it
-// waits until the target has applied everything.
+// reached sends the current position to the target, together with the keys that were left out or converted so far. With
+// flush set, it waits until the target has applied everything.
 func (t *tenant) reached(ctx context.Context, flush bool) error {
 	defer t.countValues()
 	t.marked = t.attempt.Now()
@@ -224,8 +226,8 @@ func (t *tenant) reached(ctx context.Context, flush bool) error {
 	return t.target.Flush(ctx)
 }
 
-// second rereads all keys, and deletes from the target those that the source no longer has. It is used for a source
-// without POLLUPDATES.
+// second makes another full pass: it rereads all keys, and deletes from the target the keys that the source no longer
+// has. It is used for a source without POLLUPDATES.
 func (t *tenant) second(ctx context.Context) error {
 	t.rewind()
 	if err := t.copy(ctx); err != nil {
@@ -237,7 +239,8 @@ func (t *tenant) second(ctx context.Context) error {
 	return t.target.Flush(ctx)
 }
 
-// extras loads the function libraries, which all namespaces of a Kvrocks share, and notes the namespace's search indexes.
+// extras imports the function libraries, which all Kvrocks namespaces share. It also reports the namespace's search
+// indexes as left out.
 func (t *tenant) extras(ctx context.Context) error {
 	var extras scan.Extras
 	err := t.do(ctx, func() (err error) {

@@ -16,13 +16,14 @@ const quiet = time.Second
 // imported. So the offset is sampled, and the stream between two samples must contain no write.
 type quiescence struct{ first, last sample }
 
-// sample is the end of the source's stream at some time. The zero value is no sample.
+// sample is the source's replication offset at some time. The zero value means that there is no sample.
 type sample struct {
 	offset int64
 	at     time.Time
 }
 
-// complete reports whether the samples span the quiet time, the stream is applied up to the last one, and its last write precedes the first one.
+// complete reports whether the source is idle and the import has caught up. That requires two samples at least quiet
+// apart, no write since the first sample, and the stream applied up to the last sample.
 func (u *quiescence) complete(applied, written int64) bool {
 	return u.last.at.Sub(u.first.at) >= quiet && applied >= u.last.offset && written <= u.first.offset
 }
@@ -72,7 +73,7 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 		case <-tick.C:
 		}
 		following, applied := l.Status().Phase == "following", l.progress.applied.Load()
-		written := l.progress.written.Load() // after applied, so that it covers all that was applied
+		written := l.progress.written.Load() // Load this after applied, so that it includes every applied write.
 		complete := following && u.complete(applied, written)
 		if l.all != nil {
 			complete = l.all.ready(l, complete)
@@ -82,13 +83,13 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 		}
 		if offset, err := l.offset(ctx, &c); err == nil {
 			u.add(sample{offset, time.Now()}, written)
-		} else { // the import's own connection says what is wrong
+		} else { // Ignore the error, since the replication connection reports any problem.
 			u = quiescence{}
 		}
 	}
 }
 
-// offset asks the source for the end of its stream, on a connection that is opened where there is none.
+// offset asks the source for its current replication offset. It opens a connection if *c is nil.
 func (l *Live) offset(ctx context.Context, c **Conn) (offset int64, err error) {
 	if *c == nil {
 		if *c, err = l.Source.Dial(ctx); err != nil {

@@ -21,7 +21,7 @@ type node struct {
 	readers  map[int]*Reader
 	heard    *events            // nil if the server publishes no events
 	streams  map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
-	flushes  string             // Info.flushes before the last full pass
+	flushes  string             // The source's flush counters before the last full pass.
 	lost     bool               // events were lost since the last full pass began
 }
 
@@ -215,7 +215,7 @@ func (n *node) prune(ctx context.Context, db int) error {
 	})
 }
 
-// changes reads the keys that events have named, and returns how many they were.
+// changes copies the keys that keyspace events have reported as changed, and returns their number.
 func (n *node) changes(ctx context.Context) (int, error) {
 	if n.heard == nil {
 		return 0, nil
@@ -243,9 +243,9 @@ func (n *node) keys(ctx context.Context, places map[dbKey]struct{}) error {
 	return nil
 }
 
-// finalize reads the changes that events don't report: only the streams if no event was lost, and otherwise all keys. A
-// replica is always read in full, because a full sync replaces its keys without events. finalize reports done if no
-// further event has arrived.
+// finalize copies the changes that keyspace events don't report. If no event was lost, only streams are reread.
+// Otherwise all keys are reread. A replica is always read in full, because a full sync replaces its keys without
+// events. done is true if no further event has arrived.
 func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	info, err := n.info(ctx)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// MoveDataAway moves the data subdirectory into a new, nested data directory, and returns the path of that. The move is
-// a single rename, so it is crash-safe, and the call can be repeated after a crash. It works on a full disk, since it
-// creates only a directory and a hard link.
+// MoveDataAway moves the "data" subdirectory into a new replaced-* directory inside d, and returns the new directory's
+// path. The move is a single rename, so it is crash-safe, and the call can be repeated after a crash. It works on a
+// full disk, since it creates only a directory and a hard link.
 func (d *Dir) MoveDataAway(now time.Time) (string, error) {
 	moved := filepath.Join(d.Path, ReplacedPrefix+now.UTC().Format("20060102T150405Z"))
 	err := d.removeEmptyReplaced()
@@ -129,8 +129,8 @@ func (d *Dir) moveError(err error) error {
 	return fmt.Errorf("move the node's data away: %w", err)
 }
 
-// ReplacedPrefix is the name prefix of the directories that hold the data moved by replace-data. Each is a valid data
-// directory, so debug verify can check it.
+// ReplacedPrefix is the name prefix of the directories that hold the old data after "atoll node replace-data". Each is
+// a valid data directory, so "atoll debug verify" can check it.
 const ReplacedPrefix = "replaced-"
 
 // ProbeDir is the temporary name of the data subdirectory during ProbeMove.

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// Default is the namespace of clients that have requirepass, or need no password.
+// Default is the Kvrocks namespace of clients that log in with requirepass, or without a password.
 const Default = "__namespace"
 
 // Namespace is a namespace of the source, with the token that its clients log in with. The default namespace's token is
@@ -98,7 +98,7 @@ func namespacesOf(ctx context.Context, c *importer.Conn) (all []Namespace, err e
 
 // process identifies the server process that a log's sequence numbers belong to.
 type process struct {
-	ID    string    `json:"id"` // its role, its primary's address and its process ID
+	ID    string    `json:"id"` // The server's role, its primary's address and its process ID.
 	Start time.Time `json:"start"`
 }
 

@@ -19,10 +19,10 @@ const (
 	bitmapMax    = 512 << 20
 )
 
-// mirrored is the Left.Type of a bitmap from a Kvrocks whose clients use BITFIELD. Kvrocks' BITFIELD sees the bits of
-// each byte in the reverse order of GET and GETBIT (see orderBits), whereas Atoll, like Redis, uses one order for all.
-// The import preserves what GET and GETBIT return. It reports every bitmap, because it can't tell which command wrote
-// it.
+// mirrored is the type name in the import's report for a bitmap from a Kvrocks server whose clients use BITFIELD.
+// Kvrocks' BITFIELD sees the bits of each byte in the reverse order of GET and GETBIT, whereas Atoll, like Redis, uses
+// one order for all commands. The import preserves what GET and GETBIT return. Every bitmap is reported, because there
+// is no way to tell which command wrote it.
 const mirrored = "bitmap whose bytes BITFIELD sees mirrored"
 
 // errUnreadable means that the source has no command that can read a value.
@@ -98,7 +98,7 @@ func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
 
 func grow(b []byte, size int) []byte { return append(b, make([]byte, size-len(b))...) }
 
-// bitCount counts the bits from a byte on. A negative start counts from the end.
+// bitCount counts the set bits from the byte offset start to the end. A negative start counts from the end.
 func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, error) {
 	v, err := r.ask(ctx, "BITCOUNT", key, strconv.Itoa(start), "-1")
 	n, ok := v.(int64)
@@ -115,7 +115,7 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 		words = append(words, "GET", "u32", strconv.FormatInt(8*int64(at), 10))
 	}
 	v, err := r.ask(ctx, words...)
-	if noCommand(err) { // before 2.8
+	if noCommand(err) { // Kvrocks before 2.8 lacks BITFIELD_RO.
 		return nil, errUnreadable
 	}
 	if err != nil {

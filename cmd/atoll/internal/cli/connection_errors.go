@@ -27,7 +27,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeWait)
 	defer cancel()
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED) && !maybe: // With ErrMaybe, the change was sent before the connection broke.
+	case errors.Is(err, syscall.ECONNREFUSED) && !maybe: // ErrMaybe means that the request was sent before the connection broke.
 		return fmt.Errorf("nothing answers at %s: start a server there with atoll server, or name another one's admin API with --admin-addr", addr)
 	case errors.Is(err, context.DeadlineExceeded) && !maybe:
 		return fmt.Errorf("%s has not answered within --timeout %s", addr, c.Duration("timeout"))

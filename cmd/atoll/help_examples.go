@@ -104,7 +104,7 @@ func examples() map[string]string {
 	}
 }
 
-// addExamples puts the examples into a command and those below it.
+// addExamples sets the help examples of a command and of all its subcommands.
 func addExamples(c *cobra.Command, all map[string]string) {
 	if lines := all[strings.TrimPrefix(c.CommandPath(), "atoll ")]; lines != "" {
 		c.Example = "  " + strings.ReplaceAll(lines, "\n", "\n  ")

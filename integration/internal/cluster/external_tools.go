@@ -33,7 +33,8 @@ func failRequired(t *testing.T, tool string, err error) {
 	}
 }
 
-// Has is like NeedProbe, but reports a missing tool instead of skipping the test.
+// Has runs the probe command, and reports whether the tool is installed. Unlike NeedProbe, it doesn't skip the test if
+// the tool is missing.
 func Has(t *testing.T, tool string, probe ...string) bool {
 	t.Helper()
 	err := exec.Command(probe[0], probe[1:]...).Run()
@@ -44,14 +45,16 @@ func Has(t *testing.T, tool string, probe ...string) bool {
 	return err == nil
 }
 
-// NeedProgram is like Need for a program in PATH.
+// NeedProgram skips the test if the program is not in PATH. It fails the test instead if ATOLL_REQUIRE names the
+// program.
 func NeedProgram(t *testing.T, name string) {
 	t.Helper()
 	_, err := exec.LookPath(name)
 	Need(t, name, err)
 }
 
-// NeedProbe is like Need for a library. The probe is a command that succeeds if the library is installed.
+// NeedProbe skips the test if a library is missing, or fails the test if ATOLL_REQUIRE names the library. The probe is
+// a command that succeeds if the library is installed.
 func NeedProbe(t *testing.T, tool string, env []string, probe ...string) {
 	t.Helper()
 	cmd := exec.Command(probe[0], probe[1:]...)

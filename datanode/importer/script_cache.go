@@ -6,14 +6,16 @@ import (
 	"strings"
 )
 
-// scripts mirrors the source's script cache. Redis before 7 logs and replicates EVALSHA for a script that it has sent before, while the node's cache is lost
-// with a restart or a failover. So the node gets EVAL with the script's text.
+// scripts mirrors the source's script cache, so that EVALSHA can be rewritten as EVAL. Redis before 7 logs and
+// replicates EVALSHA for a script that it has sent before. The Atoll node may not know that script, since its own cache
+// is lost in a restart or a failover.
 type scripts struct {
 	bySHA map[string][]byte
 	bytes int
 }
 
-// scriptsBytesMax bounds the cache. Beyond it the cache starts over, and EVALSHA of an earlier script is left to the node.
+// scriptsBytesMax limits the size of the script cache. A full cache is cleared, and EVALSHA of a forgotten script is
+// then passed to the node unchanged.
 const scriptsBytesMax = 256 << 20
 
 func (s *scripts) add(text []byte) {
@@ -30,7 +32,8 @@ func (s *scripts) add(text []byte) {
 	s.bytes += len(text) + entryOverhead
 }
 
-// resolve learns the script of SCRIPT LOAD or EVAL, and returns the command with EVAL in place of EVALSHA.
+// resolve rewrites EVALSHA as EVAL if the script is cached. It also caches the scripts that it sees in SCRIPT LOAD and
+// EVAL.
 func (s *scripts) resolve(name string, words [][]byte) [][]byte {
 	switch {
 	case name == "SCRIPT" && len(words) == 3 && named(words[1], "LOAD"):

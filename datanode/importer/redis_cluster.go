@@ -13,14 +13,12 @@ import (
 	"time"
 )
 
-// A Redis Cluster is imported from all its shards concurrently. Each is treated as a separate server with its own
-// position.
-//
-// The shards share one namespace, which leads to three rules. If one shard needs a new full sync, all do, because its
-// keys in the namespace can't be told apart from the others'. All shards finish at the same moment, when none has
-// writes left. And a slot migration arrives as a DEL from one shard and a RESTORE from another, in two streams without
-// a common order. So the import stops when slots move, and positions are only valid for the slot layout in which they
-// were written.
+// A Redis Cluster is imported from all its shards concurrently. Each shard is treated as a separate server with its own
+// position. All shards write to one namespace, which leads to three rules:
+//   - If one shard needs a new full sync, all do, because the namespace doesn't record which shard a key came from.
+//   - All shards finish at the same moment, when none has writes left.
+//   - The import stops when slots move, and a position is only valid for the slot layout in which it was written. A
+//     slot migration arrives as a DEL from one shard and a RESTORE from another, in no defined order.
 
 // shard is a primary of a Redis Cluster.
 type shard struct {
@@ -30,7 +28,8 @@ type shard struct {
 	name  string // the host name that it announces, if any
 }
 
-// address returns how to reach a shard, given how to reach another node. The nodes may share one certificate, or each have its own.
+// address returns the shard's address, with the credentials and TLS settings of a, the address of another node. The
+// nodes may share one certificate, or each have their own.
 func (s shard) address(a Address) Address {
 	host, _, _ := net.SplitHostPort(s.addr)
 	a.Network, a.Host, a.aliases = "tcp", s.addr, []string{host}
@@ -46,7 +45,7 @@ var (
 	errNoShards = errors.New("the cluster's nodes name no primary that has slots")
 )
 
-// shardsOf asks a node for the primaries that have slots, in the order of these.
+// shardsOf asks a Redis Cluster node for the primaries that serve slots, sorted by their first slot.
 func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
 	c, err := a.Dial(ctx)
 	if err != nil {
@@ -62,7 +61,7 @@ func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
 	return parseShards(string(text), host)
 }
 
-// Primaries returns the addresses of the primaries of the cluster that this server is a node of, in the order of their slots.
+// Primaries returns the addresses of all primaries in this server's Redis Cluster, sorted by their first slot.
 func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
 	list, err := shardsOf(ctx, a)
 	var all []Address
@@ -75,7 +74,8 @@ func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
 func parseShards(nodes, host string) (list []shard, err error) {
 	for line := range strings.Lines(nodes) {
 		words := strings.Fields(line)
-		if len(words) < 9 || !strings.Contains(words[2], "master") { // a primary that has failed counts until another one has its slots
+		// A failed primary is still included, until another node takes over its slots.
+		if len(words) < 9 || !strings.Contains(words[2], "master") {
 			continue
 		}
 		if strings.Contains(line, "[") {
@@ -159,8 +159,8 @@ func (l *Live) cluster(ctx context.Context) error {
 	}
 }
 
-// endShards ends the import, unless slots are moving or have moved since the last check. It asks every primary, because
-// each only reports its own migrating slots.
+// endShards ends the import of a Redis Cluster, unless slots are moving or have moved since the last check. It asks
+// every primary, because a primary only reports its own migrating slots.
 func (l *Live) endShards(ctx context.Context, slots string, targets []*Target) error {
 	for _, s := range l.shards {
 		list, err := shardsOf(ctx, &s.Source)
@@ -188,10 +188,10 @@ func (l *Live) primaryOf(ctx context.Context, s shard) (Address, error) {
 	return Address{}, errSlots
 }
 
-// slotsEvery is how often the import looks whether slots move.
+// slotsEvery is how often the import checks for slot migrations.
 const slotsEvery = 2 * time.Second
 
-// runShards imports from all shards until one of them fails, or all have everything.
+// runShards imports from all shards, until one fails or all have caught up.
 func (l *Live) runShards(ctx context.Context, slots string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -234,7 +234,7 @@ type shardBarrier struct {
 	over  bool
 }
 
-// ready records whether a shard is caught up, and reports whether all have been at the same moment.
+// ready records whether a shard is caught up, and reports whether all shards have been caught up at the same moment.
 func (t *shardBarrier) ready(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -8,14 +8,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Setting is one row of the output of atoll config.
+// Setting is one row of the output of the "atoll config" command.
 type Setting struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	From  string `json:"from"` // a flag, a variable, the file's name, or "default"
 }
 
-// Settings lists the keys in the table's order.
+// Settings lists the configuration keys with their values, in the order of the key table.
 func (c *Config) Settings(changed bool) []Setting {
 	list := []Setting{}
 	for _, k := range table {

@@ -13,7 +13,7 @@ func Must(t *testing.T, err error) {
 	}
 }
 
-// WaitFor polls a condition that has to come true.
+// WaitFor polls f until it returns true, and fails the test after ReadyWait.
 func WaitFor(t *testing.T, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(ReadyWait); !f(); time.Sleep(PollEvery) {

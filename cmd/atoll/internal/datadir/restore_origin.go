@@ -18,7 +18,7 @@ import (
 const (
 	// RestoringFile is written first and removed last. While it exists, the rest of the directory is incomplete.
 	RestoringFile = "RESTORING"
-	FetchingDir   = "fetching" // temporary directory for the save that is downloaded from a backup destination
+	FetchingDir   = "fetching" // Temporary directory for the snapshot that is downloaded from a backup destination.
 	OriginFile    = "from.json"
 	OriginFormat  = 1
 )
@@ -26,7 +26,7 @@ const (
 // Origin is the content of OriginFile. It records the source that a data directory was restored from.
 type Origin struct {
 	Format    int       `json:"format"`
-	From      string    `json:"from"`             // absolute path of the save, or the backup destination
+	From      string    `json:"from"`             // Absolute path of a save (a local snapshot), or a backup destination.
 	Moment    string    `json:"moment,omitempty"` // the point in time, as the user wrote it
 	ClusterID string    `json:"cluster_id"`
 	At        time.Time `json:"at"`
@@ -67,7 +67,8 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 // nodeSubdirs are the directories that a restore makes.
 func nodeSubdirs() []string { return []string{"meta", "data", FetchingDir} }
 
-// checkOutside rejects a save inside the data directory, since the restore may delete the directory's contents.
+// checkOutside rejects a restore source inside the data directory, since the restore may delete the directory's
+// contents.
 func checkOutside(path, dir string) error {
 	if Within(path, dir) {
 		return fmt.Errorf("the save is in the data directory %s: use an empty or new directory", dir)

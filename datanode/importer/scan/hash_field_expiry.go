@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// fieldExpiries reports whether the source's hashes may have fields that expire, as from Redis 7.4 on. HGETALL doesn't show those times. Kvrocks has none,
-// and a Comparison is only used with Kvrocks.
+// fieldExpiries reports whether hash field expiries (Redis 7.4 and later) must be read, which HGETALL doesn't return.
+// Kvrocks has no field expiries. Neither does a comparison (canonical), which is only used with Kvrocks.
 func (r *Reader) fieldExpiries() bool { return !r.kvrocks && !r.canonical && !r.noFieldExpiries }
 
 // timedHash reads a hash with the expiries of its fields.

@@ -7,16 +7,18 @@ import (
 	"time"
 )
 
-// ErrSilent says that a server has neither sent nor taken a byte for too long. The connection is closed.
+// ErrSilent means that a read or write made no progress for too long. The connection has been closed.
 var ErrSilent = errors.New("the server is silent")
 
-// watchdog closes a connection on which one read or write takes too long. It uses timers, since the connection's deadlines belong to contexts.
+// watchdog closes a connection when a single read or write takes too long. It uses timers, since the connection's
+// deadlines are already used to implement context cancellation.
 type watchdog struct {
 	conn  net.Conn
 	limit time.Duration // 0: none
 }
 
-// LimitSilence makes a read or write fail with ErrSilent if it makes no progress for so long; 0 removes the limit. The connection must not be in use.
+// LimitSilence makes a read or write fail with ErrSilent after limit without progress. 0 removes the limit. The
+// connection must not be in use during the call.
 func (c *Conn) LimitSilence(limit time.Duration) { c.watchdog.limit = limit }
 
 func (w *watchdog) Read(b []byte) (int, error) { return w.watch(w.conn.Read, b) }
