@@ -12,9 +12,10 @@ import (
 	"slices"
 )
 
-// Run copies a save to the storage and returns the new backup. It can be repeated after a failure at any point: stored
-// objects aren't uploaded again, and the backup is only listed once all of it has been stored and read back. The error
-// is *Damaged if an object repeatedly reads back differently from what was uploaded.
+// Run uploads the save (a snapshot of the node's store) in dir, and returns the new backup. It can be retried after a
+// failure at any point: stored objects aren't uploaded again, and the backup only becomes visible once all of it has
+// been stored and read back. The error is *Damaged if an object repeatedly reads back differently from what was
+// uploaded.
 func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
 	m := &Manifest{Format: manifestFormat, Store: of, At: at}
 	b := Backup{Name: nameOf(of, at), Index: at.Index, KeyID: r.Key.ID()}
@@ -28,7 +29,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 		return nil, b, fmt.Errorf("list the save: %w", err)
 	}
 	p.begin(m)
-	p.Total.Add(m.Bytes) // what is sent is also read back
+	p.Total.Add(m.Bytes) // Each byte counts twice: it is uploaded, and then read back.
 	maps.DeleteFunc(r.sums, func(name string, _ fileSum) bool { return infos[name] == nil })
 	for i := range m.Files {
 		f := &m.Files[i]
@@ -51,7 +52,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 	return m, b, nil
 }
 
-// listSave enters the names and sizes of a save's files into a manifest.
+// listSave adds the name and size of each file below dir to the manifest m.
 func listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
 	infos := map[string]fs.FileInfo{}
 	return infos, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
@@ -69,7 +70,7 @@ func listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
 // inventory lists a cluster's stored files, by object name.
 type inventory struct {
 	cluster string
-	stored  map[string]Object // including the marks of damaged tables
+	stored  map[string]Object // including the markers that flag damaged sstables
 	known   map[string]bool   // Objects that an earlier backup refers to, and so has already verified.
 }
 
@@ -98,10 +99,10 @@ func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, er
 	if err != nil {
 		return had, err
 	}
-	for _, b := range slices.Backward(list) { // the newest backup of this store has nearly all tables of the next one
+	for _, b := range slices.Backward(list) { // This store's newest backup shares most sstables with the new one.
 		m, err := r.Manifest(ctx, b)
 		if err != nil || m.Store != next.Store {
-			continue // its tables are read back before they are used
+			continue // Its sstables count as unverified, and are read back before reuse.
 		}
 		for _, f := range m.Files {
 			had.known[f.Object] = true
@@ -117,8 +118,9 @@ type fileSum struct {
 	sum  string
 }
 
-// checksum returns a file's checksum. A save's tables are hard links, so an unchanged table has the inode, size and modification time that it had in the last
-// save, and isn't read again. The cache is in memory only: a data directory can be replaced only while the process is stopped.
+// checksum returns a file's checksum, from a cache if possible. The sstables in a snapshot are hard links, so an
+// unchanged sstable has the same inode, size and modification time as in the previous snapshot, and isn't read again.
+// The cache isn't persisted, because the data directory may be replaced while the process is stopped.
 func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileInfo) (string, error) {
 	if old, ok := r.sums[f.Name]; ok && isTable(f) && os.SameFile(old.info, info) && old.info.Size() == info.Size() && old.info.ModTime().Equal(info.ModTime()) {
 		return old.sum, nil
@@ -134,7 +136,8 @@ func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileI
 	return sum, nil
 }
 
-// add makes sure that a file is stored, sets its checksum and object, and reports whether it had to be sent.
+// add uploads a file unless an intact copy is already stored, and reports whether it did. It sets f.SHA256 and
+// f.Object.
 func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, p *Progress) (sent bool, err error) {
 	if f.Size == 0 { // some servers refuse an empty object
 		return false, nil
@@ -158,7 +161,8 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 	return !intact, err
 }
 
-// intact reports whether a file's object is stored with the right content. It returns errArchived for an object that no backup may count on.
+// intact reports whether a file's object is stored with the right content. It returns errArchived if the object is in
+// cold storage, where a restore couldn't read it.
 func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error) {
 	o, stored := had.stored[f.Object]
 	_, marked := had.stored[damagedDir+f.Object]
@@ -179,11 +183,11 @@ func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error)
 	return err == nil, err
 }
 
-// sendsMax is the number of uploads of an object that keeps reading back damaged.
+// sendsMax is the maximum number of uploads of an object that keeps reading back damaged.
 const sendsMax = 2
 
-// send uploads an object that is missing or damaged, and reads it back. This is the only way in which an object is ever
-// replaced, and it restores the content that the name stands for. A table that stays damaged is marked but not deleted:
+// send uploads an object that is missing or damaged, and reads it back. Overwriting is safe, because the object's name
+// is derived from its content. If an sstable stays damaged, send flags it with a marker object but doesn't delete it:
 // earlier backups may refer to it, and the fault may be in the download.
 func (r *Repo) send(ctx context.Context, f *File, path string, p *Progress) (err error) {
 	open := p.meter().reading(fileContent(path))
@@ -199,8 +203,8 @@ func (r *Repo) send(ctx context.Context, f *File, path string, p *Progress) (err
 	return errors.Join(err, r.mark(ctx, []*Damaged{{Object: f.Object, What: err.Error()}}))
 }
 
-// commit stores a manifest, which makes the backup visible. It first checks that the objects are still there: the volume may have been exchanged, or
-// another node may have swept an old object that this backup reuses.
+// commit stores a manifest, which makes the backup visible. It first checks that all objects still exist. The volume
+// may have been swapped, or another node may have garbage-collected an old object that this backup reuses.
 func (r *Repo) commit(ctx context.Context, m *Manifest, object string) error {
 	stored, err := r.stored(ctx, m.ClusterID)
 	if err != nil {

@@ -40,7 +40,8 @@ func NewKey() (string, error) {
 	return id.String(), nil
 }
 
-// ParseKey reads what NewKey or age-keygen has made: AGE-SECRET-KEY-1 and so on, with or without comments around it. Empty is no key.
+// ParseKey parses a key from NewKey or age-keygen: a line that starts with AGE-SECRET-KEY-1. Comments and blank lines
+// are ignored. If there is nothing else, ParseKey returns nil.
 func ParseKey(text string) (*Key, error) {
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -71,7 +72,8 @@ func (k *Key) ID() string {
 	return k.id
 }
 
-// blind returns the digest that names an object with a checksum. With a key it is an HMAC, so that a name doesn't confirm a guess of the content.
+// blind returns the digest to use in the name of an object whose content has the checksum sum. With a key, the digest
+// is an HMAC, so that nobody can confirm a guess of the content from the name.
 func (k *Key) blind(sum string) string {
 	if k == nil {
 		return sum
@@ -89,7 +91,8 @@ func (k *Key) suffix() string {
 	return "." + k.id + sealedSuffix
 }
 
-// cutSuffix returns a name without what suffix has added, and the id of the key.
+// cutSuffix splits an object name into the name without its encryption suffix, and the ID of the key. The ID is "" for
+// an unencrypted object.
 func cutSuffix(name string) (plain, id string) {
 	plain, sealed := strings.CutSuffix(name, sealedSuffix)
 	if i := strings.LastIndexByte(plain, '.'); sealed && i > 0 {

@@ -17,27 +17,28 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// The layout of a storage. A manifest is written last, and a backup exists only once it has one.
+// The layout of a backup location. A manifest is written last, and a backup only exists once it has a manifest.
 const (
 	manifestsDir = "backups/" // TIME-INDEX-NODE.json
-	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst, shared between backups. See ownership.go.
-	savesDir     = "saves/"   // CLUSTER/DIGEST-COPY-FILE: a save's other files
-	damagedDir   = "damaged/" // A marker for each table that must be uploaded again, under the table's object name.
-	entriesDir   = "log/"     // See logparts.go.
+	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst: sstables, shared between backups
+	savesDir     = "saves/"   // CLUSTER/DIGEST-COPY-FILE: all files but sstables
+	damagedDir   = "damaged/" // A marker for each sstable that must be uploaded again, under the sstable's object name.
+	entriesDir   = "log/"     // The replication log, as objects with a range of entries each.
 
 	manifestFormat = 1
 	manifestMax    = 1 << 30
 	nameTime       = "20060102t150405.000z"
 )
 
-// Store identifies the store that a save was made of. Table numbers can repeat within it, if its directory is put back from a copy.
+// Store identifies the store that was backed up. Even within one store, sstable numbers can repeat if the data
+// directory is restored from an older copy.
 type Store struct {
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`
 	Generation  uint64 `json:"generation"`
 }
 
-// At is the time and log position of a save.
+// At is the time and log position at which a backup's snapshot was taken.
 type At struct {
 	MadeMs    int64  `json:"made_ms"` // Unix milliseconds
 	ClusterID string `json:"cluster_id"`
@@ -57,7 +58,7 @@ type Manifest struct {
 	Checksum string `json:"checksum"` // CRC-32C in hex of the record with an empty checksum
 }
 
-// File is one file of a save.
+// File is one file of a backed-up snapshot.
 type File struct {
 	Name   string `json:"name"`             // its path in the save, with slashes
 	Object string `json:"object,omitempty"` // none for an empty file
@@ -65,7 +66,8 @@ type File struct {
 	SHA256 string `json:"sha256,omitempty"` // in hex, of the content before it is encrypted
 }
 
-// Backup describes a backup as far as its name does: when it was made, and its last log entry.
+// Backup is what a listing tells about a backup, without reading its manifest: when it was made, and its last log
+// index.
 type Backup struct {
 	Name   string
 	Made   time.Time
@@ -89,7 +91,7 @@ func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
 	return r.list(ctx)
 }
 
-// list is List for a place that may be unclaimed.
+// list is like List, but doesn't check which cluster owns the backup location.
 func (r *Repo) list(ctx context.Context) (list []Backup, err error) {
 	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		list = nil
@@ -115,7 +117,8 @@ func (r *Repo) list(ctx context.Context) (list []Backup, err error) {
 	return list, nil
 }
 
-// Find returns the backup of a name, or the newest one for an empty name. Errors are ErrNotFound and the storage's.
+// Find returns the backup with the given name, or the newest backup if name is empty. It returns ErrNotFound or a
+// storage error.
 func (r *Repo) Find(ctx context.Context, name string) (Backup, error) {
 	list, err := r.List(ctx)
 	if err != nil {
@@ -133,7 +136,7 @@ func (r *Repo) Find(ctx context.Context, name string) (Backup, error) {
 	return Backup{}, fmt.Errorf("%w: there is no backup %s", ErrNotFound, name)
 }
 
-// Manifest reads what a backup consists of. Errors are ErrKey, *Damaged and the storage's.
+// Manifest reads a backup's manifest. It returns ErrKey, *Damaged or a storage error.
 func (r *Repo) Manifest(ctx context.Context, b Backup) (*Manifest, error) {
 	var data []byte
 	err := r.get(ctx, b.object, func(in io.Reader) (err error) {
@@ -171,7 +174,7 @@ func parseManifest(data []byte) (*Manifest, error) {
 
 var namePart = regexp.MustCompile(`^[0-9A-Za-z_-][0-9A-Za-z._-]*$`)
 
-// validName says whether a name stays below the directory that it is put into.
+// validName reports whether name is a relative path that can't escape its directory.
 func validName(name string) bool {
 	for part := range strings.SplitSeq(name, "/") {
 		if !namePart.MatchString(part) {

@@ -20,7 +20,8 @@ import (
 // Repo is a backup repository: a Storage, and the settings and state for making and reading backups in it.
 type Repo struct {
 	Storage Storage
-	// Cluster is the id of the cluster that uses the place. If it is set, listing and writing fail unless the cluster has claimed the place.
+	// Cluster is the ID of the cluster that uses Storage. If it is set, listing and writing fail unless that cluster
+	// has reserved the storage with Claim.
 	Cluster string
 	Key     *Key  // nil: nothing is encrypted
 	Rate    int64 // bytes per second that are sent or read back; 0: no bound
@@ -28,14 +29,15 @@ type Repo struct {
 	// long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
-	// Incarnations are those of the cluster's data nodes. They prove to Tidy that a backup with an earlier key is the cluster's.
+	// Incarnations are the IDs of the data directories of the cluster's data nodes. Tidy uses them to recognize the
+	// cluster's own backups if it can't decrypt their manifests.
 	Incarnations []string
 
 	limiterOnce sync.Once
 	limiter     *rate.Limiter // Enforces Rate across all transfers. See throttle.
 
-	// The rest belongs to Run and Tidy, which one goroutine calls.
-	sums    map[string]fileSum        // of the files of the last save, by their names in it
+	// The remaining fields are only used by Run and Tidy, which must not be called concurrently.
+	sums    map[string]fileSum        // checksums of the last backup's files, by file name
 	last    string                    // name of the backup that Run made last
 	origins map[string]manifestOrigin // of the manifests that Tidy has read, by object name
 	swept   time.Time
@@ -105,7 +107,8 @@ func (r *Repo) attempt(ctx context.Context, f func(ctx context.Context, progress
 	return err
 }
 
-// put is write for an object that must never be replaced. If the name exists, it succeeds only if the content is the same.
+// put is like write, but never replaces an object. If the name already exists, put succeeds only if the content is the
+// same.
 func (r *Repo) put(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
 	var stored string
 	err = r.get(ctx, name, func(in io.Reader) (err error) {
@@ -201,8 +204,8 @@ func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Objec
 	return all, nil
 }
 
-// get calls take with the object's decrypted content. On a retry, take is called again from the start. An error that
-// only take reports doesn't count as damage.
+// get calls take with the object's decrypted content. On a retry, take is called again from the start. A decryption
+// error is returned as *Damaged. An error of take itself is returned unchanged.
 func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error) error {
 	return r.withRetry(ctx, func(ctx context.Context, progressed func()) (err error) {
 		in, err := r.Storage.Get(ctx, name)

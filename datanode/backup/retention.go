@@ -40,8 +40,9 @@ func (k Keep) retained(list []Backup) map[string]bool {
 	return stay
 }
 
-// Tidy deletes the cluster's backups that the policy doesn't retain, and once a day the objects that no backup needs.
-// It returns the names of the deleted backups. It only deletes what provably belongs to the cluster: see ownership.
+// Tidy deletes the cluster's backups that the policy doesn't retain, and returns their names. Once a day it also
+// deletes the objects that no backup needs. It never deletes an object unless it can prove that this cluster wrote the
+// object.
 func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	list, err := r.List(ctx)
 	if err != nil || len(list) == 0 {
@@ -52,9 +53,9 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 		return nil, err
 	}
 	stay := k.retained(slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] }))
-	stay[r.last] = true // it isn't the newest by its name if a clock was set back
+	stay[r.last] = true // Keep the latest backup even if a clock was set back.
 	var left []Backup
-	disks := map[string]bool{} // that still have a backup
+	disks := map[string]bool{} // The data directories that still have a backup.
 	for _, b := range list {
 		if stay[b.Name] || !own.backups[b.object] {
 			left, disks[diskOf(b.Name)] = append(left, b), true
@@ -65,8 +66,8 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 		}
 		gone = append(gone, b.Name)
 	}
-	// A disk's last manifest is the only proof that its objects from earlier releases belong to the cluster, so sweep
-	// now.
+	// If the last backup of a data directory was just deleted, collect garbage now. Later there would be no manifest to
+	// prove that its objects with old-style names belong to this cluster.
 	retired := slices.ContainsFunc(gone, func(name string) bool { return !disks[diskOf(name)] })
 	if !retired && !r.swept.IsZero() && r.Now().Sub(r.swept) < sweepEvery {
 		return gone, nil
@@ -74,7 +75,8 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	if err := r.sweep(ctx, left, own); err != nil {
 		return gone, err
 	}
-	// A backup with another key and an unknown disk is never deleted, and must not keep the log from being pruned.
+	// Ignore backups that can neither be decrypted nor attributed to this cluster. They are never deleted, and would
+	// otherwise keep the log from being pruned.
 	oldest := slices.IndexFunc(left, func(b Backup) bool { return own.backups[b.object] || b.KeyID == "" || b.KeyID == r.Key.ID() })
 	if err := r.tidyEntries(ctx, left[max(oldest, 0)]); err != nil {
 		return gone, err
@@ -88,7 +90,7 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 	used, otherKeys := map[string]bool{}, map[string]bool{}
 	for _, b := range backups {
 		m, err := r.Manifest(ctx, b)
-		if errors.Is(err, ErrKey) { // it names only objects with its own key's suffix
+		if errors.Is(err, ErrKey) { // Keep all objects that are encrypted with this backup's key.
 			otherKeys[b.KeyID] = true
 			continue
 		}

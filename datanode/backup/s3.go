@@ -34,7 +34,7 @@ func openS3(p place.Place, c Credentials) (Storage, error) {
 		return nil, fmt.Errorf("prepare the client of %s: %w", p.Host, err)
 	}
 	client, err := minio.New(p.Host, &minio.Options{
-		// Nothing else is tried: a search for credentials would ask the network's metadata addresses.
+		// Use only static credentials. A provider chain would query the cloud's instance metadata service.
 		Creds:  credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
 		Secure: p.TLS, Region: regionOf(p), Transport: http.RoundTripper(transport), MaxRetries: 1, // Repo does the retries.
 	})
@@ -98,7 +98,8 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 	return b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 }
 
-// cleanUploads aborts multipart uploads. Credentials that may not list them leave that to the bucket's lifecycle rules.
+// cleanUploads aborts unfinished multipart uploads. If the credentials don't allow listing uploads, it leaves them to
+// the bucket's lifecycle rules.
 func (b *bucket) cleanUploads(ctx context.Context, before time.Time, own func(string) bool) error {
 	core := minio.Core{Client: b.client}
 	for page := (minio.ListMultipartUploadsResult{IsTruncated: true}); page.IsTruncated; {

@@ -35,7 +35,8 @@ func (o Object) Archived() bool { return o.Class == "GLACIER" || o.Class == "DEE
 
 // uploadCleaner is a Storage in which a process that is killed during Put leaves an unfinished upload.
 type uploadCleaner interface {
-	// cleanUploads removes the unfinished uploads that began before a time. Where an upload has its object's name, own must accept it.
+	// cleanUploads removes the unfinished uploads that began before the given time. If the storage knows an upload's
+	// object name, the upload is only removed if own returns true for that name.
 	cleanUploads(ctx context.Context, before time.Time, own func(name string) bool) error
 }
 
@@ -46,10 +47,11 @@ var (
 	errArchived = errors.New("the object is archived: restore it in the bucket first")
 )
 
-// Credentials are a node's own for S3-compatible storage. Without an access key requests are not signed.
+// Credentials are a node's keys for S3-compatible storage. Without an access key, requests are not signed.
 type Credentials struct{ AccessKey, SecretKey string }
 
-// Open returns the storage that a place names (package place). A directory must exist. The error is place.ErrInvalid.
+// Open returns the Storage for a backup location, in the syntax of place.Parse: a directory, which must exist, or an S3
+// bucket. The error is place.ErrInvalid.
 func Open(text string, c Credentials) (Storage, error) {
 	p, err := place.Parse(text)
 	if err != nil {

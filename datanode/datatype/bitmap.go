@@ -88,8 +88,8 @@ func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 	return true, nil
 }
 
-// CountBits counts the set bits of the string at key from bit start to bit end, inclusive. Both must be within the
-// string. row is its key row.
+// CountBits counts the set bits of the string at key from bit start to bit end, inclusive. Both offsets must be within
+// the string. row is the key's row, which the caller has read.
 func (s Space) CountBits(key []byte, row *store.Row, start, end int64) (n int64) {
 	at := start >> 3 * 8 // the first bit of the part
 	for part := range s.Parts(key, row, start>>3, end>>3+1) {
@@ -120,8 +120,8 @@ func countBits(value []byte, start, end int64) int64 {
 	return n
 }
 
-// FindBit returns the first offset from start to end, inclusive, that holds bit, or -1. Both must be within the string
-// at key. row is its key row.
+// FindBit returns the first offset from start to end, inclusive, that holds bit, or -1. start and end must be within
+// the string at key. row is the key's row, which the caller has read.
 func (s Space) FindBit(key []byte, row *store.Row, bit byte, start, end int64) int64 {
 	at := start >> 3 * 8
 	for part := range s.Parts(key, row, start>>3, end>>3+1) {
@@ -184,7 +184,7 @@ func (f BitField) Put(value []byte, n int64) {
 // Overflow selects how a value that doesn't fit its field is handled.
 type Overflow uint8
 
-// The ways of BITFIELD's OVERFLOW.
+// The modes of BITFIELD's OVERFLOW option.
 const (
 	OverflowWrap Overflow = iota
 	OverflowSaturate
@@ -198,7 +198,8 @@ func (f BitField) Add(n, delta int64, how Overflow) (sum int64, ok bool) {
 	over, under := false, false
 	if f.Signed {
 		low = -high - 1
-		// As in Redis, where the differences wrap around: the lowest number of all is too large for a narrow field.
+		// These subtractions may wrap around, as they do in Redis. As a result, the lowest int64 counts as an overflow,
+		// not an underflow, of a field narrower than 64 bits.
 		up, down := high-n, low-n
 		over = n > high || delta > up && (f.Width < 64 || n >= 0 && delta > 0)
 		under = !over && (n < low || delta < down && (f.Width < 64 || n < 0 && delta < 0))

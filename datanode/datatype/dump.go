@@ -20,12 +20,12 @@ const (
 	dumpVersionTimed = 12 // The RDB version of Redis 7.4, for a hash with expiring fields.
 )
 
-// AppendDumpSum appends the checksum of a dump's form, value and version.
+// AppendDumpSum appends the CRC64 of dump, which consists of a type byte, a value and a version.
 func AppendDumpSum(dst, dump []byte) []byte {
 	return binary.LittleEndian.AppendUint64(dst, rdb.Sum(0, dump))
 }
 
-// appendFooter ends a dump that starts at an offset of dst.
+// appendFooter appends the version and checksum to the dump in dst[start:].
 func appendFooter(dst []byte, start int) []byte {
 	version := uint16(dumpVersion)
 	if dst[start] == rdb.TypeHashTTL {
@@ -42,7 +42,7 @@ type Dump struct {
 	body []byte
 
 	memory *dumpMemory // Nil if buffers aren't charged to a transaction.
-	// split lifts the size limits of one transaction, for a value that Split writes in many.
+	// split disables the size limits of a transaction. Split sets it, because it writes the value in many transactions.
 	split bool
 }
 
@@ -76,8 +76,8 @@ func (d *Dump) reader() dumpReader {
 var errDumpTooLarge = fmt.Errorf("%w: one command restores a value of at most %d bytes, or %d with the key's name counted for each element",
 	store.ErrTooLarge, store.MaxTxBytes, store.MaxSpillBytes)
 
-// openFooter verifies a dump's footer, and returns the bytes before it and the flavour that wrote them. The error is
-// ErrDumpFooter.
+// openFooter verifies a dump's footer. It returns the bytes before the footer, and whether Redis or Valkey wrote the
+// dump. The error is ErrDumpFooter.
 func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
 	end := len(b) - dumpFooter
 	if end < 0 || binary.LittleEndian.Uint64(b[end+2:]) != rdb.Sum(0, b[:end+2]) {
@@ -250,7 +250,7 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
 	}
-	// A client could not have sent that element as an argument.
+	// Reject an element that is longer than any argument a client may send.
 	if err == nil && s.Longest != 0 && int64(size.longest) > s.Longest {
 		err = ErrTooLongHere
 	}
@@ -261,8 +261,8 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 		s.RemoveKey(key)
 		return nil
 	}
-	// Rows are charged as they are written, and are spilled in steps. Only one item is in memory twice: decompressed,
-	// and as a row.
+	// Rows are charged to the transaction as they are written, and are moved to disk in steps. So only one item at a
+	// time needs extra memory, for its decompressed copy.
 	if d.kind != store.TypeString || !s.spreads(key, int64(size.bytes), s.Limits.string().Whole) {
 		d.memory.grow(size.largest)
 	}
@@ -320,8 +320,8 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 	return err
 }
 
-// The functions below write a spread collection without looking up existing rows, because measure has ruled out
-// duplicates.
+// If spread is set, the functions below write a row per element. They don't look for existing rows first, because
+// measure has ruled out duplicates.
 
 func (d *Dump) restoreSet(s *Set, spread bool) error {
 	if spread {

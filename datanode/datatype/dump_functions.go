@@ -15,7 +15,7 @@ func AppendLibraryDump(dst, code []byte) []byte {
 	return appendDumpString(append(dst, rdb.OpFunction), code, &scratch)
 }
 
-// EndLibraryDump ends a dump of functions, which begins at an offset of dst.
+// EndLibraryDump appends the footer to the dump of functions in dst[start:].
 func EndLibraryDump(dst []byte, start int) []byte {
 	dst = binary.LittleEndian.AppendUint16(dst, dumpVersion)
 	return AppendDumpSum(dst, dst[start:])
@@ -44,8 +44,8 @@ func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
 	return codes, nil
 }
 
-// MeasureLibraryDump returns how many libraries a dump of functions has, and the total and the largest size of their code in bytes, without
-// decompressing any. It stops at the first thing that OpenLibraryDump refuses.
+// MeasureLibraryDump returns the number of libraries in a FUNCTION DUMP payload, and the total and the largest size of
+// their code in bytes. It decompresses nothing, and stops at the first malformed record.
 func MeasureLibraryDump(b []byte) (count, total, largest int) {
 	body, _, _ := openFooter(b)
 	for r := decoder(body); len(r.Rest) > 0 && r.Uint(1) == rdb.OpFunction; count++ {

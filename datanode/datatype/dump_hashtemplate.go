@@ -11,7 +11,7 @@ func (d *Dump) eachOfTemplate(r *dumpReader, fn func(*dumpItem) error) error {
 	if d.form == rdb.TypeTemplatePack && r.Err == nil {
 		values.r = decoder(r.text(&buf))
 		values.openListpack()
-		values.next(&value) // the template
+		values.next(&value) // Skip the template's ID.
 	}
 	for ; fields > 0 && r.Err == nil && values.r.Err == nil; fields-- {
 		i := dumpItem{name: names()}

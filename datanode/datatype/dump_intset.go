@@ -23,7 +23,8 @@ func intsetWidth(s *Set) (width int) {
 	return width
 }
 
-// intset is Redis' form of a set of numbers: width (4), how many (4), the numbers in ascending order, all in little endian.
+// intset encodes s as a Redis intset: the width (4 bytes), the count (4 bytes), and the integers in ascending order,
+// all in little endian.
 func intset(s *Set, width int) []byte {
 	numbers := make([]int64, 0, s.Len())
 	s.Each(func(member []byte) bool {

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// packedUnknown is the entry count of a listpack or ziplist that has too many entries for two bytes.
+// packedUnknown is stored as the entry count of a listpack or ziplist whose real count doesn't fit in two bytes.
 const packedUnknown = 1<<16 - 1
 
 // openListpack starts reading a listpack, the packed format of Redis 7: total size (4), number of entries (2), entries,
@@ -195,7 +195,7 @@ func (p *packedReader) more() bool {
 	return false
 }
 
-// countEntry consumes one of the announced entries.
+// countEntry decrements the number of remaining entries, if the header gave one. It fails the decoder if none remain.
 func (p *packedReader) countEntry() {
 	if p.counted {
 		if p.left == 0 {
@@ -224,7 +224,7 @@ func (p *packedReader) integer(buf *[]byte, bytes int) []byte {
 	return *buf
 }
 
-// openZipmap is for hashes of Redis before 2.6.
+// openZipmap starts reading a zipmap, the packed hash format before Redis 2.6.
 func (p *packedReader) openZipmap() {
 	p.r.Take(1) // The number of fields, which may be unknown.
 	p.end = 0xff

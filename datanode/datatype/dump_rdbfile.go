@@ -15,8 +15,9 @@ const (
 )
 
 // FileValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
-// bytes to out in parts, until out returns false. It only needs memory for a few parts, however large the value is.
-// Because out may block on a peer, the transaction releases its shared resources before each call.
+// bytes to out in parts, until out returns false. Only a few parts are in memory at once, however large the value is.
+// Since out may block on the network, the transaction's memory budget is released before each call, so that a slow peer
+// doesn't hold up other transactions.
 func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	row, ok := s.Row(key)
 	if !ok {
@@ -64,8 +65,8 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	}
 }
 
-// nodes writes the number of a value's nodes, and then the nodes. If the output is streamed in parts, the number can't
-// be patched in later, so a dry run counts the nodes first.
+// nodes writes the node count of a list or stream, and then the nodes. If the output is streamed in parts, the count
+// can't be patched in later, so a dry run counts the nodes first.
 func (w *dumpWriter) nodes(write func() uint32) {
 	at := len(w.b)
 	w.b = append(w.b, 0x80, 0, 0, 0, 0)

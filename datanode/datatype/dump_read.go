@@ -16,7 +16,7 @@ type dumpReader struct {
 	unpacked uint64 // The total size of the strings that were decompressed so far.
 
 	memory    *dumpMemory
-	unbounded bool // unpacked may exceed what one batch writes.
+	unbounded bool // Disables the limit on the total decompressed size.
 }
 
 // text reads and decodes a string.

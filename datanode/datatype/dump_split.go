@@ -12,9 +12,10 @@ import (
 // memory on the node and makes a small log entry, so the size of a value is bounded by the disk alone.
 
 const (
-	// splitAbove is the largest dump that is loaded by one command. However well it is compressed, it unpacks to less than store.MaxTxBytes.
+	// splitAbove is the size of the largest dump that is loaded by one command. Even at the highest compression ratio,
+	// such a dump decompresses to less than store.MaxTxBytes.
 	splitAbove = 4 << 20
-	// A command ends at splitBytes of elements, or at splitWords arguments.
+	// Split starts a new command once the current one has splitBytes bytes of elements, or splitWords arguments.
 	splitBytes = 256 << 10
 	splitWords = 8 << 10
 )
@@ -29,11 +30,15 @@ func (d *Dump) Large() bool {
 	return s.Encoding == rdb.LZF && s.Size > splitAbove
 }
 
-// Split turns the value into a head and commands that complete it. The head is a small value in the dump's flavour, to be loaded at key without an
-// expiry: that step refuses or replaces an existing key, as loading the whole value would. The commands follow in order, and the last one sets
-// expireMS (Unix milliseconds, 0: none). Arguments are valid during the call only. The sequence depends on nothing but the dump.
+// Split breaks a large value into a small initial value, which it passes to head, and a series of commands that add the
+// rest, which it passes to command.
 //
-// The whole value is validated before the first call. Errors are ErrDump, ErrMemberTimes, ErrLongName, and those of the two functions.
+// The caller must load the initial value at key without an expiry. That step fails on an existing key or replaces it,
+// just as loading the whole value would. The last command sets the expiry to expireMS (Unix milliseconds), unless that
+// is 0. Arguments are only valid during the callback. The same dump always gives the same commands.
+//
+// Split validates the whole value before the first callback. It returns ErrDump, ErrMemberTimes, ErrLongName, or a
+// callback's error.
 func (d *Dump) Split(key []byte, expireMS int64, head func(form byte, body []byte) error, command func(args [][]byte) error) error {
 	whole := Dump{form: d.form, kind: d.kind, body: d.body, split: true}
 	s := splitter{dump: &whole, key: key, head: head, command: command}
@@ -59,7 +64,7 @@ type splitter struct {
 	// The command that is being collected.
 	words [][]byte
 	bytes []byte // backs words; earlier slices stay valid when it grows
-	ms    int64  // the expiry that all its fields have
+	ms    int64  // the expiry shared by all hash fields in words
 }
 
 // send sends a command on the key.
@@ -67,7 +72,7 @@ func (s *splitter) send(name string, args ...[]byte) error {
 	return s.command(append([][]byte{[]byte(name), s.key}, args...))
 }
 
-// items splits every type but streams. The head is an empty string.
+// items splits a value of any type but stream. The initial value that it passes to s.head is an empty string.
 func (s *splitter) items() error {
 	d := s.dump
 	if _, err := d.measure(s.key, 0); err != nil {
@@ -146,8 +151,8 @@ func (s *splitter) flush() error {
 	return s.send("HPEXPIREAT", args...)
 }
 
-// stream splits a stream. Its head is the stream without entries but with its groups: no command could restore when a consumer was last seen,
-// or a pending entry that has been deleted.
+// stream splits a stream. The initial value passed to s.head has no entries, but has all consumer groups. Groups can't
+// be sent as commands: no command restores a consumer's seen time, or a pending entry whose stream entry was deleted.
 func (s *splitter) stream() error {
 	d := s.dump
 	type group struct {
@@ -176,7 +181,8 @@ func (s *splitter) stream() error {
 	if err := s.send("XSETID", info.Last.AppendText(nil), []byte("ENTRIESADDED"), added, []byte("MAXDELETEDID"), info.MaxDeleted.AppendText(nil)); err != nil {
 		return err
 	}
-	// Redis before 7 doesn't store how many entries a group has read. That is derived from the entries, which the head lacked.
+	// Dumps of Redis before 7 lack each group's entries-read counter. The counter is computed from the stream's
+	// entries, so it can only be set now that they have been added.
 	whole := Stream{collection: collection{row: store.Row{Count: checked.entries}}, StreamInfo: *info}
 	for _, g := range groups {
 		read := strconv.AppendInt(nil, whole.distance(g.last), 10)

@@ -9,10 +9,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A stream's dump has its entries in nodes (t_stream.c), followed by its metadata and its groups. A node is a master
-// ID, to which its entries' IDs are relative, and a listpack. The listpack starts with the numbers of live and deleted
-// entries, the fields of the first entry, and 0. Each entry then has flags, its ID, its fields unless they equal the
-// first entry's, its values, and the number of listpack entries that it took.
+// A stream's dump has its entries in nodes (t_stream.c), followed by its metadata and its groups. A node consists of a
+// master ID and a listpack. The listpack starts with the numbers of live and deleted entries, the field names of the
+// first entry, and 0. Then each stream entry has: flags, its ID relative to the master ID, its field names (omitted if
+// they equal the first entry's), its values, and the number of listpack items that it took.
 const (
 	entryDeleted    = 1
 	entrySameFields = 2
@@ -25,8 +25,8 @@ const (
 	pendingRowsBytes  = pendingName + ownedName + 10
 )
 
-// streamDump reads a stream's dump from start to end. It writes the content to the stream to, or only validates it if
-// to is nil. IDs and names must be in ascending order, as Redis writes them, which also rules out duplicates.
+// streamDump reads a stream's dump from start to end. It writes the content to s.to, or only validates the dump if s.to
+// is nil. IDs and names must be in ascending order, as Redis writes them. That check also rules out duplicates.
 type streamDump struct {
 	r    dumpReader
 	form rdb.Type
@@ -224,7 +224,8 @@ func (s *streamDump) readGroup(first bool) {
 	}
 }
 
-// nameAfter decodes a name, checks that it sorts after the previous one, and copies it over the previous one.
+// nameAfter decodes a name, and fails the decoder unless the name sorts after last. It returns a copy of the name,
+// which reuses the memory of last.
 func (s *streamDump) nameAfter(encoded rdb.EncodedString, last []byte, first bool) []byte {
 	name := s.r.decode(encoded, &s.text)
 	if !first && bytes.Compare(name, last) <= 0 {
@@ -295,8 +296,8 @@ func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 	}
 }
 
-// releasedName is the consumer that receives the entries which XNACK has released. In Atoll every pending entry needs
-// an owner, and XAUTOCLAIM finds it under any.
+// releasedName is the consumer that is given the pending entries that XNACK has left without an owner. In Atoll every
+// pending entry needs an owner. XAUTOCLAIM still finds these entries, because it ignores owners.
 const releasedName = "released"
 
 // readReleased reads the pending entries that have no consumer, and returns their number.

@@ -63,12 +63,12 @@ func (w *dumpWriter) number(v uint64) {
 	w.pack = appendBack(w.pack, len(w.pack)-start)
 }
 
-// entry adds an entry to a node, which it begins if that is empty.
+// entry adds a stream entry to node n. For the node's first entry, it first writes the node's header.
 func (w *dumpWriter) entry(n *streamNode, id StreamID, f Fields) {
 	if n.entries == 0 {
 		n.from, n.row = id, append(n.row[:0], f.p...)
 		n.fields = Fields{f.left, n.row}
-		w.number(0) // The number of entries, which node fills in.
+		w.number(0) // The number of entries. w.node fills it in later.
 		w.number(0)
 		w.number(uint64(f.left / 2))
 		for names := f; names.left > 0; names.Next() {

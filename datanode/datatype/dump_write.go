@@ -98,7 +98,7 @@ func (w *dumpWriter) text(b []byte) bool {
 	return w.more(len(w.b))
 }
 
-// part adds to the listpack.
+// part adds a string to the listpack being built.
 func (w *dumpWriter) part(text []byte) {
 	w.startPart()
 	w.pack = appendPart(w.pack, text)
@@ -111,7 +111,7 @@ func (w *dumpWriter) startPart() {
 	w.n++
 }
 
-// packed writes the listpack as a string, and begins another.
+// packed finishes the current listpack, writes it as an RDB string, and reports whether to continue.
 func (w *dumpWriter) packed() bool {
 	w.pack = append(w.pack, 0xff)
 	binary.LittleEndian.PutUint32(w.pack, uint32(len(w.pack)))
@@ -174,7 +174,7 @@ func (w *dumpWriter) set(s *Set) {
 	s.Each(w.text)
 }
 
-// list writes nodes of some 8 KiB.
+// list writes a list as a quicklist, with nodes of about 8 KiB.
 func (w *dumpWriter) list(l *List) {
 	w.b = append(w.b, rdb.TypeQuicklist2)
 	w.nodes(func() uint32 { return w.listNodes(l) })
@@ -220,7 +220,8 @@ func (w *dumpWriter) zset(z *ZSet) {
 		return
 	}
 	w.b = rdb.AppendLength(append(w.b, rdb.TypeZSet), uint64(z.Len()))
-	z.Walk(z.All(), true, 0, -1, func(member []byte, score float64) bool { // the highest first, as Redis reads fastest
+	// Highest score first, the order that Redis loads fastest.
+	z.Walk(z.All(), true, 0, -1, func(member []byte, score float64) bool {
 		more := w.text(member)
 		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(score))
 		return more

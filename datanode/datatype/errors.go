@@ -8,7 +8,7 @@ var (
 	ErrWrongType = errors.New("key holds another type")
 	// ErrNotInteger: not a decimal integer of 64 bits.
 	ErrNotInteger = errors.New("not an integer")
-	// ErrNotFloat: not a number, or not a finite one where that is asked for.
+	// ErrNotFloat: not a number, or infinite where a finite number is required.
 	ErrNotFloat = errors.New("not a float")
 	// ErrOverflow: the sum leaves the range of 64 bits.
 	ErrOverflow = errors.New("integer overflow")
@@ -26,23 +26,23 @@ var (
 	ErrTooLongHere = errors.New("string exceeds the space's length")
 	// ErrNotHLL: the string is no HyperLogLog.
 	ErrNotHLL = errors.New("not a HyperLogLog")
-	// ErrHLLCorrupt: the registers of a HyperLogLog are not as many as there must be.
+	// ErrHLLCorrupt: a HyperLogLog has the wrong number of registers.
 	ErrHLLCorrupt = errors.New("corrupted HyperLogLog")
 	// ErrLongName: a dump has a name longer than NameMax.
 	ErrLongName = errors.New("name is too long")
-	// ErrDump: a dump is damaged, or of a form that isn't read.
+	// ErrDump: a dump is malformed, or has an unsupported type.
 	ErrDump = errors.New("bad dump")
 	// ErrDumpFooter: a dump's version is unknown, or its checksum wrong.
 	ErrDumpFooter = errors.New("bad footer of a dump")
 	// ErrMemberTimes: a set in a dump has expiring members.
 	ErrMemberTimes = errors.New("members of the set expire, which only fields of hashes do here")
-	// ErrDumpNoFunction: a dump of functions has something else in it.
+	// ErrDumpNoFunction: a FUNCTION DUMP payload contains a record that is not a library.
 	ErrDumpNoFunction = errors.New("dump has something that is no function")
-	// ErrDumpEarly: a dump of functions is from a preview of Redis 7.0.
+	// ErrDumpEarly: a FUNCTION DUMP payload has the format of a Redis 7.0 release candidate.
 	ErrDumpEarly = errors.New("dump of a preview's functions")
 	// ErrSource: the store that a key is copied from is damaged or unreadable.
 	ErrSource = errors.New("read the key's rows")
 
-	// errCorrupt: a packed value does not parse. It never leaves the package: damage panics with store.Damage.
+	// errCorrupt: a stored value doesn't parse. Commands never return it: check turns it into a store.Damage panic.
 	errCorrupt = errors.New("packed value is damaged")
 )

@@ -20,7 +20,7 @@ const (
 	FunctionCrossSlots
 )
 
-// functionFlagNames are the names that scripts and replies have, each for the flag at its place.
+// functionFlagNames are the flags' names in scripts and replies. Index i is the name of flag 1<<i.
 var functionFlagNames = [...]string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
 // FunctionFlag returns the flag of a name; ok is false if there is none.
@@ -52,7 +52,8 @@ type Function struct {
 	Flags       FunctionFlags
 }
 
-// Library is a namespace's library of functions. What it registers is stored beside its code, so that no node has to run the code to know it.
+// Library is one function library of a namespace. The list of its functions is stored with its code, so that a node can
+// find a function without running the code.
 type Library struct {
 	Name      string
 	Sum       [sha1.Size]byte // The SHA-1 of the code, by which a cached compilation is validated.
@@ -83,7 +84,7 @@ func (l Libraries) All() (list []Library) {
 	return list
 }
 
-// read reads the part of a library before its code.
+// read decodes a library's header, which lists its functions. It doesn't read the code.
 func (l Libraries) read(name []byte, row store.Row) Library {
 	var head []byte
 	for part := range l.space.Parts(name, &row, 0, StringLen(&row)) {
@@ -123,8 +124,8 @@ func libraryHead(b []byte) (start, end int) {
 	return 1 + w, 1 + w + int(n)
 }
 
-// libraryText consumes a length-prefixed text from b. more is subtracted from the stored length, and a stored 0 means
-// an empty text.
+// libraryText consumes a length-prefixed string from b. The stored length is the real length plus the parameter more. A
+// stored 0 means an empty string.
 func libraryText(b *[]byte, more uint64) string {
 	n, w := binary.Uvarint(*b)
 	if w <= 0 || n > uint64(len(*b)) {
@@ -153,7 +154,7 @@ func (l Libraries) Code(name string) (code []byte, ok bool) {
 	return value[end:], true
 }
 
-// Put adds a library with its code, or replaces the one of its name.
+// Put stores a library with its code, replacing any library of the same name.
 func (l Libraries) Put(lib *Library, code []byte) {
 	lib.Sum = sha1.Sum(code) //nolint:gosec // as above
 	head := lib.Sum[:]

@@ -4,9 +4,9 @@ import (
 	"math"
 )
 
-// Geographic positions are scores of a sorted set, as in Redis (geohash.c, after ardb): 26 bits each of latitude and longitude,
-// as fractions of their ranges, interleaved, the longitude's first. A search looks at the ranges of scores of nine neighbouring
-// cells of the grid that is just coarse enough, and at each member in them.
+// As in Redis (geohash.c, after ardb), a position is stored as the score of a sorted set member. The score interleaves
+// 26 bits of longitude and 26 bits of latitude, longitude first. A search picks the finest grid in which a block of 3
+// by 3 cells covers the area. Each cell is a range of scores, and every member in these ranges is tested.
 const (
 	geoSteps     = 26 // bits of each coordinate
 	geoLonMax    = 180.0
@@ -64,7 +64,7 @@ func (p GeoPoint) Geohash() [11]byte {
 	return text
 }
 
-// geoCell is a field of the grid that has 2^steps rows and columns.
+// geoCell is one cell of a grid with 2^steps rows and columns.
 type geoCell struct {
 	bits  uint64
 	steps uint
@@ -84,7 +84,8 @@ func (c geoCell) corners() (low, high GeoPoint) {
 	return GeoPoint{at(lon, geoLonMax), at(lat, geoLatMax)}, GeoPoint{at(lon+1, geoLonMax), at(lat+1, geoLatMax)}
 }
 
-// move returns the cell so many columns east and rows north, around the world's edges.
+// move returns the cell that is the given number of columns east and rows north of c. It wraps around at the grid's
+// edges.
 func (c geoCell) move(east, north int) geoCell {
 	lat, lon := gatherBits(c.bits), gatherBits(c.bits>>1)
 	wrap := func(n uint32, by int) uint32 {
@@ -96,7 +97,7 @@ func (c geoCell) move(east, north int) geoCell {
 	return geoCell{spreadBits(wrap(lat, north)) | spreadBits(wrap(lon, east))<<1, c.steps}
 }
 
-// scores are those of the positions in the cell.
+// scores returns the range of scores of the positions in the cell.
 func (c geoCell) scores() ScoreRange {
 	shift := 2 * (geoSteps - c.steps)
 	return ScoreRange{Min: float64(c.bits << shift), Max: float64((c.bits + 1) << shift), MaxOpen: true}
@@ -189,7 +190,8 @@ func (g *GeoArea) Ranges() []ScoreRange {
 		if steps >= 2 && useless {
 			continue
 		}
-		if c := center.move(n.east, n.north); len(ranges) == 1 || c != last { // in a grid of four, east is west
+		// In a 2x2 grid, opposite neighbours are the same cell.
+		if c := center.move(n.east, n.north); len(ranges) == 1 || c != last {
 			ranges, last = append(ranges, c.scores()), c
 		}
 	}
@@ -203,7 +205,7 @@ func (g *GeoArea) bounds() (low, high GeoPoint) {
 		height, width = g.Unit*(g.Height/2), g.Unit*(g.Width/2)
 	}
 	lat := height / earthRadius / degree
-	nearer := g.Center.Lat + lat // to the pole, where the degrees of longitude are shortest
+	nearer := g.Center.Lat + lat // The latitude nearest to the pole, where degrees of longitude are shortest.
 	if g.Center.Lat < 0 {
 		nearer = g.Center.Lat - lat
 	}

@@ -3,8 +3,9 @@ package datatype
 import "math"
 
 // STOREDIST stores distances as scores, so clients can see their last bit. C's library rounds sin, cos and asin
-// correctly in almost all cases, and Go's doesn't. These functions do, using double-double arithmetic (Dekker, "A
-// floating-point technique for extending the available precision", 1971), for arguments up to a few multiples of pi.
+// correctly in almost all cases, and Go's doesn't. To match Redis, the functions in this file round correctly for
+// arguments up to a few multiples of pi. They use double-double arithmetic (Dekker, "A floating-point technique for
+// extending the available precision", 1971).
 
 // double2 is hi + lo, where lo is less than half of hi's last bit.
 type double2 struct{ hi, lo float64 }

@@ -2,8 +2,8 @@ package datatype
 
 // Glob reports whether s matches pattern by Redis' rules: '*', '?', '[a-z]', '[^x]', and '\' to escape a character. It
 // only backtracks to the last '*', so the work is at most len(pattern)*len(s) for any pattern. As in Redis, the empty
-// string only matches the empty pattern and a lone '*'. Glob subtracts each pattern byte that it examines from steps.
-// If they run out, it gives up and whole is false.
+// string only matches the empty pattern and a lone '*'. Glob decrements *steps for each pattern byte that it examines.
+// If *steps reaches 0, Glob gives up and returns whole = false.
 func Glob(pattern, s []byte, steps *int) (match, whole bool) {
 	if len(s) == 0 {
 		return len(pattern) == 0 || string(pattern) == "*", true
@@ -41,8 +41,8 @@ func Glob(pattern, s []byte, steps *int) (match, whole bool) {
 	return p == len(pattern), true
 }
 
-// globOne matches c with the element of the pattern at p, which is not '*', and returns the position behind
-// that element.
+// globOne matches c against the pattern element at offset p, which must not be '*'. It returns the offset of the next
+// element.
 func globOne(pattern []byte, p int, c byte) (int, bool) {
 	switch pattern[p] {
 	case '?':
@@ -57,8 +57,8 @@ func globOne(pattern []byte, p int, c byte) (int, bool) {
 	return p + 1, pattern[p] == c
 }
 
-// globClass matches c with a class whose first character is at p. A class that never ends reaches to the
-// end of the pattern, and a ']' right behind the '[' ends an empty one, both as in Redis.
+// globClass matches c against the character class that starts at offset p, just after the '['. As in Redis, an
+// unterminated class extends to the end of the pattern, and "[]" is an empty class.
 func globClass(pattern []byte, p int, c byte) (int, bool) {
 	not := p < len(pattern) && pattern[p] == '^'
 	if not {
@@ -86,9 +86,9 @@ func globClass(pattern []byte, p int, c byte) (int, bool) {
 	return min(p+1, len(pattern)), match != not
 }
 
-// GlobPrefix returns the bytes that every match of pattern starts with, so that a scan can be a range, and
-// whether the pattern is nothing more than that prefix and one '*'. The prefix is part of the pattern and
-// ends at its first special character, an escape included.
+// GlobPrefix returns the literal prefix of pattern, up to its first special character or backslash. Every match starts
+// with this prefix, so a scan can be limited to a key range. only reports that the pattern is just the prefix followed
+// by one '*'.
 func GlobPrefix(pattern []byte) (prefix []byte, only bool) {
 	for i, c := range pattern {
 		switch c {

@@ -2,11 +2,11 @@ package datatype
 
 import "bytes"
 
-// The budget of pattern bytes that a command may examine. An ordinary pattern needs a few steps for each byte of a
-// name. A crafted one needs its whole length for each byte, and a command that runs for minutes would hurt other
-// tenants.
+// The budget of pattern bytes that a command may examine while it matches names. An ordinary pattern needs a few steps
+// per byte of a name. A malicious pattern can need its whole length per byte, and so could run for minutes and hurt
+// other tenants.
 const (
-	patternStepsByte = 64 // For each byte of a name, which counts as 16 bytes longer.
+	patternStepsByte = 64 // Steps allowed per byte of a name. 16 is added to each name's length.
 	// PatternSteps is the additional budget for all names together, about 50 ms.
 	PatternSteps = 16 << 20
 )

@@ -6,11 +6,11 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Hash is a hash that one command has opened. Read and modify it, and then call Save. Every method treats expired
-// fields (see hash_expiry.go) as absent, even while their rows still exist.
+// Hash is a hash that one command has opened. Read and modify it, and then call Save. Every method treats an expired
+// field as absent, even while the field is still stored.
 type Hash struct {
 	collection
-	// timed is set if fields may have expiries, in the packed form or in expiry rows.
+	// timed is set if any field may have an expiry.
 	timed           bool
 	hasExpired      bool // Some rows may belong to expired fields.
 	expiriesChanged bool // Expiry rows were added or removed.
@@ -99,7 +99,7 @@ func (h *Hash) setSub(field, value []byte) bool {
 	return !ok
 }
 
-// spreadLarge moves the packed fields to rows of their own if they have become too many or too long.
+// spreadLarge converts a hash from a single row to one row per field, if it has outgrown the limits for a single row.
 func (h *Hash) spreadLarge() {
 	if n, _ := packedCount(h.packed); h.fits(n, len(h.packed)) {
 		return
@@ -131,7 +131,7 @@ func (h *Hash) Delete(field []byte) bool {
 	return true
 }
 
-// cut is Delete for a spread hash. ms is the field's expiry, or 0.
+// cut is Delete for a hash with one row per field. ms is the field's expiry, or 0.
 func (h *Hash) cut(field []byte, ms int64) bool {
 	if ms != 0 {
 		h.cutTime(field, ms)
@@ -144,7 +144,7 @@ func (h *Hash) cut(field []byte, ms int64) bool {
 	return ok && (!h.hasExpired || ms == 0 || ms > h.Tx.Now())
 }
 
-// Increment adds delta to the integer in a field, 0 when it isn't there. The field keeps its time.
+// Increment adds delta to the integer in a field. A missing field counts as 0. The field keeps its expiry.
 func (h *Hash) Increment(field []byte, delta int64) (int64, error) {
 	value, ok := h.Get(field)
 	sum, err := add(value, ok, delta)
@@ -156,8 +156,8 @@ func (h *Hash) Increment(field []byte, delta int64) (int64, error) {
 	return sum, nil
 }
 
-// IncrementFloat adds increment to the number in a field and returns the text of the sum, valid until the
-// next change. The field keeps its time.
+// IncrementFloat adds increment to the number in a field, and returns the sum as text, valid until the next change. The
+// field keeps its expiry.
 func (h *Hash) IncrementFloat(field, increment []byte) ([]byte, error) {
 	value, ok := h.Get(field)
 	if ok && value == nil {
@@ -172,7 +172,8 @@ func (h *Hash) IncrementFloat(field, increment []byte) ([]byte, error) {
 	return sum, nil
 }
 
-// replace sets a field. It keeps the expiry of an existing field, and clears that of an expired one.
+// replace sets a field's value. If there is set, the field is live and keeps its expiry. Otherwise any stale expiry is
+// cleared.
 func (h *Hash) replace(there bool, field, value []byte) {
 	if there {
 		h.put(field, value)
@@ -181,8 +182,9 @@ func (h *Hash) replace(there bool, field, value []byte) {
 	}
 }
 
-// Each calls fn for every field until it returns false. A packed hash is in insertion order, and a spread one in the
-// order of the fields' hashes. The slices are only valid during the call, and fn must not modify the hash.
+// Each calls fn for every field until fn returns false. A small hash, stored in one row, is visited in insertion order.
+// A large one is ordered by the hash codes of the field names. The slices are only valid during the call, and fn must
+// not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
 		h.EachBehind(nil, fn)
@@ -197,8 +199,8 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 	h.check(w.err)
 }
 
-// EachBehind is Each for the fields of a spread hash that follow last, which needn't exist any more. A nil last means
-// all fields.
+// EachBehind is like Each, but starts after the field last, which needn't exist any more. A nil last means all fields.
+// The hash must have one row per field.
 func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) {
 	if h.hasExpired {
 		h.eachTimed(last, func(field, value []byte, _ int64) bool { return fn(field, value) })

@@ -9,13 +9,14 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A hash field can have its own expiry. A packed hash stores expiries between its fields. A spread hash has two extra
-// rows for each expiring field: one maps the field to its expiry, and the other indexes the field by its expiry. The
-// key row holds the earliest expiry, and the latest one if all fields expire. Before the earliest, only writes need to
-// look at expiries. After the latest, the key doesn't exist.
+// A hash field can have its own expiry. A packed hash (stored in one row) has the expiries inline with its fields. A
+// spread hash (one row per field) has two extra rows for each expiring field: one maps the field to its expiry, and the
+// other indexes the field by its expiry. The key's main row holds the earliest expiry, and also the latest if all
+// fields expire. Until the earliest expiry, reads can ignore expiries. After the latest, the key doesn't exist.
 //
-// Expired fields stay in the rows until the hash is written or, for a spread hash, until the sweeper calls DropFields.
-// Until then they are hidden: a packed hash is opened without them, and a spread hash checks each field.
+// Expired fields stay on disk until the hash is written or, for a spread hash, until background cleanup calls
+// DropFields. Until then they are hidden: a packed hash is opened without them, and a spread hash checks each field
+// that it reads.
 
 // FieldTimeMax is the latest expiry of a field, in Unix milliseconds. Redis reserves two of its 48 bits.
 const FieldTimeMax = 1<<46 - 1
@@ -36,7 +37,7 @@ func (h *Hash) openTimed() {
 	}
 }
 
-// Save writes the hash if something has changed, and deletes it when nothing is left; it reports whether it did that.
+// Save writes the hash if it has changed. If no live field is left, Save deletes the key and returns true.
 func (h *Hash) Save() (gone bool) {
 	if h.changed && h.timed {
 		h.updateExpiryBounds()
@@ -198,7 +199,7 @@ func (h *Hash) fieldAt(name []byte) (ms int64, field []byte) {
 
 const timeBytes = 8 // of a time in a row
 
-// time returns the expiry of a field of a spread hash, or 0.
+// time reads a field's expiry from its expiry row, or returns 0 if the field has none.
 func (h *Hash) time(field []byte) int64 {
 	if h.row.Timed == 0 {
 		return 0
@@ -217,7 +218,8 @@ func (h *Hash) readTime(v []byte) int64 {
 	return int64(binary.BigEndian.Uint64(v))
 }
 
-// addTime writes the two expiry rows of a field of a spread hash. The field must not have an expiry yet.
+// addTime writes a field's two expiry rows: the lookup by field, and the index by time. The field must not have an
+// expiry yet.
 func (h *Hash) addTime(field []byte, ms int64) {
 	var v [timeBytes]byte
 	binary.BigEndian.PutUint64(v[:], uint64(ms))
@@ -240,13 +242,14 @@ func (h *Hash) cutTime(field []byte, ms int64) {
 	}
 }
 
-// isExpired reports whether a field of a spread hash has expired.
+// isExpired reports whether a field has expired. The hash must have one row per field.
 func (h *Hash) isExpired(field []byte) bool {
 	ms := h.time(field)
 	return ms != 0 && ms <= h.Tx.Now()
 }
 
-// expiryBound returns the earliest or the latest expiry in a spread hash, which must have an expiring field.
+// expiryBound returns the earliest expiry in the hash's expiry index, or the latest if last is set. The index must not
+// be empty.
 func (h *Hash) expiryBound(last bool) int64 {
 	for name := range h.fieldsAt(store.Bounds{Reverse: last}) {
 		return h.readTime(name[1:])
@@ -255,18 +258,18 @@ func (h *Hash) expiryBound(last bool) int64 {
 	return 0
 }
 
-// fieldsAt yields the rows of the index by expiry. It starts at NextMS, since no row is earlier.
+// fieldsAt yields the rows of the hash's expiry index, in time order. It seeks to the earliest expiry, NextMS.
 func (h *Hash) fieldsAt(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	b.From = appendTimeAt(nil, h.row.NextMS)
 	return h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime, b)
 }
 
-// times returns the rank index over the rows that fieldsAt yields.
+// times returns an index that counts the expiring fields before a given time without scanning them all.
 func (h *Hash) times() *store.Ranks {
 	return h.Tx.Ranks(h.DB, h.key, h.row.Version, store.SubTime, appendTimeAt(nil, h.row.NextMS), int64(h.row.Timed))
 }
 
-// afterNow returns the start of the index rows of unexpired fields.
+// afterNow returns the lower bound of the unexpired fields in the expiry index.
 func (h *Hash) afterNow() []byte {
 	return appendTimeAt(nil, h.Tx.Now()+1)
 }
@@ -286,7 +289,8 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 	h.check(w.err)
 }
 
-// eachTimed merges the field rows of a spread hash with its expiry rows, which are in the same order.
+// eachTimed calls fn for the unexpired fields after last, with their expiries. It merges the field rows with the expiry
+// rows, which are in the same order.
 func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) bool) {
 	from := h.rowsAfter(last)
 	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
@@ -342,18 +346,18 @@ func countPacked(p []byte) int {
 	return n
 }
 
-// The most fields that one transaction of the sweeper removes from a hash, and the size at which it stops adding more.
+// DropFields stops after it has collected dropFields fields or dropBytes bytes, to keep its transaction small.
 const (
 	dropFields = 1024
 	dropBytes  = 1 << 20
 )
 
-// DropFields removes as many expired fields from the hash at key as suit one transaction, and reports whether it
-// removed all.
+// DropFields removes expired fields from the hash at key, up to a limit per transaction. It reports whether it removed
+// all of them.
 func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 	h, err := Space{Tx: tx, DB: db, Buf: new(Buffers)}.Hash(key)
 	if err != nil || !h.hasExpired {
-		h.changed = err == nil && h.timed // A packed hash was opened without its expired fields.
+		h.changed = err == nil && h.timed // A single-row hash already lost its expired fields when it was opened.
 		h.Save()
 		return true
 	}

@@ -25,19 +25,20 @@ const (
 	hllDense      = 0
 	hllSparse     = 1
 
-	// HLLDenseBytes is the length of a dense HyperLogLog, and so of the longest that is made.
+	// HLLDenseBytes is the length of a dense HyperLogLog. No HyperLogLog that Atoll creates is longer.
 	HLLDenseBytes = hllHeader + hllRegisters*hllWidth/8
 	// HLLSparseBytes is the maximum size of the sparse encoding, the default of Redis' hll-sparse-max-bytes.
 	HLLSparseBytes = 3000
 )
 
-// HLL is a HyperLogLog. What is changed must have been opened by EditHLL.
+// HLL is a HyperLogLog. Only an HLL that was opened by EditHLL may be modified.
 type HLL struct{ b []byte }
 
 // HLLRegisters holds one register per byte. It is the target for merging HyperLogLogs.
 type HLLRegisters [hllRegisters]byte
 
-// HLL returns the HyperLogLog at key, valid until the key is written. ErrNotHLL says that it is another string.
+// HLL returns the HyperLogLog at key, valid until the key is written. It returns ErrNotHLL if the key holds any other
+// string.
 func (s Space) HLL(key []byte) (h HLL, ok bool, err error) {
 	value, _, ok, err := s.hllBytes(key)
 	return HLL{value}, ok, err
@@ -89,7 +90,7 @@ func (s Space) EditHLL(key []byte) (HLLEdit, error) {
 	return e, nil
 }
 
-// Save writes it back. It keeps its expiry.
+// Save writes the HyperLogLog back to its key, which keeps its expiry.
 func (e *HLLEdit) Save() {
 	e.Buf.edit = e.b
 	e.SetString(e.key, e.b, e.expire)
@@ -104,13 +105,13 @@ func appendEmptyHLL(dst []byte) []byte {
 // HLLGrowth returns the most bytes by which adding elements can grow a HyperLogLog's row.
 func HLLGrowth(row store.Row) int64 { return int64(max(0, HLLDenseBytes-len(row.Data))) }
 
-// isHLL reports whether a string of that length is one, by its header.
+// isHLL reports whether a string with the given first bytes and total length is a HyperLogLog.
 func isHLL(head []byte, length int64) bool {
 	return len(head) >= hllHeader && string(head[:len(hllMagic)]) == hllMagic &&
 		(head[hllEncodingAt] == hllSparse || head[hllEncodingAt] == hllDense && length == HLLDenseBytes)
 }
 
-// Dense reports whether it is in the dense form.
+// Dense reports whether h uses the dense encoding.
 func (h *HLL) Dense() bool { return h.b[hllEncodingAt] == hllDense }
 
 // Cached returns the cached cardinality, and whether it is still valid.
@@ -131,7 +132,7 @@ func (h *HLL) Add(element []byte) (bool, error) {
 	return h.set(register, zeros)
 }
 
-// set raises a register to a value, in the form that h has, and reports whether it was lower.
+// set raises a register to at least value, and reports whether the register changed.
 func (h *HLL) set(register int, value byte) (bool, error) {
 	if h.Dense() {
 		return h.setDense(register, value), nil
@@ -161,7 +162,7 @@ func (h *HLL) setDense(register int, value byte) bool {
 	return true
 }
 
-// ToDense changes to the dense form, and reports whether it was another.
+// ToDense converts h to the dense encoding, and reports whether h was sparse.
 func (h *HLL) ToDense() (bool, error) {
 	if h.Dense() {
 		return false, nil
@@ -180,7 +181,8 @@ func (h *HLL) ToDense() (bool, error) {
 	return true, nil
 }
 
-// Merge raises registers to those of h. It fails with ErrHLLCorrupt if h has more or fewer than there are.
+// Merge raises each register of into to at least the value that it has in h. It returns ErrHLLCorrupt if h has the
+// wrong number of registers.
 func (h *HLL) Merge(into *HLLRegisters) error {
 	if h.Dense() {
 		for i := range into {
@@ -238,7 +240,7 @@ func (h *HLL) Count() (uint64, error) {
 	return hllEstimate(&histogram), nil
 }
 
-// Count estimates how many elements were put into any of what was merged.
+// Count estimates the cardinality of the union of the merged HyperLogLogs.
 func (r *HLLRegisters) Count() uint64 {
 	var histogram [hllValueMax + 1]int
 	for _, v := range r {

@@ -35,8 +35,9 @@ func murmur64A(b []byte, seed uint64) uint64 {
 	return h ^ h>>r
 }
 
-// hllEstimate is the estimator of Ertl, "New cardinality estimation algorithms for HyperLogLog sketches" (arXiv:1702.01284),
-// algorithm 6, in the order of operations of Redis: the numbers are the same. The conversions keep a compiler from fusing them.
+// hllEstimate is algorithm 6 of Ertl, "New cardinality estimation algorithms for HyperLogLog sketches"
+// (arXiv:1702.01284). It uses Redis' order of operations, so that the results are identical. The explicit float64
+// conversions stop the compiler from emitting fused multiply-adds.
 func hllEstimate(histogram *[hllValueMax + 1]int) uint64 {
 	const alpha, m = 0.721347520444481703680, float64(hllRegisters)
 	z := m * hllTau((m-float64(histogram[hllHashBits+1]))/m)

@@ -6,8 +6,8 @@ import (
 	"math"
 )
 
-// TestHLL is what PFSELFTEST does: it sets registers at random and compares them with bytes, and counts up to 100,000
-// different elements, in both forms as long as there are two, and in what they merge to.
+// TestHLL implements PFSELFTEST. It sets random dense registers and checks them against a plain array. It then adds
+// 100,000 distinct elements to a sparse and a dense HyperLogLog, and checks that both give the same, accurate counts.
 func TestHLL(random func() uint64) error {
 	dense := HLL{appendEmptyHLL(nil)}
 	if _, err := dense.ToDense(); err != nil {

@@ -3,7 +3,7 @@ package datatype
 const (
 	hllShortZeros  = 64 // The longest run of zeros that one byte encodes.
 	hllSparseValue = 32 // the largest register of the sparse form
-	hllSparseRun   = 4  // the longest run of one value but zero
+	hllSparseRun   = 4  // the longest run of a non-zero value
 )
 
 // hllRun is a run of equal registers in the sparse form.
@@ -42,8 +42,8 @@ func appendRun(dst []byte, value byte, length int) []byte {
 	return append(dst, 0x40|byte((length-1)>>8), byte(length-1))
 }
 
-// setSparse is set for the sparse form, which becomes dense where the value or the length demands it. It takes a walk over
-// the runs before the register.
+// setSparse is set for the sparse encoding. It converts h to dense if the value is too large or the string would get
+// too long. It scans all runs before the register.
 func (h *HLL) setSparse(register int, value byte) (bool, error) {
 	if value > hllSparseValue {
 		return h.promote(register, value)

@@ -6,17 +6,17 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// ExpireMSMax is the latest expiry in Unix milliseconds that is taken.
+// ExpireMSMax is the latest expiry that is accepted, in Unix milliseconds.
 const ExpireMSMax = 1<<63 - 1
 
 // Condition limits when an expiry is set.
 type Condition uint8
 
-// The conditions of EXPIRE and HEXPIRE; Greater and Less may stand with Present.
+// The conditions of EXPIRE and HEXPIRE. IfGreater and IfLess can be combined with IfPresent.
 const (
 	IfAbsent  Condition = 1 << iota // NX: the key, or field, has no expiry
 	IfPresent                       // XX: it has one
-	IfGreater                       // GT: the new one is later; what has no expiry never ends
+	IfGreater                       // GT: the new expiry is later; no expiry counts as infinite
 	IfLess                          // LT: the new one is sooner
 )
 
@@ -72,8 +72,8 @@ func (s Space) Exists(key []byte) bool {
 	return here
 }
 
-// Rename moves a key with its expiry onto another, which it replaces, and reports whether it was there. A
-// spread collection's sub rows are written anew, so it costs its size.
+// Rename moves a key and its expiry to a new name, replacing any key there. It reports whether the source existed. The
+// rows of a large collection are all copied, so the cost is linear in its size.
 func (s Space) Rename(from, to []byte) bool {
 	ok := s.Copy(from, s.DB, to)
 	if ok {
@@ -82,8 +82,8 @@ func (s Space) Rename(from, to []byte) bool {
 	return ok
 }
 
-// Copy copies a key with its expiry to a key of a database, replacing what is there, and reports whether it
-// was there.
+// Copy copies the key from, with its expiry, to the key to in db, replacing any value there. It reports whether the
+// source existed.
 func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	row, ok := s.Tx.Get(s.DB, from)
 	if !ok {
@@ -102,7 +102,8 @@ func (s Space) copyRow(from []byte, row store.Row, db store.DB, to []byte) {
 	s.Tx.Put(db, to, row)
 }
 
-// copySubs writes the sub rows of a key of src under a new version, which it first sets in row.
+// copySubs copies the per-element rows of the key from in src to the key to. The copies get a new version number, which
+// is part of their row keys and is stored in row.
 func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to []byte) {
 	if !row.Spread {
 		return
@@ -116,8 +117,9 @@ func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to 
 	}
 }
 
-// RestoreFrom is like Restore for a key in another store, whose key row is row. It spills the sub rows in steps, so it
-// needs little memory for a value of any size up to store.MaxSpillBytes. The errors are ErrTooLongHere and ErrSource.
+// RestoreFrom is like Restore, but copies the value from src, a database in another store. row is the key's row in src.
+// The copied rows are moved to disk in steps, so a value of up to store.MaxSpillBytes needs little memory. The errors
+// are ErrTooLongHere and ErrSource.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type == store.TypeString {
 		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {
@@ -133,13 +135,14 @@ func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	return nil
 }
 
-// copyForeignSubs returns damage of the other store as an error. As a panic it would count as damage of this one, which would stop its writes.
+// copyForeignSubs is copySubs for a source in another store. It turns a corruption panic into an error. Otherwise the
+// destination store would treat the corruption as its own, and stop accepting writes.
 func (s Space) copyForeignSubs(src Space, key []byte, row *store.Row) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
 		case store.Damage:
-			s.Tx.DropVersion(row.Version) // or the rows copied so far would be committed without a key, and never swept
+			s.Tx.DropVersion(row.Version) // Otherwise the rows copied so far would never be deleted.
 			err = fmt.Errorf("%w: %s", ErrSource, r.Err.Error())
 		default:
 			panic(r)
@@ -149,7 +152,7 @@ func (s Space) copyForeignSubs(src Space, key []byte, row *store.Row) (err error
 	return nil
 }
 
-// subsOf names the kinds of sub rows that a type has.
+// subsOf returns the kinds of per-element rows that a large value of type t has.
 func subsOf(t store.Type) []store.Sub {
 	switch t {
 	case store.TypeZSet:
@@ -184,7 +187,7 @@ func TypeName(t store.Type) string {
 // embeddedMax is the longest string that Redis calls "embstr".
 const embeddedMax = 44
 
-// Encoding is what OBJECT ENCODING answers: Redis' word for the form that comes closest.
+// Encoding returns the reply of OBJECT ENCODING: the Redis encoding that is closest to how the value is stored.
 func Encoding(row store.Row) string {
 	switch row.Type {
 	case store.TypeString:

@@ -8,8 +8,8 @@ type Events struct {
 	wants func(name string) bool
 	list  []event
 	names []byte // The events' keys, concatenated.
-	// replaced is a key that was deleted only to be written again, where Redis overwrites it and so sends no "new"
-	// event.
+	// replaced is a key that the current command has deleted in order to overwrite it. Redis sends no "new" event for
+	// an overwrite, so the next write of this key must not either.
 	replaced []byte
 	replaces bool
 }
@@ -29,7 +29,7 @@ const (
 // eventFrame is the memory of an event in bytes, not counting its key.
 const eventFrame = 32
 
-// Begin starts collecting the events whose name wants accepts.
+// Begin starts collecting events. An event is only collected if wants returns true for its name.
 func (e *Events) Begin(wants func(name string) bool) {
 	e.End() // A batch may restart without calling End.
 	e.wants = wants

@@ -1,7 +1,8 @@
 package datatype
 
 const (
-	// lcsCellsMax bounds the time of LCS: the product of the lengths, as far as proto-max-bulk-len lets Redis' table grow.
+	// lcsCellsMax bounds the product of the two lengths, and so the running time. It matches the limit that
+	// proto-max-bulk-len puts on Redis' table.
 	lcsCellsMax = MaxStringBytes / 4
 	// lcsTableMax bounds the table, in cells of 4 bytes. LCSLen needs no table.
 	lcsTableMax = 16 << 20
@@ -14,7 +15,8 @@ type LCS struct {
 	table []uint32
 }
 
-// LCSFits reports whether strings of these lengths are short enough for LCSLen, or for LCS.
+// LCSFits reports whether strings of lengths a and b are short enough for LCSLen if length is set, and otherwise for
+// LCS.
 func LCSFits(a, b int64, length bool) bool {
 	if length {
 		return a*b <= lcsCellsMax
@@ -22,7 +24,7 @@ func LCSFits(a, b int64, length bool) bool {
 	return a*b <= lcsTableMax
 }
 
-// LCSLen returns the length of the longest common subsequence, in time of the product of the lengths.
+// LCSLen returns the length of the longest common subsequence, in O(len(a)*len(b)) time.
 func LCSLen(a, b []byte) int {
 	if len(a) < len(b) { // the row is as long as the shorter one
 		a, b = b, a
@@ -81,7 +83,7 @@ func (l *LCS) Len() int { return int(l.at(len(l.a), len(l.b))) }
 // Match is a part of the subsequence that is contiguous in both strings: its offset in each, and its length.
 type Match struct{ A, B, Length int }
 
-// Walk returns the subsequence and its runs, the last one first.
+// Walk returns the subsequence, and its contiguous matches from last to first.
 func (l *LCS) Walk() (text []byte, matches []Match) {
 	text = make([]byte, l.Len())
 	at := len(text)

@@ -6,11 +6,11 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// List is a list that one command has opened. Read and modify it, and then call Save. Trim and Take must be the only
-// change before Save.
+// List is a list that one command has opened. Read and modify it, and then call Save. A call of Trim or Take must not
+// be combined with any other change before Save.
 //
-// In a spread list, each element's row is named by its index, 8 bytes in big endian. Indexes are consecutive and the
-// key row holds the first, so both ends and any position are reached without a scan.
+// A large list has one row per element, named by an 8-byte big-endian index. Indexes are consecutive and the key's main
+// row holds the first one, so any position is reached without a scan.
 type List struct{ collection }
 
 const indexSize = 8
@@ -24,7 +24,7 @@ func (s Space) List(key []byte) (l List, err error) {
 // FreshList starts a new list that replaces the value at key when it is saved.
 func (s Space) FreshList(key []byte) List { return List{s.fresh(key, store.TypeList)} }
 
-// appendIndex appends the name of the element at a position.
+// appendIndex appends the row name of the element at position i.
 func (l *List) appendIndex(dst []byte, i int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, l.row.Head+uint64(i))
 }
@@ -48,7 +48,8 @@ func (l *List) Range(start, stop int64) (from, n int64) {
 	return start, max(stop-min(start, size)+1, 0)
 }
 
-// position turns an index, which may count from the end, into a position, and reports whether there is one.
+// position converts an index, which counts from the end if negative, to a position. It reports whether the position is
+// in range.
 func (l *List) position(index int64) (int64, bool) {
 	size := l.Len()
 	if index < 0 {
@@ -69,7 +70,7 @@ func (l *List) Index(index int64) ([]byte, bool) {
 	return l.seek(i).data, true
 }
 
-// element returns the element of a spread list at a position where there is one.
+// element reads the row of the element at position i, which must be in range.
 func (l *List) element(i int64) []byte {
 	value, ok := l.getSub(store.SubMember, l.name(i))
 	if !ok {
@@ -78,7 +79,7 @@ func (l *List) element(i int64) []byte {
 	return value
 }
 
-// seek walks the packed form to a position where there is an element.
+// seek returns an iterator at position i of a list that is stored in one row. i must be in range.
 func (l *List) seek(i int64) items {
 	w := walkItems(l.packed)
 	for w.next() {
@@ -92,8 +93,8 @@ func (l *List) seek(i int64) items {
 }
 
 // Each calls fn for the n elements from position from, backwards if reverse is set, until fn returns false. The
-// elements must exist. The value is only valid during the call. In a write transaction, a spread list is read by one
-// iterator, which doesn't see what fn writes.
+// elements must exist. The value is only valid during the call. In a write transaction, a list with one row per element
+// is read through a single iterator, which doesn't see what fn writes.
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
@@ -116,10 +117,12 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 	}
 }
 
-// Ranges of up to pagedMax elements, which have up to pagedBytes on average, are read by pages. Longer ones would push much else out of the row cache.
+// A range is read through cached pages of consecutive elements if it has at most pagedMax elements, and the list's
+// elements average at most pagedBytes. Larger ranges would evict too much from the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
-// eachPaged is eachSub forwards, for ranges that may be asked for again. It may take several walks, so fn must write nothing.
+// eachPaged iterates forwards like eachSub, but through the row cache, which speeds up repeated reads of a range. It
+// may open several iterators, so fn must not write.
 func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
 	i, end, more := from, from+n, true
 	next := func(value []byte) bool {
@@ -163,7 +166,8 @@ func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byt
 	}
 }
 
-// eachBack iterates backwards over a range of a packed list. It first indexes the elements in a forward pass.
+// eachBack iterates backwards over a range of a list that is stored in one row. It first finds the elements' offsets in
+// a forward pass.
 func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	index := l.Buf.index[:0]
 	w := walkItems(l.packed)
@@ -181,7 +185,7 @@ func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	}
 }
 
-// edit validates the packed form, and copies it to a buffer where it may be modified.
+// edit validates the encoded elements of a single-row list, and copies them to a buffer where they may be modified.
 func (l *List) edit() {
 	if !l.editable {
 		w := walkItems(l.packed)
@@ -197,7 +201,7 @@ func (l *List) staysPacked(elements, bytes int) bool {
 	return !l.row.Spread && l.fits(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
-// Push puts values one after the other before the first element, or behind the last.
+// Push adds values one by one at the front of the list if front is set, and otherwise at the back.
 func (l *List) Push(front bool, values ...[]byte) {
 	if l.staysPacked(len(values), itemsSize(values)) {
 		l.edit()
@@ -220,13 +224,14 @@ func (l *List) Push(front bool, values ...[]byte) {
 	}
 }
 
-// append puts a value behind the last element of a spread list.
+// append writes a row for value after the last element. The list must have one row per element.
 func (l *List) append(value []byte) {
 	l.putSub(store.SubMember, l.name(int64(l.row.Count)), value, 0)
 	l.row.Count++
 }
 
-// spread moves packed elements to rows of their own. What is too large for the packed form is never copied into it.
+// spread converts the list from a single row to one row per element. Callers do this before they add an element that
+// wouldn't fit in the single row.
 func (l *List) spread() {
 	if l.row.Spread {
 		return
@@ -266,7 +271,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 	return w.data, true
 }
 
-// shrink takes n elements, whose rows are gone, off an end.
+// shrink updates the list's count and first index after the rows of n elements were deleted at one end.
 func (l *List) shrink(front bool, n int64) {
 	l.row.Count -= uint64(n)
 	if front {

@@ -10,8 +10,9 @@ import (
 // removed for each that stays. Writing a row costs more than deleting one.
 const rewriteShare = 4
 
-// Trim keeps only the n elements from position from, which must exist. A spread list has the other rows deleted one by
-// one. If few elements stay, it is instead rewritten under a new version, and the sweeper removes the old rows.
+// Trim keeps only the n elements from position from, which must exist. In a list with one row per element, the other
+// rows are normally deleted one by one. If few elements stay, Trim instead copies them to new rows, and the old rows
+// are deleted in the background.
 func (l *List) Trim(from, n int64) {
 	size := l.Len()
 	switch gone := size - n; {
@@ -33,8 +34,9 @@ func (l *List) Trim(from, n int64) {
 	}
 }
 
-// rewrite replaces a spread list with the elements that fn passes to keep, in order. They are written under a new
-// version and spilled in steps, which doesn't block other writers. The sweeper removes the old rows.
+// rewrite replaces the list's elements with those that fn passes to keep, in order. The new rows get a new version
+// number and are written to disk in steps, which doesn't block other writers. The old rows are deleted in the
+// background.
 func (l *List) rewrite(fn func(old *List, keep func(i int64, value []byte) bool)) {
 	// The callback makes these copies escape to the heap. l itself must stay on the caller's stack, because every LPOP
 	// has a List.
@@ -48,7 +50,7 @@ func (l *List) rewrite(fn func(old *List, keep func(i int64, value []byte) bool)
 	*l = next
 }
 
-// clear removes all elements in constant time. The sweeper removes the rows of a spread list.
+// clear removes all elements in constant time. Any per-element rows are deleted later in the background.
 func (l *List) clear() {
 	l.changed = true
 	if l.row.Spread {
@@ -58,7 +60,7 @@ func (l *List) clear() {
 	l.packed, l.editable = emptyPacked[:], false
 }
 
-// drop removes n elements of a spread list, but not all, from the front or the end.
+// drop removes n elements from the front or the back. At least one element must remain.
 func (l *List) drop(front bool, n int64) {
 	if n > 0 {
 		l.Take(front, n, func([]byte) bool { return true })
@@ -66,7 +68,8 @@ func (l *List) drop(front bool, n int64) {
 }
 
 // Insert inserts value before or after the first element that equals pivot, and reports whether it found the pivot. In
-// a spread list, the elements on the side with fewer bytes shift by one position, or the whole list is rewritten.
+// a list with one row per element, Insert makes room by shifting the side with fewer bytes. If that is too much to
+// change in place, it rewrites the whole list.
 func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	at, before := int64(-1), uint64(0) // bytes of the elements in front of the new one
 	l.Each(0, l.Len(), false, func(i int64, v []byte) bool {
@@ -130,12 +133,12 @@ func (l *List) mover(to, step int64) func(int64, []byte) bool {
 	}
 }
 
-// matches are elements that equal a value.
+// matches summarizes the list elements that equal some value.
 type matches struct {
 	n           int64
 	first, last int64  // their positions
-	before      uint64 // bytes of the elements before the first
-	through     uint64 // and of those up to the last
+	before      uint64 // bytes of the list before the first match
+	through     uint64 // bytes of the list up to and including the last match
 }
 
 // match finds the first limit elements that equal value, or in reverse the last.
@@ -159,9 +162,9 @@ func (l *List) match(value []byte, reverse bool, limit int64) matches {
 	return m
 }
 
-// Remove removes up to limit elements that equal value (all if limit is 0), from the front or in reverse from the back,
-// and returns their number. In a spread list, the elements on the side with fewer bytes shift to close the gaps, or the
-// list is rewritten.
+// Remove removes up to limit elements that equal value (all if limit is 0), and returns their number. It searches from
+// the back if reverse is set. In a list with one row per element, Remove closes the gaps by shifting the side with
+// fewer bytes. If that is too much to change in place, it rewrites the whole list.
 func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 	if limit == 0 {
 		limit = math.MaxInt64

@@ -6,9 +6,9 @@ import (
 	"unsafe"
 )
 
-// The float commands of strings and hashes compute in x87 long doubles in Redis, and answer with 17 digits
-// behind the point, so 10.5 + 0.1 is 10.6 there and not 10.59999999999999964. big.Float with a mantissa of
-// 64 bits is the same arithmetic.
+// Redis computes INCRBYFLOAT and HINCRBYFLOAT in x87 long doubles, and prints 17 decimal places. So 10.5 + 0.1 gives
+// 10.6, where a float64 would give 10.59999999999999964. A big.Float with a 64-bit mantissa gives the same results as
+// Redis.
 const (
 	longDoublePrecision = 64
 	longDoubleMaxExp    = 16384
@@ -75,7 +75,8 @@ func parseLongDouble(b []byte) (*big.Float, bool) {
 	return f, true
 }
 
-// decimalOrHex refuses what big.Float would take beyond strtod: binary and octal prefixes, and words.
+// decimalOrHex reports whether b is written in decimal or hexadecimal. big.Float also accepts binary and octal
+// prefixes, which strtod doesn't.
 func decimalOrHex(b []byte) bool {
 	if b[0] == '+' || b[0] == '-' {
 		b = b[1:]

@@ -9,9 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// hashPrefixSize is the length of the hash prefix of a member's row. The row's name is the high bytes of the member's
-// hash, followed by the member. So the rows of sets, sorted sets and hashes are in pseudo-random order, and a seek to a
-// random prefix finds a random member.
+// hashPrefixSize is the length of the hash code at the start of a member's row name. The member itself follows. So the
+// rows of sets, sorted sets and hashes are in pseudo-random order, and a seek to a random prefix finds a random member.
 const hashPrefixSize = 4
 
 // rowName returns the name of a member's or field's row. It is valid until the next call.
@@ -24,7 +23,8 @@ func appendRowName(dst, member []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(xxhash.Sum64(member)>>32)), member...)
 }
 
-// ExpectMembers tells a transaction that the arguments at some positions are about to be looked up as members or fields of the collection at key.
+// ExpectMembers asks tx to prefetch members or fields of the collection at key. positions holds the indexes of their
+// names in args.
 func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positions []int) {
 	version, spread := tx.CachedVersion(db, key)
 	if !spread {
@@ -46,7 +46,7 @@ func (c *collection) member(rowName []byte) []byte {
 	return rowName[hashPrefixSize:]
 }
 
-// memberSize returns the accounted size of a member's row, and whether it exists.
+// memberSize returns the size of a member's row (name plus value), and whether the row exists.
 func (c *collection) memberSize(member []byte) (uint64, bool) { return c.sizeSub(c.rowName(member)) }
 
 // rowsAfter returns the lower bound of the rows that follow a member's row, or nil for a nil member.
@@ -57,18 +57,18 @@ func (c *collection) rowsAfter(member []byte) []byte {
 	return append(c.rowName(member), 0)
 }
 
-// members yields the rows of members from a name on.
+// members yields the members' rows, starting at the row name from.
 func (c *collection) members(from []byte) iter.Seq2[[]byte, []byte] {
 	return c.Tx.Subs(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
 }
 
-// randomSteps bounds the number of members that a random pick skips after its seek. Without skipping, a member's
-// probability would be proportional to the gap before its hash, which varies as much as its mean. The sum of 8 gaps
-// varies by a third.
+// randomSteps bounds how many members a random pick skips after it seeks to a random hash code. Without skipping, a
+// member's probability would be proportional to the gap between its hash code and the previous one, and these gaps vary
+// by 100%. Skipping averages over 8 gaps, which reduces the variation to about a third.
 const randomSteps = 8
 
-// RandomMember returns a copy of a random member or field name, using one seek. The collection must be spread and not
-// empty.
+// RandomMember returns a copy of a random member or field name, using one seek. The collection must have one row per
+// element, and must not be empty.
 func (c *collection) RandomMember(random func(int64) int64) []byte {
 	from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
 	for member := range c.sampleFrom(from, random(min(randomSteps, int64(c.row.Count))), 1) {

@@ -45,9 +45,9 @@ func ParseInt(b []byte) (int64, bool) {
 	return int64(v), v <= math.MaxInt64
 }
 
-// ParseFloat reads a number as strtod does in Redis: decimal or hexadecimal, "inf" and "infinity" with a
-// sign and in any case; never NaN, no leading space, no overflow and no underflow to zero. It allocates
-// only for what is refused and for hexadecimal numbers.
+// ParseFloat parses a number as Redis does with strtod. It accepts decimal and hexadecimal numbers, and "inf" or
+// "infinity" with any sign and case. It rejects NaN, leading space, overflow, and underflow to zero. It only allocates
+// for hexadecimal or invalid input.
 func ParseFloat(b []byte) (float64, bool) {
 	f, fits, ok := parseFloat(b)
 	return f, fits && ok
@@ -70,8 +70,8 @@ func parseFloat(b []byte) (f float64, fits, ok bool) {
 	return f, !overflow && (f != 0 || !hasNonZeroDigit(b)), true
 }
 
-// parseBound reads a number where Redis takes whatever strtod makes of a C string: white space in front,
-// what doesn't fit, and nothing at all, which is 0.
+// parseBound parses a range bound as leniently as Redis, which passes a C string to strtod. It ignores leading white
+// space and anything after a zero byte, accepts overflow and underflow, and reads an empty string as 0.
 func parseBound(b []byte) (float64, bool) {
 	if end := bytes.IndexByte(b, 0); end >= 0 {
 		b = b[:end]
@@ -83,7 +83,7 @@ func parseBound(b []byte) (float64, bool) {
 	return f, ok
 }
 
-// ParseLoose is parseBound for what fits in a float: a number as SORT reads its weights.
+// ParseLoose parses a number as SORT parses its weights. It is like parseBound, but rejects overflow and underflow.
 func ParseLoose(b []byte) (float64, bool) {
 	if end := bytes.IndexByte(b, 0); end >= 0 {
 		b = b[:end]
@@ -94,8 +94,8 @@ func ParseLoose(b []byte) (float64, bool) {
 	return ParseFloat(bytes.TrimLeft(b, " \t\n\v\f\r"))
 }
 
-// floatText returns b as the text that strconv takes for the same number: Go wants an exponent behind
-// hexadecimal digits and would take underscores there.
+// floatText converts a number from strtod's syntax to strconv's. It adds the exponent that Go requires in a hexadecimal
+// number, and rejects underscores, which only Go accepts.
 func floatText(b []byte) (string, bool) {
 	if len(b) == 0 {
 		return "", false

@@ -2,8 +2,8 @@ package datatype
 
 import "encoding/binary"
 
-// In a packed hash, a field's expiry is a minimal uvarint of Unix milliseconds, or 0 for none. If any field has an
-// expiry, every field has this number.
+// In a hash that is stored in one row, a field's expiry is a minimal uvarint of Unix milliseconds, or 0 for none. If
+// any field has an expiry, every field has this number.
 
 func readTime(p []byte, at int) (ms int64, next int, err error) {
 	v, width := binary.Uvarint(p[min(at, len(p)):])
@@ -13,7 +13,7 @@ func readTime(p []byte, at int) (ms int64, next int, err error) {
 	return int64(v), at + width, nil
 }
 
-// timeSize is how long a time is in a packed hash.
+// timeSize returns the length of an expiry's uvarint encoding.
 func timeSize(ms int64) int {
 	size := 1
 	for u := uint64(ms); u >= 0x80; u >>= 7 {

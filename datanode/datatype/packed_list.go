@@ -1,7 +1,7 @@
 package datatype
 
-// putItems inserts values at an offset of the packed list in p, in their order or, in reverse, the last one first.
-// p is changed in place and grown.
+// putItems inserts values at offset at of p, the single-row encoding of a list. It reverses their order if reverse is
+// set. It modifies p in place and may grow it.
 func putItems(p []byte, at int, reverse bool, values ...[]byte) []byte {
 	n, _ := packedCount(p)
 	room := itemsSize(values)
@@ -21,7 +21,7 @@ func putItems(p []byte, at int, reverse bool, values ...[]byte) []byte {
 	return p
 }
 
-// itemsSize is what the values take in a packed list.
+// itemsSize returns the encoded size of values, including their length prefixes.
 func itemsSize(values [][]byte) (size int) {
 	for _, v := range values {
 		size += chunkSize(len(v))

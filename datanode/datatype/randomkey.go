@@ -9,10 +9,10 @@ import (
 // randomSeeksMax bounds the work of RandomKey.
 const randomSeeksMax = 1024
 
-// RandomKey returns a random key of the database. It descends the trie of the keys' bytes, and picks uniformly among
-// the next bytes at each branch. So a key with few neighbours is more likely than one with many, as in a hash table's
-// sparse buckets. Every key can be returned as long as keys differ within their first few hundred bytes. random returns
-// a number below its argument.
+// RandomKey returns a random key of the database. It treats the keys as a trie and descends it, picking uniformly among
+// the next bytes at each branch. So the choice isn't uniform: a key that shares its prefix with few others is more
+// likely. Every key can be returned, as long as keys differ within their first few hundred bytes. random(n) must return
+// a number in [0, n).
 func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	prefix := []byte{}
 	for seeks := 0; ; {
@@ -54,8 +54,8 @@ func (s Space) firstKey(from, prefix []byte) (key []byte, alone bool) {
 	return key, key != nil
 }
 
-// nextBranch is the smallest key whose byte at position n is above that of key; nil if there is none. A key
-// that ends there is before all bytes.
+// nextBranch returns the lower bound of the keys that share the first n bytes of key and have a larger next byte, or
+// nil if there can be none. If key has only n bytes, any next byte counts as larger.
 func nextBranch(key []byte, n int) []byte {
 	switch {
 	case len(key) == n:

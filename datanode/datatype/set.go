@@ -26,7 +26,7 @@ func (s *Set) Has(member []byte) bool {
 	return s.find(&w, member)
 }
 
-// find walks the packed form up to a member.
+// find advances w to member, and reports whether it found the member.
 func (s *Set) find(w *items, member []byte) bool {
 	for w.next() {
 		if string(w.data) == string(member) {
@@ -67,7 +67,7 @@ func (s *Set) Append(member []byte) {
 	s.edited(p)
 }
 
-// spread moves the packed members to rows of their own.
+// spread converts the set from a single row to one row per member.
 func (s *Set) spread() {
 	s.startSpread()
 	w := walkItems(s.packed)
@@ -97,8 +97,9 @@ func (s *Set) Delete(member []byte) bool {
 	return ok
 }
 
-// Each calls fn for every member until it returns false. A packed set is in insertion order, and a spread one in the
-// order of the members' hashes. The slice is only valid during the call, and fn must not modify the set.
+// Each calls fn for every member until fn returns false. A small set, stored in one row, is visited in insertion order.
+// A large one is ordered by the members' hash codes. The slice is only valid during the call, and fn must not modify
+// the set.
 func (s *Set) Each(fn func(member []byte) bool) {
 	if s.row.Spread {
 		s.EachBehind(nil, fn)
@@ -113,8 +114,8 @@ func (s *Set) Each(fn func(member []byte) bool) {
 	s.check(w.err)
 }
 
-// EachBehind is Each for the members of a spread set that follow last, which needn't exist any more. A nil last means
-// all members.
+// EachBehind is like Each, but starts after the member last, which needn't exist any more. A nil last means all
+// members. The set must have one row per member.
 func (s *Set) EachBehind(last []byte, fn func(member []byte) bool) {
 	for name := range s.members(s.rowsAfter(last)) {
 		if !fn(s.member(name)) {

@@ -24,9 +24,9 @@ const (
 	mergeBytesMin = 2 << 10 // The minimum for each source.
 )
 
-// Merge calls fn for every member of every source until it returns false. Members come in the order of their row names.
-// A member that is in several sources comes once for each, consecutively and in the order of the sources. So a union of
-// large sets needs no memory for earlier members.
+// Merge calls fn for every member of every source, until fn returns false. Members are ordered by their hash codes. If
+// several sources have the same member, fn gets these occurrences consecutively, in the order of the sources. So a
+// caller can compute a union without remembering earlier members.
 func Merge(sources []Members, fn func(source int, member []byte, score float64) bool) {
 	room := max(mergeBytes/max(len(sources), 1), mergeBytesMin)
 	var q mergeQueue
@@ -88,7 +88,7 @@ func (c *mergeCursor) next() bool {
 }
 
 func (c *mergeCursor) add(name []byte, score float64) {
-	if cap(c.names)-len(c.names) < len(name) { // earlier names stay where they are
+	if cap(c.names)-len(c.names) < len(name) { // Start a new buffer, because c.read points into the old one.
 		size, freed := max(c.room, len(name)), 0
 		if len(c.names) == 0 {
 			freed = cap(c.names)

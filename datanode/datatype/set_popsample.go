@@ -22,7 +22,8 @@ const (
 	drawMin    = 16 * drawPlaces * drawEach
 )
 
-// Draw is RandomMember for a caller that will remove the member. The set must be spread and not empty.
+// Draw is RandomMember for a caller that will remove the member. The set must have one row per member, and must not be
+// empty.
 func (s *Set) Draw(random func(int64) int64) []byte {
 	d := &s.Buf.popSample
 	if d.version != s.row.Version {

@@ -6,8 +6,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Stream is a stream that one command has opened. Read and modify it, and then call Save. It is never packed. Each
-// entry is a row named by its ID, so XADD writes that row and a short key row, and reads no others. An empty stream
+// Stream is a stream that one command has opened. Read and modify it, and then call Save. Each entry is a row named by
+// its ID, even in a small stream. So XADD only writes the entry's row and the key's short metadata row. An empty stream
 // remains a key.
 type Stream struct {
 	collection
@@ -31,7 +31,7 @@ func (i *StreamInfo) fields() [9]*uint64 {
 	return [...]*uint64{&i.Last.MS, &i.Last.Seq, &i.First.MS, &i.First.Seq, &i.MaxDeleted.MS, &i.MaxDeleted.Seq, &i.Added, &i.Groups, &i.nextGroup}
 }
 
-// readNumbers reads a row that is made of uvarints, and no more.
+// readNumbers decodes b into fields. b must consist of exactly one uvarint per field.
 func readNumbers(b []byte, fields ...*uint64) error {
 	for _, f := range fields {
 		n, width := binary.Uvarint(b)
@@ -110,7 +110,7 @@ func (s *Stream) Save() {
 	s.changed, s.entriesChanged = false, false
 }
 
-// NextID returns the id of an entry that is added at a time, and false when all are used up.
+// NextID returns the ID for an entry that is added at nowMS, or false if all IDs are used up.
 func (s *Stream) NextID(nowMS int64) (StreamID, bool) {
 	if ms := uint64(max(nowMS, 0)); ms > s.Last.MS {
 		return StreamID{MS: ms}, true
@@ -118,7 +118,7 @@ func (s *Stream) NextID(nowMS int64) (StreamID, bool) {
 	return s.Last.Next()
 }
 
-// Append adds an entry, whose id is above Last, with fields and values in turn.
+// Append adds an entry. id must be greater than s.Last. fields alternates between field names and values.
 func (s *Stream) Append(id StreamID, fields [][]byte) {
 	s.Create()
 	size := binary.MaxVarintLen64
@@ -134,7 +134,7 @@ func (s *Stream) Append(id StreamID, fields [][]byte) {
 	s.add(id, b)
 }
 
-// add puts the row of an entry into a stream that is there.
+// add writes the row of a new last entry. The stream must exist.
 func (s *Stream) add(id StreamID, row []byte) {
 	s.putSub(store.SubEntry, s.entryName(id), row, 0)
 	if s.row.Count++; s.row.Count == 1 {
@@ -150,13 +150,13 @@ func (s *Stream) entryName(id StreamID) []byte {
 	return s.Buf.name
 }
 
-// Fields are the fields and values of an entry, in turn.
+// Fields iterates over a stream entry, alternating between field names and values.
 type Fields struct {
 	left int
 	p    []byte
 }
 
-// readFields reads an entry's row: how many strings it has, uvarint, and these as chunks.
+// readFields validates an entry's row: the number of strings as a uvarint, and then each string with a length prefix.
 func readFields(b []byte) (Fields, error) {
 	n, width := binary.Uvarint(b)
 	if width <= 0 || width > 1 && b[width-1] == 0 || n > uint64(len(b)-width) || n%2 != 0 || n == 0 {
@@ -181,7 +181,7 @@ func (f *Fields) Len() int { return f.left }
 
 // Next returns the next string.
 func (f *Fields) Next() []byte {
-	chunk, at, _ := readChunk(f.p, 0) // which readFields has checked
+	chunk, at, _ := readChunk(f.p, 0) // readFields has validated the data.
 	f.p = f.p[at:]
 	f.left--
 	return chunk
@@ -193,7 +193,8 @@ func (s *Stream) fieldsOf(value []byte) Fields {
 	return f
 }
 
-// holds reports whether id is between the first entry and the last ID. Otherwise no lookup is needed.
+// holds reports whether id is between the stream's first entry and its last ID. If it isn't, the entry can't exist and
+// needn't be looked up.
 func (s *Stream) holds(id StreamID) bool {
 	return s.row.Count > 0 && !id.Less(s.First) && !s.Last.Less(id)
 }
@@ -220,15 +221,15 @@ func (s *Stream) Get(id StreamID) (Fields, bool) {
 	return s.fieldsOf(value), true
 }
 
-// Each calls fn for the entries from one id to another, both included, until it returns false. The fields are good
-// for one call; fn must not change entries.
+// Each calls fn for the entries in the inclusive range [from, to], until fn returns false. The fields are only valid
+// during the call, and fn must not change entries.
 func (s *Stream) Each(from, to StreamID, reverse bool, fn func(id StreamID, f Fields) bool) {
 	s.eachRow(from, to, reverse, func(id StreamID, value []byte) bool { return fn(id, s.fieldsOf(value)) })
 }
 
 func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, value []byte) bool) {
 	if from.Less(s.First) {
-		from = s.First // what was trimmed is passed over
+		from = s.First // Skip the tombstones of trimmed entries.
 	}
 	if s.Last.Less(to) {
 		to = s.Last

@@ -31,7 +31,7 @@ const (
 // ReadUnknown is the number of entries that a group has read when that isn't known.
 const ReadUnknown = -1
 
-// Group is one consumer group of a stream: change, Save, and save the stream.
+// Group is one consumer group of a stream. After modifying it, call Group.Save and then Stream.Save.
 type Group struct {
 	s    *Stream
 	name []byte
@@ -50,7 +50,7 @@ type GroupInfo struct {
 	Consumers uint64
 	next      uint64   // the number of the next consumer
 	bytes     uint64   // The size of the group's other rows.
-	top       StreamID // no higher entry has been pending
+	top       StreamID // the highest ID that was ever pending
 }
 
 func (g *GroupInfo) fields() [10]*uint64 {
@@ -123,7 +123,8 @@ func (g *Group) Save() {
 	g.size, g.changed = store.SubSize(name, g.s.Buf.edit), false
 }
 
-// putGroup writes a row of the groups that replaces one of old bytes.
+// putGroup writes a row that belongs to a consumer group, and updates the stream's sizes. old is the size of the row
+// that is replaced, or 0.
 func (s *Stream) putGroup(name, value []byte, old uint64) {
 	s.putSub(store.SubGroup, name, value, old)
 	s.row.Groups += store.SubSize(name, value) - old
@@ -179,7 +180,7 @@ func (s *Stream) EachGroup(fn func(g *Group) bool) {
 	}
 }
 
-// appendMember starts the name of one of a group's rows.
+// appendMember appends the name prefix of a group's rows of the kind tag.
 func appendMember(dst []byte, group uint64, tag byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(dst, memberTag), group), tag)
 }
@@ -188,7 +189,7 @@ func (g *Group) rowName(tag byte) []byte {
 	return appendMember(g.s.Buf.name[:0], g.number, tag)
 }
 
-// put writes one of the group's rows, which replaces one of old bytes.
+// put writes one of the group's rows. old is the size of the row that is replaced, or 0.
 func (g *Group) put(name, value []byte, old uint64) {
 	g.s.Buf.name = name
 	g.s.putGroup(name, value, old)
@@ -232,15 +233,15 @@ func readConsumer(b []byte) (i ConsumerInfo, err error) {
 	return i, err
 }
 
-// ActiveMS is when the consumer last got anything, -1 if never.
+// ActiveMS returns the time of the consumer's last successful read or claim, or -1 if there was none.
 func (c *ConsumerInfo) ActiveMS() int64 { return int64(c.active) - 1 }
 
-// Seen notes that the consumer has asked for something.
+// Seen sets the consumer's seen time, that of its last attempt to read or claim, to now.
 func (c *Consumer) Seen() {
 	c.SeenMS, c.changed = uint64(max(c.g.s.Tx.Clock(), 0)), true
 }
 
-// Active notes that the consumer has got something.
+// Active sets the consumer's active time, that of its last successful read or claim, to now.
 func (c *Consumer) Active() {
 	c.active, c.changed = uint64(max(c.g.s.Tx.Clock(), 0))+1, true
 }
@@ -273,7 +274,7 @@ func (g *Group) know(c *Consumer) {
 	g.consumers[c.number] = c
 }
 
-// owner returns the consumer of a number that a pending entry has.
+// owner returns the consumer with the given number. Pending entries refer to their consumers by number.
 func (g *Group) owner(number uint64) *Consumer {
 	if c := g.consumers[number]; c != nil {
 		return c
@@ -317,9 +318,9 @@ func (c *Consumer) save() {
 	c.size, c.changed = store.SubSize(name, c.g.s.Buf.edit), false
 }
 
-// DeleteConsumer removes a consumer and its pending entries. It deletes one row for each entry, and the consumer's
-// index of them as a range if it is large. If that is too much for one transaction, it changes nothing and returns
-// store.ErrTooLarge.
+// DeleteConsumer removes a consumer and its pending entries. Each entry's row is deleted individually. A large
+// per-consumer index of the entries is removed with one range deletion. If the entries are too many for one
+// transaction, DeleteConsumer changes nothing and returns store.ErrTooLarge.
 func (g *Group) DeleteConsumer(c *Consumer) error {
 	if err := g.s.room(c.Pending, 1); err != nil {
 		return err
@@ -359,7 +360,8 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	return nil
 }
 
-// EachConsumer calls fn for each consumer in the order of the names, until it returns false. It is only valid during the call.
+// EachConsumer calls fn for each consumer in name order, until fn returns false. The Consumer is only valid during the
+// call.
 func (g *Group) EachConsumer(fn func(c *Consumer) bool) {
 	if g.Consumers == 0 {
 		return

@@ -31,7 +31,7 @@ func (a StreamID) Less(b StreamID) bool { return a.Compare(b) < 0 }
 // Zero reports whether a is 0-0, which no entry has.
 func (a StreamID) Zero() bool { return a == StreamID{} }
 
-// Next returns the id behind a, and false behind the last.
+// Next returns the ID after a, or false if a is the highest possible ID.
 func (a StreamID) Next() (StreamID, bool) {
 	switch {
 	case a.Seq < math.MaxUint64:
@@ -59,7 +59,7 @@ func (a StreamID) AppendText(dst []byte) []byte {
 	return strconv.AppendUint(append(dst, '-'), a.Seq, 10)
 }
 
-// appendName appends the id as a row's name has it: bytes in the order of ids.
+// appendName appends the ID as 16 big-endian bytes, so that row names sort like IDs.
 func (a StreamID) appendName(dst []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, a.MS)
 	return binary.BigEndian.AppendUint64(dst, a.Seq)
@@ -69,8 +69,8 @@ func streamIDOf(name []byte) StreamID {
 	return StreamID{binary.BigEndian.Uint64(name), binary.BigEndian.Uint64(name[8:])}
 }
 
-// ParseStreamID parses an ID, or - and + for the lowest and the highest. missing is the sequence number of an ID that
-// has none.
+// ParseStreamID parses an ID, or - and + for the lowest and the highest ID. If b has no sequence number, the parameter
+// missing is used.
 func ParseStreamID(b []byte, missing uint64) (StreamID, bool) {
 	switch string(cString(b)) {
 	case "-":

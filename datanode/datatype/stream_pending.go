@@ -79,7 +79,7 @@ func (g *Group) Deliver(id StreamID, c *Consumer, old *Pending, deliveredMS, cou
 	c.changed = true
 }
 
-// disown takes an entry off its consumer.
+// disown removes a pending entry from its consumer's index.
 func (g *Group) disown(id StreamID, p Pending) {
 	g.remove(g.ownedName(p.consumer, id), ownedName)
 	c := g.owner(p.consumer)
@@ -132,7 +132,7 @@ func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
 	}
 }
 
-// PendingBytes is about what a pending entry adds to a namespace's bytes: its row, and its consumer's.
+// PendingBytes is the approximate stored size of a pending entry: its own row, and its row in the consumer's index.
 const PendingBytes = pendingName + ownedName + 10
 
 // pendingRow is the approximate cost of one group row in a transaction's memory and log entry, not counting the key.
@@ -166,7 +166,7 @@ func (g *Group) Advance(id StreamID) {
 // hasDeletions reports whether XDEL may have deleted entries after the first.
 func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
 
-// deletedFrom reports whether an entry behind an id, or of it, may have been deleted by XDEL.
+// deletedFrom reports whether XDEL may have deleted an entry with an ID of at least id.
 func (s *Stream) deletedFrom(id StreamID) bool {
 	return s.row.Count > 0 && s.hasDeletions() && !s.MaxDeleted.Less(id)
 }
@@ -209,7 +209,7 @@ func (g *Group) Lag() (int64, bool) {
 	return int64(s.Added) - read, true
 }
 
-// ConsumerBytes is about what a consumer of that name adds.
+// ConsumerBytes returns the approximate stored size of a consumer with that name.
 func ConsumerBytes(name []byte) int64 { return 2*int64(len(name)) + 50 }
 
 // Sizes returns the bytes that the stream's entries take, and those that its groups do.

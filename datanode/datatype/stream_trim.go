@@ -16,8 +16,8 @@ type Trim struct {
 // TrimStep is the granularity of approximate trimming. It equals the default number of entries in a Redis stream node.
 const TrimStep = 100
 
-// trimRows is up to how many entries are removed one by one. A range costs every later read of the stream a little,
-// until a compaction has taken it away.
+// trimRows is the number of entries up to which a trim deletes rows one by one. Larger trims use a range deletion,
+// which slows down later reads of the stream a little until it is compacted away.
 const trimRows = 256
 
 // cut describes the entries that a trim removes.
@@ -41,7 +41,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 		}
 		return s.cut(s.findFront(count, t))
 	}
-	n := count // at most
+	n := count // The maximum number of entries to remove.
 	switch {
 	case !t.ByLength:
 	case count <= t.Length:
@@ -70,7 +70,8 @@ func (s *Stream) Trim(t Trim) uint64 {
 	return s.cut(c)
 }
 
-// findFront scans the first n entries, or fewer if t keeps the rest.
+// findFront computes which entries to remove by scanning from the front. It stops after n entries, or at the first
+// entry that t keeps.
 func (s *Stream) findFront(n uint64, t Trim) cut {
 	var c cut
 	names := s.Buf.edit[:0]
@@ -94,7 +95,7 @@ func (s *Stream) findFront(n uint64, t Trim) cut {
 	return c
 }
 
-// findBack computes the cut for the first n entries by scanning the remaining ones backwards.
+// findBack describes the removal of the first n entries. It scans only the stay entries that remain, from the back.
 func (s *Stream) findBack(n, stay uint64) cut {
 	c := cut{n: n, bytes: s.row.Bytes - s.row.Groups}
 	s.eachRow(StreamID{}, MaxStreamID, true, func(id StreamID, value []byte) bool {

@@ -16,11 +16,12 @@ func (s Space) String(key []byte) (value []byte, ok bool, err error) {
 	return row.Data, ok, err
 }
 
-// StringRow returns the row of the string at key, for callers that need its expiry or a part of it: Parts has its bytes.
+// StringRow returns the row of the string at key, for callers that only need its expiry or a range of it. Pass the row
+// to Parts to read the bytes.
 func (s Space) StringRow(key []byte) (store.Row, bool, error) { return s.get(key, store.TypeString) }
 
-// Equal reports whether the string at key, whose row the caller has read, is value. It reads nothing where the lengths differ, and else
-// one piece after the other, up to the first that differs.
+// Equal reports whether the string at key equals value. row is the key's row. If the lengths differ, nothing more is
+// read. A long string is only read up to the first difference.
 func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
 	if StringLen(row) != int64(len(value)) {
 		return false
@@ -60,8 +61,8 @@ func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 	s.put(key, store.Row{Type: store.TypeString, ExpireMS: expireMS, Data: value})
 }
 
-// Append adds to the end of the string at key, which is made when it isn't there and keeps its expiry, and
-// returns the new length.
+// Append appends suffix to the string at key, and returns the new length. It creates a missing key, and keeps the
+// expiry of an existing one.
 func (s Space) Append(key, suffix []byte) (int64, error) {
 	row, ok, err := s.get(key, store.TypeString)
 	if err != nil {
@@ -89,8 +90,8 @@ func (s Space) mayGrow(row *store.Row, to int64) error {
 	return nil
 }
 
-// SetRange overwrites the string at key from offset on, with zero bytes up to there when it is shorter, and
-// returns the new length. An empty value changes nothing.
+// SetRange overwrites the string at key starting at offset, and returns the new length. A shorter string is zero-padded
+// first. An empty value changes nothing.
 func (s Space) SetRange(key []byte, offset int64, value []byte) (int64, error) {
 	row, _, err := s.get(key, store.TypeString)
 	if err != nil {
@@ -127,13 +128,13 @@ func Range(n, start, end int64) (from, to int64) {
 	return start, end + 1
 }
 
-// Increment adds delta to the integer at key, which counts as 0 when it isn't there and keeps its expiry.
+// Increment adds delta to the integer at key. A missing key counts as 0. The key keeps its expiry.
 func (s Space) Increment(key []byte, delta int64) (int64, error) {
 	row, ok, err := s.get(key, store.TypeString)
 	if err != nil {
 		return 0, err
 	}
-	if row.Spread { // it is longer than a number
+	if row.Spread { // A string that spans several rows is too long to be an integer.
 		return 0, ErrNotInteger
 	}
 	sum, err := add(row.Data, ok, delta)
@@ -145,7 +146,8 @@ func (s Space) Increment(key []byte, delta int64) (int64, error) {
 	return sum, nil
 }
 
-// add is the checked sum of a stored integer and delta.
+// add parses text as an integer and adds delta, checking for overflow. If there is false, the value is missing and
+// counts as 0.
 func add(text []byte, there bool, delta int64) (int64, error) {
 	var n int64
 	if there {
@@ -161,8 +163,8 @@ func add(text []byte, there bool, delta int64) (int64, error) {
 	return sum, nil
 }
 
-// IncrementFloat adds increment to the number at key in Redis' long arithmetic and returns the text of the
-// sum, valid until the next change.
+// IncrementFloat adds increment to the number at key, in long double arithmetic like Redis. It returns the sum as text,
+// valid until the next change.
 func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 	row, ok, err := s.get(key, store.TypeString)
 	if err != nil {

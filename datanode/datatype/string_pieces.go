@@ -18,7 +18,7 @@ var zeros [4 << 10]byte
 // fewPieces is the number of pieces up to which point lookups are cheaper than opening an iterator.
 const fewPieces = 8
 
-// StringLen is the length of the string that a row is of.
+// StringLen returns the length of a string, given its key's row.
 func StringLen(row *store.Row) int64 {
 	if row.Spread {
 		return int64(row.Length)
@@ -26,9 +26,9 @@ func StringLen(row *store.Row) int64 {
 	return int64(len(row.Data))
 }
 
-// Padding returns an upper bound on the stored zero bytes that growing a string to length adds, when that many bit
-// fields are written. A string in one row stores all of the padding, and a split string only that in the fields'
-// pieces.
+// Padding returns an upper bound on the zero bytes that are stored when a string grows to length by writes to the given
+// number of bit fields. A short string stores all padding. A long string is split into fixed-size pieces, and only the
+// pieces that contain a field are stored.
 func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 	more := max(0, length-StringLen(row))
 	if length <= defaultString || len(key) > 1<<defaultPiece/4 {
@@ -97,7 +97,7 @@ func yieldZeros(from, to int64, yield func([]byte) bool) int64 {
 	return from
 }
 
-// assemble returns all of a string in one piece.
+// assemble reads a string that is split over several rows into one new slice.
 func (s Space) assemble(key []byte, row *store.Row) []byte {
 	s.Tx.Count(int(row.Length))
 	b := make([]byte, 0, row.Length)
@@ -132,7 +132,7 @@ func (s Space) pieces(key []byte, row store.Row) pieces {
 	return p
 }
 
-// setPieces is setString of a long value.
+// setPieces writes a long string as fixed-size pieces with a row each. If lent is set, value isn't copied.
 func (s Space) setPieces(key, value []byte, expireMS int64, lent bool) {
 	p := s.pieces(key, store.Row{ExpireMS: expireMS})
 	p.row.Length = uint64(len(value))

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CheckRow verifies that the data of a packed key row, or a stream's metadata, decodes.
+// CheckRow verifies that the data in a key's row decodes: the elements of a small collection, or a stream's metadata.
 func CheckRow(r store.Row) error {
 	switch r.Type {
 	case store.TypeString:

@@ -4,8 +4,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// ZSet is a sorted set that one command has opened. Read and modify it, and then call Save. In a spread set each member
-// has two rows: one maps the member to its score, and an empty one named score|member keeps the order.
+// ZSet is a sorted set that one command has opened. Read and modify it, and then call Save. A small set is stored in
+// one row. In a large set each member has two rows: one maps the member to its score, and an empty one named
+// score|member keeps the order.
 type ZSet struct{ collection }
 
 // ZSet opens the sorted set at key, an empty one when nothing is there.
@@ -32,7 +33,7 @@ func (z *ZSet) Score(member []byte) (float64, bool) {
 	return w.score, ok
 }
 
-// find walks the packed form up to a member.
+// find searches a single-row sorted set for member, and returns an iterator positioned on it.
 func (z *ZSet) find(member []byte) (scores, bool) {
 	w := walkScores(z.packed)
 	for w.next() {
@@ -44,8 +45,8 @@ func (z *ZSet) find(member []byte) (scores, bool) {
 	return scores{}, false
 }
 
-// Set gives a member a score, which is not NaN, and reports whether the member is new. To set the score that
-// a member has changes nothing.
+// Set sets a member's score, which must not be NaN, and reports whether the member is new. If the member already has
+// that score, nothing is written.
 func (z *ZSet) Set(member []byte, score float64) bool {
 	if z.row.Spread {
 		return z.setSub(member, score)
@@ -94,7 +95,8 @@ func (z *ZSet) setSub(member []byte, score float64) bool {
 	return !ok
 }
 
-// putMember writes the two rows of a member; its old score row is gone.
+// putMember writes a member's two rows: one keyed by member, and one keyed by score. If replaces is set, the caller
+// must have deleted the row keyed by the old score.
 func (z *ZSet) putMember(member []byte, score float64, replaces bool) {
 	var size uint64
 	if replaces {
@@ -110,7 +112,7 @@ func (z *ZSet) scoreName(score float64, member []byte) []byte {
 	return z.Buf.name
 }
 
-// spread moves the packed members to rows of their own.
+// spread converts the sorted set from a single row to separate rows for each member.
 func (z *ZSet) spread() {
 	z.startSpread()
 	w := walkScores(z.packed)
@@ -145,7 +147,7 @@ func (z *ZSet) deleteMember(member []byte, score float64) {
 	z.deleteSub(store.SubScore, name, store.SubSize(name, nil))
 }
 
-// Rank returns how many members come before this one, or behind it in reverse.
+// Rank returns the number of members before member, or after it if reverse is set.
 func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 	score, ok := z.Score(member)
 	if !ok {
@@ -166,9 +168,9 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 	return rank, true
 }
 
-// EachBehind calls fn for the members of a spread set that follow last, until it returns false. last needn't exist any
-// more, and nil means all members. The order is that of the members' hashes, which doesn't depend on scores, so a scan
-// can resume from any member.
+// EachBehind calls fn for the members after last, until fn returns false. last needn't exist any more, and nil means
+// all members. The order is that of the members' hash codes, which doesn't depend on scores, so a scan can resume from
+// any member. The set must have separate rows for its members.
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
 	for name, v := range z.members(z.rowsAfter(last)) {
 		score, err := decodeScore(v)

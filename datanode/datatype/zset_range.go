@@ -11,9 +11,9 @@ import (
 // Span is a contiguous range of a sorted set's members. It is valid until the set is modified, or another Span is made
 // through the same Space.
 type Span struct {
-	from, to int          // packed: positions in Buf.index, the second one exclusive
-	bounds   store.Bounds // spread
-	none     bool         // spread: nothing can be inside
+	from, to int          // single-row set: positions [from, to) in Buf.index
+	bounds   store.Bounds // large set: the range of rows
+	none     bool         // the span is empty
 	all      bool         // every member
 }
 
@@ -21,7 +21,8 @@ func (z *ZSet) subs(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	return z.Tx.Subs(z.DB, z.key, z.row.Version, store.SubScore, b)
 }
 
-// indexPacked notes where each packed element starts, and the end, so that they can be walked backwards.
+// indexPacked fills Buf.index with the offset of each element of a single-row set, followed by the end offset. It
+// returns the number of elements.
 func (z *ZSet) indexPacked() int {
 	index := z.Buf.index[:0]
 	w := walkScores(z.packed)
@@ -43,7 +44,7 @@ func (z *ZSet) element(i int) (member []byte, score float64) {
 	return member, score
 }
 
-// splitName takes the name of a score row apart.
+// splitName parses a row name of the form score|member.
 func (z *ZSet) splitName(name []byte) (member []byte, score float64) {
 	if len(name) < scoreSize {
 		z.check(errCorrupt)
@@ -96,8 +97,8 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 	return Span{from: from, to: to}
 }
 
-// after returns the encoded score, or its successor if behind is set. The largest score is infinity, so this can't
-// overflow.
+// after returns the sortable encoding of score, plus 1 if behind is set. The largest score is infinity, so the addition
+// can't overflow.
 func after(score float64, behind bool) uint64 {
 	u := sortable(score)
 	if behind {
@@ -106,7 +107,7 @@ func after(score float64, behind bool) uint64 {
 	return u
 }
 
-// bounds returns the buffers for a range of sub rows, emptied.
+// bounds returns empty bounds that reuse the scratch buffers.
 func (z *ZSet) bounds() store.Bounds {
 	if z.Buf.from == nil {
 		z.Buf.from, z.Buf.to = make([]byte, 0, 64), make([]byte, 0, 64)
@@ -114,8 +115,8 @@ func (z *ZSet) bounds() store.Bounds {
 	return store.Bounds{From: z.Buf.from[:0], To: z.Buf.to[:0]}
 }
 
-// ByLex is the span of the members in r. As in Redis it means something only when all scores are equal; in
-// a spread set it looks at the members with the lowest score alone.
+// ByLex returns the span of the members in r. As in Redis, the result is only meaningful if all scores are equal. In a
+// large set, only the members with the lowest score are considered.
 func (z *ZSet) ByLex(r LexRange) Span {
 	if r.Empty() {
 		return Span{none: true}
@@ -200,15 +201,16 @@ func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
 	return Span{bounds: b}
 }
 
-// shallow is the distance from an end of a spread set within which scanning is faster than the rank index.
+// shallow is the distance from either end of a large set within which a scan finds a rank faster than the rank index
+// does.
 const shallow = 128
 
-// ranks returns the rank index of a spread set.
+// ranks returns the index that maps between ranks and rows of a large sorted set.
 func (z *ZSet) ranks() *store.Ranks {
 	return z.Tx.Ranks(z.DB, z.key, z.row.Version, store.SubScore, nil, z.Len())
 }
 
-// nameAt appends the name of the score row of that rank.
+// nameAt appends the row name, score|member, of the member with the given rank.
 func (z *ZSet) nameAt(dst []byte, rank int64) []byte {
 	back := z.Len() - 1 - rank
 	if min(rank, back) >= shallow {
@@ -245,9 +247,9 @@ func (z *ZSet) Count(s Span) int64 {
 	return z.ranks().Count(s.bounds)
 }
 
-// Walk calls fn for the members of a span, from its end in reverse, without the first skip ones and at most
-// limit of them (negative: all), until it returns false. The slices are only valid during the call, and fn must not
-// change the set.
+// Walk calls fn for the members of a span, backwards if reverse is set, until fn returns false. It skips the first skip
+// members, and visits at most limit (all if limit is negative). The slices are only valid during the call, and fn must
+// not change the set.
 func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []byte, score float64) bool) {
 	if s.none || limit == 0 || skip < 0 {
 		return
@@ -302,15 +304,15 @@ func (z *ZSet) Pop(reverse bool, count int64, fn func(member []byte, score float
 	})
 	switch {
 	case !taken:
-	case count == 1 && z.Len() > 1 && z.row.Spread: // without another walk
+	case count == 1 && z.Len() > 1 && z.row.Spread: // Fast path that avoids a second scan.
 		z.deleteMember(z.splitName(z.Buf.to))
 	default:
 		z.DeleteSpan(all, reverse, count)
 	}
 }
 
-// DeleteSpan removes the members of a span, at most limit of them (negative: all) from its start, or from
-// its end in reverse, and returns how many.
+// DeleteSpan removes up to limit members of a span (all if limit is negative), and returns their number. It starts at
+// the end of the span if reverse is set.
 func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 	if s.none || limit == 0 {
 		return 0
@@ -355,7 +357,7 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 // rewriteFrom is the number of removed members above which a rewrite is considered.
 const rewriteFrom = 1000
 
-// many returns how many members DeleteSpan will remove of a spread set, or 0 if they are few.
+// many returns how many members DeleteSpan will remove from a large set, or 0 if they are at most rewriteFrom.
 func (z *ZSet) many(s Span, limit int64) int64 {
 	if z.Len() <= rewriteFrom || limit >= 0 && limit <= rewriteFrom {
 		return 0
@@ -378,10 +380,10 @@ func (z *ZSet) many(s Span, limit int64) int64 {
 	return n
 }
 
-// rewrite removes the first n members of a span, or the last n in reverse, by copying all other members to a new
-// version. The sweeper removes the old rows, so this transaction holds no deletions for them.
+// rewrite removes the first n members of a span, or the last n in reverse, by copying all other members to new rows.
+// The old rows are deleted in the background, so this transaction needn't hold their deletions in memory.
 func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
-	before := int64(0) // members
+	before := int64(0) // The number of members before the first one that is removed.
 	if s.bounds.From != nil {
 		before = z.ranks().Below(s.bounds.From)
 	}
@@ -398,7 +400,8 @@ func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	old.Walk(Span{all: true}, false, before+n, -1, keep)
 }
 
-// clear removes all members in constant time. Save deletes the key, and the sweeper removes the rows.
+// clear removes all members in constant time. Save then deletes the key, and the members' rows are deleted in the
+// background.
 func (z *ZSet) clear() {
 	z.row.Count = 0
 	z.changed = true

@@ -33,7 +33,7 @@ func appendScore(dst []byte, score float64) []byte {
 	return binary.BigEndian.AppendUint64(dst, sortable(score))
 }
 
-// decodeScore reads what appendScore wrote. It refuses what it never writes: other lengths, NaN and -0.
+// decodeScore is the inverse of appendScore. It returns errCorrupt for a wrong length, NaN or -0.
 func decodeScore(b []byte) (float64, error) {
 	if len(b) != scoreSize {
 		return 0, errCorrupt
@@ -52,7 +52,7 @@ type ScoreRange struct {
 	MinOpen, MaxOpen bool // the bound itself is left out
 }
 
-// ParseScoreRange reads the two bounds of a score range, "(" in front of an open one.
+// ParseScoreRange parses the two bounds of a score range. A bound that starts with "(" is exclusive.
 func ParseScoreRange(low, high []byte) (r ScoreRange, err error) {
 	var okLow, okHigh bool
 	r.Min, r.MinOpen, okLow = parseScoreBound(low)

@@ -13,24 +13,26 @@ import (
 	"strings"
 )
 
-// Log reads the files of a server with `appendonly yes`, in the order in which they were written. From Redis 7 on, a
+// Log reads the append-only files (AOF) of a Redis server, in the order in which they were written. From Redis 7 on, a
 // manifest names a base file (RDB or commands) and the files of later commands. Before Redis 7, there is one file of
 // commands, which may start with an RDB preamble.
 //
-// It returns the records of Reader, and a Command record for each command. SELECT isn't returned, and sets the DB of
-// the following records instead. MULTI and EXEC are returned, because a transaction without its EXEC at the end of the
-// log never happened.
+// Log returns the same records as Reader for RDB data, and a Command record for each command. SELECT isn't returned,
+// and sets the DB of the following records instead. MULTI and EXEC are returned, so that the caller can discard a final
+// transaction that lacks its EXEC.
 type Log struct {
-	// Flavour is the flavour of the last record's value.
+	// Flavour says whether Redis or Valkey wrote the last record's value.
 	Flavour Flavour
 	// Torn is set once Next has returned io.EOF, if the last file ends in the middle of a command. It describes where.
 	// All earlier commands were returned.
 	Torn string
 	// Manifest says that a manifest names the files, as from Redis 7 on.
 	Manifest bool
-	// KeepMax is the size above which a key's value is Skipped, without being held in memory. It may be lowered before the first Next.
+	// KeepMax is the size in bytes above which a key's value isn't loaded. The key is returned as a Skipped record
+	// instead. KeepMax may be lowered before the first call of Next.
 	KeepMax int
-	// Open opens a file of records. It may be replaced before the first Next, to unpack files for example.
+	// Open opens each RDB or AOF file. It may be replaced before the first call of Next, for example to decompress the
+	// files.
 	Open func(name string) (io.ReadCloser, error)
 
 	files fs.FS
@@ -41,7 +43,8 @@ type Log struct {
 	r     *Reader
 }
 
-// OpenLog opens what a server would load from a folder: the log, in the folder itself or in its appendonlydir, or else the RDB file. Nothing else is read.
+// OpenLog opens the files that a Redis server would load from a data directory. It looks for an AOF in the directory
+// itself and in its appendonlydir, and falls back to the RDB file.
 func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 	l := OpenLogFile(folder, "", valueMax)
 	for _, dir := range []string{".", "appendonlydir"} {
@@ -81,7 +84,8 @@ func OpenLogFile(folder fs.FS, name string, valueMax int) *Log {
 // manifestMax bounds a manifest, which has a line for each file.
 const manifestMax = 1 << 20
 
-// readManifest reads lines of words in pairs: file NAME seq NUMBER type b, i (increment) or h (history: it is replaced).
+// readManifest parses an AOF manifest. Each line is "file NAME seq NUMBER type T", where T is b (base), i (incremental)
+// or h (history, an obsolete file).
 func (l *Log) readManifest(name string) error {
 	f, err := l.files.Open(name)
 	if err != nil {
@@ -125,7 +129,8 @@ func (l *Log) readManifest(name string) error {
 	return nil
 }
 
-// manifestLine reads the pairs of a line in any order, and ignores those that it doesn't know, as Redis does: Redis 8 adds startoffset and endoffset.
+// manifestLine parses the key-value pairs of a manifest line, in any order. Like Redis, it ignores unknown keys, such
+// as startoffset and endoffset of Redis 8.
 func manifestLine(line string) (name string, seq int, kind string, ok bool) {
 	var words []string
 	for line != "" {
@@ -146,7 +151,7 @@ func manifestLine(line string) (name string, seq int, kind string, ok bool) {
 	return name, seq, kind, ok && err == nil && seq >= 0 && len(kind) == 1 && strings.Contains("bih", kind)
 }
 
-// Files returns the names of the files that are still to be read, the present one not among them.
+// Files returns the names of the files that haven't been opened yet.
 func (l *Log) Files() []string { return l.names }
 
 // Next returns the next record, or io.EOF after the last one. Its slices are good until the next call.
@@ -248,10 +253,11 @@ func (r *Reader) nextAOFRecord() (rec Record, err error) {
 	return Record{}, r.dec.Err
 }
 
-// eofMarkBytes is the length of the random text that ends a diskless transfer. `redis-cli --rdb -` leaves it behind the file.
+// eofMarkBytes is the length of the random delimiter that ends a diskless replication transfer. `redis-cli --rdb -`
+// leaves this delimiter at the end of its output.
 const eofMarkBytes = 40
 
-// describe says what a file is that begins with these bytes.
+// describe guesses a file's type from its first bytes, for error messages.
 func describe(head []byte) string {
 	const tarMagicAt = 257
 	if len(head) > tarMagicAt && bytes.HasPrefix(head[tarMagicAt:], []byte("ustar")) {

@@ -8,7 +8,7 @@ import (
 	"strconv"
 )
 
-// argCost is what an argument takes beside its text.
+// argCost is the memory overhead of one argument in bytes, not counting its text.
 const argCost = 32
 
 // command reads a command in RESP: an array of bulk strings.

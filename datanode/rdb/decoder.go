@@ -6,11 +6,11 @@ import (
 	"strconv"
 )
 
-// Decoder is the grammar of RDB values. Reader uses it on a stream to find where a value ends, and package datatype
+// Decoder parses the encoding of RDB values. Reader uses it on a file to find where a value ends, and package datatype
 // uses it on a DUMP payload in memory. It allocates nothing.
 //
-// The first error is kept in Err, and every later read returns zero values. A copy of a Decoder for a payload resumes
-// from the same position.
+// The first error is kept in Err, and every later read returns zero values. A Decoder for a payload can be copied, and
+// the copy continues from the same position.
 type Decoder struct {
 	Rest []byte // The unread part of a payload in memory.
 	Err  error
@@ -32,7 +32,7 @@ func (d *Decoder) Stop(err error) {
 	}
 }
 
-// failf is Fail with details, which only the errors of a file include.
+// failf is like Fail, but adds a message when decoding a file. For a payload in memory, the message is dropped.
 func (d *Decoder) failf(format string, args ...any) {
 	if d.file != nil {
 		d.file.fail(format, args...)
@@ -40,7 +40,7 @@ func (d *Decoder) failf(format string, args ...any) {
 	d.Fail()
 }
 
-// Take returns the next n bytes. Those of a file are only valid until the next read.
+// Take returns the next n bytes. When decoding a file, they are only valid until the next read.
 func (d *Decoder) Take(n uint64) []byte {
 	switch {
 	case d.file != nil:
@@ -105,7 +105,8 @@ func (d *Decoder) Length() uint64 {
 	return n
 }
 
-// lenientLength is like Length, but in a payload it reads the marker of a string encoding up to limit as that number.
+// lenientLength is like Length, but tolerates a special string encoding marker in a DUMP payload. If the marker's
+// number is at most limit, that number is returned as the length.
 func (d *Decoder) lenientLength(limit uint64) uint64 {
 	n, encoding := d.lengthOrEncoding()
 	if encoding && (d.file != nil || n > limit) {

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// templates are the shared lists of field names that Redis 8.10 writes once for hashes with the same fields. Reader
-// expands a value that refers to a template into the form that DUMP has, which includes the names.
+// templates are the lists of field names that Redis 8.10 stores once for all hashes with the same fields. When a hash
+// refers to a template, Reader inserts the names, which gives the self-contained encoding that DUMP uses.
 type templates struct {
 	byID  map[uint64]template
 	bytes int

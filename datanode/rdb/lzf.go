@@ -72,8 +72,9 @@ func (w *lzfWriter) end() {
 	}
 }
 
-// lzfSame returns the length of the match between two positions whose first three bytes are equal. Like liblzf, it
-// compares at least 19 bytes if there are that many, and otherwise stops two bytes before the end.
+// lzfSame returns the length of the match between two positions whose first three bytes are equal. It copies liblzf's
+// behaviour near the end of the input: it compares at least 19 bytes if there are that many, and otherwise stops two
+// bytes before the end.
 func lzfSame(src []byte, at, i int) int {
 	const looked = 19
 	n, most := 3, min(len(src)-i-2, lzfCopy)

@@ -49,9 +49,9 @@ type Kind uint8
 const (
 	Key      Kind = iota + 1
 	Function      // Value is the code of a library
-	Aux           // Name and Value tell of the server
-	Skipped       // something that Atoll can't keep: What says what it is, and Name is the key, if there is one
-	Command       // Args are a command on DB, which comes after all records before it
+	Aux           // an auxiliary field in Name and Value, such as the server's version
+	Skipped       // something that Atoll can't store: What describes it, and Name is its key, if any
+	Command       // Args is a command to run in DB, after all earlier records
 )
 
 // Record is one part of a file. Its slices are good until the next one is read.
@@ -59,13 +59,13 @@ type Record struct {
 	Kind     Kind
 	DB       int
 	Name     []byte
-	Form     byte   // of Value, where Kind is Key
-	Value    []byte // as DUMP has it between the form and the footer
+	Form     byte   // the RDB type byte of Value, if Kind is Key
+	Value    []byte // as in a DUMP payload, without the type byte and the footer
 	ExpireMS int64  // in Unix milliseconds; 0: never
 	What     string // where Kind is Skipped, such as "module ReJSON-RL"
 	Args     [][]byte
-	Lost     string // where Kind is Key: a part of it that Atoll doesn't keep, if any
-	Changed  string // where Kind is Key or Function: what Atoll keeps in another form, if anything
+	Lost     string // if Kind is Key: describes any part of the value that Atoll drops
+	Changed  string // if Kind is Key or Function: describes anything that Atoll stores differently
 }
 
 // Flavour distinguishes Redis from Valkey, which use some type bytes and opcodes differently.
@@ -94,7 +94,7 @@ type Reader struct {
 	content       []byte
 	args          [][]byte
 	shared        templates
-	lost, changed string // of the value that is read: see Record
+	lost, changed string // Record.Lost and Record.Changed for the current value
 	sum           uint64
 	db            int
 	read          int64
@@ -120,10 +120,11 @@ func (r *Reader) Rest() *bufio.Reader { return r.in }
 
 var table = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// Sum continues Redis' CRC64, which begins with 0.
+// Sum updates a Redis CRC64 with b. The initial sum is 0.
 func Sum(sum uint64, b []byte) uint64 { return ^crc64.Update(^sum, table, b) }
 
-// Next returns the next record, or io.EOF after the last one, when the checksum was right.
+// Next returns the next record. After the last record it verifies the file's checksum, and returns io.EOF if the
+// checksum is correct.
 func (r *Reader) Next() (rec Record, err error) {
 	if !r.begun {
 		r.begun = true
@@ -143,7 +144,7 @@ func (r *Reader) Next() (rec Record, err error) {
 	return Record{}, r.dec.Err
 }
 
-// only fails unless the file has the flavour that the opcode belongs to.
+// only fails the reader unless the file was written by f, the only server (Redis or Valkey) that has the opcode op.
 func (r *Reader) only(f Flavour, op byte) {
 	if r.Flavour != f {
 		r.fail("an opcode %d, which isn't known", op)
@@ -187,8 +188,8 @@ const (
 	valkeyVersionMax = 82 // Valkey 10
 )
 
-// DumpFlavour returns the flavour that the version in a DUMP payload's footer implies, and whether the version is
-// supported.
+// DumpFlavour tells from the version in a DUMP payload's footer whether Redis or Valkey wrote it. known reports whether
+// the version is supported.
 func DumpFlavour(version int) (f Flavour, known bool) {
 	if version >= valkeyVersionMin {
 		return Valkey, version <= valkeyVersionMax
@@ -396,8 +397,9 @@ func (r *Reader) slotImport(rec *Record) {
 	rec.Kind, rec.What = Skipped, "import that hadn't ended, of the keys in slots "+strings.Join(slots, " ")
 }
 
-// earlyFunction reads a library as the previews of Redis 7.0 wrote it: a name, an engine, an optional description, and code. Later versions have the name
-// and the engine in the code's first line, and no description.
+// earlyFunction reads a function library in the format of the Redis 7.0 release candidates: a name, an engine, an
+// optional description, and code. Later versions have the name and the engine in the code's first line, and no
+// description.
 func (r *Reader) earlyFunction(rec *Record) {
 	rec.Kind, rec.Name, rec.Changed = Function, r.string(&r.name), "function library of a preview of Redis 7.0"
 	r.raw = fmt.Appendf(r.raw[:0], "#!%s name=%s\n", r.string(&r.content), rec.Name)

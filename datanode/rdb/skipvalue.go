@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// value reads to the end of a value. It returns the type byte that goes with the bytes in r.raw, or a description of the
-// value if Atoll doesn't have its type.
+// value reads a value's bytes into r.raw without decoding them, and returns the type byte for these bytes. If Atoll
+// doesn't support the value's type, it returns a description instead.
 func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 	d := &r.dec
 	switch t := TypeOf(typeByte, r.Flavour); t {

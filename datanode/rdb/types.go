@@ -36,8 +36,8 @@ const (
 	TypeStream88             = 27 // Redis 8.8 adds pending entries that XNACK has released.
 	typeArray                = 28 // Redis 8.8
 	TypeTemplatePack         = 29 // Redis 8.10: all field names of a hash, then a listpack of the values.
-	typeTemplatePackRef      = 30 // Only in files: like 29, but it refers to a shared template for the names.
-	TypeTemplateList         = 31 // Like 29, with the values as strings.
+	typeTemplatePackRef      = 30 // Only in files: like TypeTemplatePack, but refers to a shared template for the names.
+	TypeTemplateList         = 31 // Like TypeTemplatePack, with the values as strings.
 	typeTemplateListRef      = 32
 	typeBitmap               = 33 // Redis 8.12
 	TypeSetListpackTTL       = 34
@@ -50,7 +50,7 @@ const (
 	TypeValkeySetTTL   = valkeyOffset | 24 // Valkey 10
 )
 
-// TypeOf returns the type that a type byte stands for in a flavour.
+// TypeOf returns the type that a type byte stands for. f says whether Redis or Valkey wrote the byte.
 func TypeOf(b byte, f Flavour) Type {
 	if f == Valkey && b > TypeStream72 {
 		return valkeyOffset | Type(b)

@@ -20,15 +20,15 @@ type Writer struct {
 	err error
 }
 
-// writeStep is how much is written at once, about.
+// writeStep is the approximate size of each write to the output, in bytes.
 const writeStep = 256 << 10
 
-// NewWriter begins a file of a version.
+// NewWriter starts an RDB file of the given version.
 func NewWriter(out io.Writer, version int) *Writer {
 	return &Writer{out: out, b: fmt.Appendf(make([]byte, 0, writeStep+4<<10), "REDIS%04d", version)}
 }
 
-// Err returns why the output takes no more, nil while it does.
+// Err returns the first error from writing to the output, or nil.
 func (w *Writer) Err() error { return w.err }
 
 func (w *Writer) flush(least int) {
@@ -62,7 +62,8 @@ func (w *Writer) Database(db int, keys, expires uint64) {
 	w.b = AppendLength(AppendLength(append(w.b, opResize), keys), expires)
 }
 
-// Key begins a key, whose value follows by Value. expireMS is when it expires, in Unix milliseconds; 0: never.
+// Key starts a key. The caller then writes its value with Value. form is the value's RDB type byte, and expireMS is the
+// expiry in Unix milliseconds, or 0 for none.
 func (w *Writer) Key(name []byte, expireMS int64, form byte) {
 	if expireMS != 0 {
 		w.b = binary.LittleEndian.AppendUint64(append(w.b, opExpireMS), uint64(expireMS))

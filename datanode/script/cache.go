@@ -35,10 +35,10 @@ var (
 type Cache struct {
 	// All, if not nil, tracks the total bytes of all caches of the node.
 	All *atomic.Int64
-	// Memory is charged for compiling, and retains what is cached.
+	// Memory is the account that is charged for compilation and for cached scripts.
 	Memory *budget.Account
-	// Reclaim, if not nil, is called without a lock when Memory refuses to retain so many bytes. It evicts scripts of any cache, and reports whether
-	// another attempt is worthwhile.
+	// Reclaim, if not nil, is called without a lock when Memory has no room for that many more bytes. It may evict
+	// scripts from any cache, and reports whether a retry is worthwhile.
 	Reclaim func(bytes int, refused *budget.Error) bool
 
 	mu        sync.Mutex
@@ -46,10 +46,11 @@ type Cache struct {
 	used      list.List // of the evictable *Script, the most recently used in front
 	bytes     int       // of all scripts
 	evictable int       // of those in used
-	index     int       // bytes of SetIndexBytes
+	index     int       // the last size passed to SetIndexBytes
 	closed    bool
-	// recent holds the last scripts that were evicted or didn't fit. Planning a call looks its script up several times.
-	// Without this list it would compile the script each time, and lose what was learned about how to run it.
+	// recent holds the metadata of the last scripts that were evicted or didn't fit. A script is looked up several
+	// times before each call runs. Without this list, every lookup would recompile it and reset its hints, such as
+	// Script.Undeclared.
 	recent []*Script
 }
 
@@ -79,7 +80,8 @@ func (c *Cache) Take(source []byte) (*Script, error) {
 	return c.take(compileScript(source, c.Memory))
 }
 
-// TakeLibrary is Take for the library whose code has that sum. It asks for the code only to compile it.
+// TakeLibrary is like Take for the library whose code has the SHA-1 sum. It only calls code if the library must be
+// compiled.
 func (c *Cache) TakeLibrary(sum SHA, code func() []byte) (*Script, error) {
 	if s := c.known(sum); s != nil {
 		return s, nil
@@ -108,7 +110,8 @@ func (c *Cache) known(sha SHA) *Script {
 	return nil
 }
 
-// Load caches the script of a text until Flush, or returns why it can't.
+// Load compiles a script and caches it until Flush. It returns an error if the script is invalid or there is no memory
+// for it.
 func (c *Cache) Load(source []byte) (*Script, error) {
 	var code *Code
 	s := c.Find(Sum(source))
@@ -127,8 +130,8 @@ func (c *Cache) Load(source []byte) (*Script, error) {
 	return nil, errNoRoom
 }
 
-// Code returns the code of a script that this cache has returned. If the script isn't cached any longer, it compiles what source returns; without a
-// source its error is ErrUnknown.
+// Code returns the compiled code of a script that came from this cache. If the script has been evicted, Code calls
+// source and compiles the text again. If source is nil then, Code returns ErrUnknown.
 func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 	if code := s.code.Load(); code != nil {
 		return code, nil
@@ -169,7 +172,7 @@ func (c *Cache) reclaims(bytes int, err error) bool {
 	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
 }
 
-// add is one attempt of keep.
+// add tries once to cache a script, without reclaiming memory. If pin is set, the script is never evicted.
 func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -254,7 +257,8 @@ func (c *Cache) Halve() {
 	}
 }
 
-// SetIndexBytes retains so many bytes for the index of the namespace's functions, in place of what it retained before.
+// SetIndexBytes sets how many bytes are charged to c.Memory for the index of the namespace's functions. It replaces the
+// previous charge.
 func (c *Cache) SetIndexBytes(bytes int) error {
 	for {
 		more, err := c.resizeIndex(bytes)
@@ -286,7 +290,8 @@ func (c *Cache) Flush() {
 	c.by, c.recent = nil, nil
 }
 
-// Close releases all that the cache retains. It caches nothing afterwards, so commands that are still under way can't leave a charge behind.
+// Close empties the cache and releases its memory charge. A closed cache accepts no scripts, so commands that are still
+// running can't leak a charge.
 func (c *Cache) Close() {
 	c.mu.Lock()
 	c.closed = true

@@ -36,23 +36,26 @@ type Execution struct {
 	Host       Host
 	Out        *family.Reply // gets the reply, unless Run returns an error
 	Steps      int           // The step limit, or 0 for none.
-	// Code is what Cache.Code has returned for Library, or else for Script. It may be nil for a script of Compile.
+	// Code is the compiled code from Cache.Code: that of Library if Library is set, and otherwise that of Script. It
+	// may be nil if the script came from Compile.
 	Code   *Code
 	Memory *budget.Account // The namespace's account. If it is nil, nothing is charged.
-	Turns  *Turns          // The namespace's queue. Executions without one share a queue.
+	Turns  *Turns          // The namespace's queue for CPU time. If it is nil, a shared queue is used.
 }
 
 // Engine runs the scripts of a node.
 //
-// Scripts are untrusted and may never end. So a script runs on its own connection's goroutine, unless it finishes
-// within the few steps that a cross-connection batch allows. About every 10 µs the interpreter pauses to check three
-// things:
+// Scripts are untrusted and may never end. So only a script that finishes within a few steps may run in a batch with
+// other clients' commands. Any other runs on its own connection's goroutine. About every 10 µs the interpreter pauses
+// to check three things:
 //
-//   - Time. A script that runs for more than one time slice is "long". Long scripts compete for slots, of which there
-//     is one fewer than processors, and give up their slot after each slice. So however many there are, one processor
-//     stays free for other work. The kernel may run two of Go's processors on one CPU, so a long script also yields to
-//     clients several times per slice. Slots are shared fairly between namespaces: see Turns.
-//   - Memory. Everything that the script makes the server hold is charged to its namespace: see memory.go.
+//   - Time. A script that runs for more than one time slice is "long", and needs a semaphore slot for each further
+//     slice.
+//
+// There is one slot fewer than processors, so one processor always stays free for other work. The kernel may run two
+// of Go's processors on one CPU, so a long script also yields several times per slice. Turns shares the slots fairly
+// between namespaces.
+//   - Memory. All memory that the server holds for the script is charged to the script's namespace.
 //   - The Host, which may want the script to end.
 type Engine struct {
 	heapMax     int           // The limit on one script's Lua values, in bytes.
@@ -157,7 +160,7 @@ type state struct {
 	reusable      bool // The script ended without a panic, so the state can be reused.
 }
 
-// state returns one from the pool.
+// state takes an interpreter from the pool, or creates a new one.
 func (e *Engine) state() (*state, error) {
 	if s, ok := e.states.Get().(*state); ok {
 		return s, nil

@@ -89,7 +89,8 @@ func (e *Engine) Load(source []byte, h Host) (*datatype.Library, error) {
 	return e.LoadLibrary(source, &Execution{Host: h})
 }
 
-// LoadLibrary compiles a library and runs its code, which registers its functions. Of x it uses Host, Memory and Turns. Its error is what the client gets.
+// LoadLibrary compiles a library and runs its top-level code, which registers its functions. It only uses the fields
+// Host, Memory and Turns of x. The error can be sent to the client as it is.
 func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, error) {
 	name, err := LibraryName(source)
 	if err != nil {
@@ -153,7 +154,7 @@ func (s *state) load(code *Code) error {
 // callFunction runs a library's code, and then the function that was called.
 func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	keys, args := s.lua.Globals.Get(nameKeys), s.lua.Globals.Get(nameArgs)
-	s.lua.Anchor(keys) // The library's code can't reach them, but a memory walk during it must count them.
+	s.lua.Anchor(keys) // Keep both tables counted as live memory while the library's code runs.
 	defer s.lua.Unanchor()
 	s.lua.Anchor(args)
 	defer s.lua.Unanchor()

@@ -5,23 +5,27 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 )
 
-// A script's memory.
+// Memory accounting for scripts.
 //
-// The interpreter counts a script's Lua values, but a value costs the script nothing more when it is named a thousand times, and the server copies it
-// for each. So all of the following is charged to the namespace's account before it is allocated, and a refused charge ends the script:
+// Counting a script's Lua values isn't enough: a script can refer to one value a thousand times at no cost, and the
+// server then makes a copy for each reference. So all of the following is charged to the namespace's account before it
+// is allocated. A refused charge ends the script.
 //
-//   - Lua values, with KEYS and ARGV, library buffers and what loadstring compiles. The interpreter asks for room in steps (reserve). Beside the budget
-//     they have a bound of their own for each script.
-//   - The arguments of a command and its reply, until the command's result is a Lua value. What the command keeps until the commit is charged by its
-//     transaction.
+//   - Lua values, including KEYS and ARGV, library buffers and what loadstring compiles. The interpreter reserves
+//     memory
+// for them in steps (reserve). They also have a separate limit per script.
+//   - The arguments and the reply of a command, until the reply has been converted to a Lua value. Memory that the
+// command keeps until the commit is charged by its transaction.
 //   - The text of an uncaught error.
-//   - The goroutine's stack of a deep recursion: in a pattern, in nested tables that are encoded or decoded, or in calls through Go.
-//   - Compiled code: while it is compiled, while it is cached, and while it runs (code.go).
+//   - The goroutine's stack in a deep recursion: in a pattern, in nested tables that are encoded or decoded, or in
+//     calls
+// through Go.
+//   - Compiled code: while it is compiled, while it is cached, and while it runs.
 //
 // The script's own reply is bounded by the Reply that it is written to.
 //
-// A script is charged nothing for its first heapFree bytes until it becomes long. Few scripts can be in their first millisecond at once, but every
-// connection can have a long one.
+// A script's first heapFree bytes are only charged once it has run for more than a millisecond. Few scripts can be in
+// their first millisecond at once, whereas every connection can have a long-running script.
 
 const (
 	heapFree   = 128 << 10 // bytes of Lua values, the libraries' tables included
@@ -37,7 +41,7 @@ var ErrMemory = family.Error("ERR the script needs more memory than one script m
 // Held returns how many bytes are reserved for the Lua values of running scripts. Short scripts with few values reserve none.
 func (e *Engine) Held() int { return int(e.held.Load()) }
 
-// reserve sets how many bytes the script's Lua values may take until it asks again.
+// reserve sets the memory reserved for the script's Lua values to bytes, and charges or releases the difference.
 func (s *state) reserve(bytes int) error {
 	more := bytes + stateBytes - s.reserved
 	if more < 0 {
@@ -65,7 +69,7 @@ func (s *state) reserveLists(x *Execution) error {
 	return s.reserve(heapFree + bytes)
 }
 
-// chargeTo releases all that the state has charged, and charges a from now on.
+// chargeTo releases all memory that the state has charged, and makes a the account for further charges.
 func (s *state) chargeTo(a *budget.Account) {
 	if s.reserved > 0 {
 		s.engine.held.Add(-int64(s.reserved))

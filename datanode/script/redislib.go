@@ -76,7 +76,8 @@ func withCode(text string) string {
 	return "ERR " + rest
 }
 
-// caught returns pcall's results for an error value. For an error reply that is only its text, as with Redis' pcall.
+// caught converts an error value to the results of Lua's pcall. As in Redis, an error reply table is reduced to its
+// message.
 func caught(v lua.Value) []lua.Value {
 	if t := v.AsTable(); t != nil {
 		reason := t.Get(nameErr)
@@ -221,10 +222,11 @@ func (s *state) read(c *lua.Call) (reason string, err error) {
 	return "", nil
 }
 
-// argRoom returns an empty slice with room for an argument of that size.
+// argRoom returns an empty slice with capacity for a command argument of that size.
 //
-// No byte is written twice: a transaction may refer to an argument until it commits, which is after the script's end. It is charged for that argument
-// alone, so only short arguments share a buffer, and only a small one.
+// The memory is never reused, because the transaction may refer to an argument until it commits, after the script has
+// ended. The transaction is only charged for the argument's own length. So a long argument gets its own allocation, and
+// short ones share small buffers.
 func (s *state) argRoom(size int) []byte {
 	if size > textBytes/2 {
 		return make([]byte, 0, size)
@@ -247,7 +249,7 @@ func (s *state) dropArgs() {
 	s.args, s.size = s.args[:0], 0
 }
 
-// end returns the error that ends the script for a reason from outside it.
+// end records an external reason to abort the script, and returns a Lua error that pcall can't catch.
 func (s *state) end(reason error) error {
 	s.ended = reason
 	return &lua.Killed{Reason: reason}
@@ -256,7 +258,8 @@ func (s *state) end(reason error) error {
 // numberMax is more than appendNumber writes, in bytes.
 const numberMax = 32
 
-// appendNumber writes a number as commands get it. No digit is lost, and a whole number has no exponent, which many commands wouldn't read.
+// appendNumber formats a Lua number as a command argument, without losing precision. Integers are written without an
+// exponent, which many commands would reject.
 func appendNumber(dst []byte, f float64) []byte {
 	if math.Abs(f) <= 1<<62 && f == math.Trunc(f) {
 		return strconv.AppendInt(dst, int64(f), 10)

@@ -18,10 +18,11 @@ type environments struct {
 	loading *lua.Table
 }
 
-// scriptsOnly are the functions of the table redis that functions don't have.
+// scriptsOnly lists the members of the "redis" table that EVAL scripts can use, but FCALL functions can't.
 var scriptsOnly = []string{"replicate_commands", "breakpoint", "debug"}
 
-// openEnvironments creates the globals for functions and for loading. It must be called before the state is sealed.
+// openEnvironments creates the global tables for calling functions and for loading libraries. It must be called before
+// lua.State.Seal makes the interpreter's tables read-only.
 func (s *state) openEnvironments() error {
 	w := &s.environments
 	w.scripts = s.lua.Globals
@@ -50,7 +51,8 @@ func copyTable(to, from *lua.Table) error {
 	return nil
 }
 
-// sealEnvironments makes the other globals as strict as those of scripts. It must be called after the state is sealed.
+// sealEnvironments makes the global tables for functions and for loading read-only, and makes reading an undefined
+// global an error, as it is for scripts. It must be called after lua.State.Seal.
 func (s *state) sealEnvironments() error {
 	strict := s.environments.scripts.Metatable()
 	register := s.environments.loading.GetName("redis").AsTable()
@@ -71,13 +73,13 @@ type loading struct {
 }
 
 const (
-	// FunctionsMax is how many functions a namespace may have, and FunctionNamesMax how many bytes their names and descriptions may take: every
-	// node that calls one keeps them in memory.
+	// FunctionsMax is the maximum number of functions in a namespace, and FunctionNamesMax the maximum total size of
+	// their names and descriptions in bytes. Every node that runs the namespace's functions keeps this list in memory.
 	FunctionsMax     = 10_000
 	FunctionNamesMax = 1 << 20
 )
 
-// ErrFunctions is the reply when a namespace would exceed those limits.
+// ErrFunctions is the reply when a namespace would exceed FunctionsMax or FunctionNamesMax.
 var ErrFunctions = family.Error("ERR a namespace may have 10000 functions, with 1 MiB of names and descriptions together")
 
 // register is redis.register_function.
@@ -114,7 +116,7 @@ func (s *state) register(c *lua.Call) error {
 	l.bytes += len(f.Name) + len(f.Description)
 	switch {
 	case !isName(f.Name):
-		return fail(c, string(errLibraryName)) // Redis uses the same message for both.
+		return fail(c, string(errLibraryName)) // Redis also says "Library names" for a function name.
 	case l.names[f.Name]:
 		return fail(c, "ERR Function already exists in the library")
 	case len(l.functions) == FunctionsMax || l.bytes > FunctionNamesMax:

@@ -75,8 +75,8 @@ func (p *parser) keep(err error) {
 	}
 }
 
-// ok reports whether parsing may continue. The reply's steps are already charged, but its values may have exhausted the
-// script's memory.
+// ok reports whether parsing may continue. It checks that the Lua values created so far haven't exhausted the script's
+// memory.
 func (p *parser) ok() bool {
 	p.keep(p.lua.Steps(0))
 	return p.err == nil
@@ -100,7 +100,8 @@ func (p *parser) array(n int) lua.Value {
 	return t.Value()
 }
 
-// pairs reads a map, or a set, whose members are the keys.
+// pairs converts a RESP map to a table. If mapped is false it converts a set, whose members become keys with the value
+// true.
 func (p *parser) pairs(n int, mapped bool) lua.Value {
 	t := p.lua.NewTable(0, n)
 	p.lua.Anchor(t.Value())
@@ -141,8 +142,8 @@ func (s *state) reply(out *family.Reply, v lua.Value) error {
 	return nil
 }
 
-// counted is called after the n values of a table were counted. A reply can name one large table any number of times, so that takes steps like
-// any other work of the script.
+// counted charges a table's n values to the script's step limit and to replyMax. A reply can refer to one large table
+// many times, so writing it must count as work of the script.
 func (w *writer) counted(n int) {
 	if w.left -= n; w.left < 0 {
 		w.err = errReplySize
@@ -184,7 +185,8 @@ func (w *writer) value(v lua.Value, depth int) {
 	}
 }
 
-// table writes a table as the type that its fields tell, or as an array up to the first nil.
+// table writes a Lua table as a reply. A field such as "err", "ok" or "map" selects the RESP type. Any other table is
+// written as an array, up to its first nil.
 func (w *writer) table(t *lua.Table, depth int) {
 	if w.err = w.lua.Nest(depth); w.err != nil {
 		return
@@ -241,7 +243,7 @@ func cut(text string) string {
 	return text
 }
 
-// pairs writes a map, or a set, whose members are the keys.
+// pairs writes a table as a RESP map. If mapped is false, it writes only the keys, as a set.
 func (w *writer) pairs(t *lua.Table, depth int, mapped bool) {
 	n := 0
 	for range all(t) {
@@ -292,7 +294,8 @@ func (s *state) raised(err error, name string, out *family.Reply) error {
 	return nil
 }
 
-// reason returns the text of an error that a script has raised, and charges the copies that make a reply of it.
+// reason returns the text of an error that a script has raised. It charges the memory for the copies of the text that
+// building the reply takes.
 func (s *state) reason(raised *lua.Error) (string, error) {
 	const copies = 3
 	code, text := "ERR ", "unknown error"

@@ -6,21 +6,23 @@ import (
 	"time"
 )
 
-// Turns is the queue in which the long scripts of one namespace wait for a processor. The zero value is ready to use.
+// Turns is the queue in which the long-running scripts of one namespace wait for CPU time. The zero value is ready to
+// use.
 //
-// The engine grants its slots in order of arrival, so a namespace with many connections would get most of them. A
-// script therefore first takes a slot of its namespace. A namespace has as many slots as the engine, so it never has
-// more scripts than that in the engine's queue.
+// A long-running script needs a slot of the engine's semaphore. Slots are granted in order of arrival, so a namespace
+// with many connections would get most of them. To prevent that, a script first acquires its namespace's semaphore,
+// which has the same size. This limits how many scripts of one namespace can be in the engine's queue.
 type Turns struct {
 	once  sync.Once
 	slots chan struct{}
 }
 
-// slotHoldMax bounds how long a script can hold a slot. A script only reaches it when one of its commands blocks. That
-// command may be waiting for another script, which in turn is waiting for the slot.
+// slotHoldMax bounds how long a script can hold a CPU slot. The limit is only reached if one of the script's commands
+// blocks. It prevents a deadlock: the command may be waiting for another script, which in turn is waiting for the slot.
 const slotHoldMax = 5 * slice
 
-// slot is a script's hold on one slot of the engine and one of its namespace.
+// slot is a long-running script's permission to use a processor. It holds one unit of the engine's semaphore and one of
+// the namespace's.
 type slot struct {
 	engine *Engine
 	held   atomic.Pointer[Turns] // It is nil while the script holds no slot.

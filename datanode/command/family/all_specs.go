@@ -55,8 +55,8 @@ const (
 	flagsGrowShort = FlagWrite | FlagDenyOOM | FlagShort
 )
 
-// shortWithoutCount is the Spec.More function of a command that handles one element unless it is given a count. Only
-// the call without a count gets FlagShort.
+// shortWithoutCount is the Spec.More function of a command that handles one element unless it is given a count. Only a
+// call without a count is marked as cheap enough to batch with other clients' commands (FlagShort).
 func shortWithoutCount(args [][]byte) Flags {
 	if len(args) == 2 {
 		return FlagShort

@@ -9,7 +9,7 @@ import (
 
 func databaseSpecs() []Spec {
 	return []Spec{
-		// DBSIZE must be a batch of its own, because the counters don't include a batch's uncommitted writes.
+		// DBSIZE must run in a batch of its own, because the key count doesn't include a batch's uncommitted writes.
 		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
 			Help("none"),
 			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. In Kvrocks it recounts the keys, but Atoll's DBSIZE is always exact.", Run: func(c *Ctx) { c.Out.OK() }},

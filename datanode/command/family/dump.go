@@ -24,7 +24,8 @@ func dumpCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// restoreUnsent returns how many bytes RESTORE stores beyond the size of its payload, which may be compressed.
+// restoreUnsent estimates, for the quota check, how many bytes RESTORE stores beyond the size of its payload, which may
+// be compressed.
 func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	d, err := datatype.OpenDump(args[3])
 	if err != nil {

@@ -64,7 +64,8 @@ func geoTarget(args [][]byte) (at int) {
 	return at
 }
 
-// georadiusUnsent returns an upper bound for what GEORADIUS stores if it has a target, which is the size of the source.
+// georadiusUnsent estimates, for the quota check, how much GEORADIUS with STORE adds. It uses the size of the source as
+// an upper bound.
 func georadiusUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	at := geoTarget(args)
 	if at == 0 {

@@ -195,8 +195,9 @@ func hgetdelCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// replyAndChange answers with the values of the fields and then calls change on each. It reports whether any call has changed something.
-// A reply that doesn't fit is dropped whole, so in that case it changes nothing. If change deletes, a repeated field is null the second time.
+// replyAndChange replies with the values of the fields, and then calls change on each field. It reports whether any
+// call changed something. If the reply exceeds the output limit, nothing is changed. Set deletes if change deletes the
+// field, so that a repeated field is null the second time.
 func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, change func(field []byte) bool) (changed bool) {
 	c.Out.Array(len(fields))
 	seen := map[string]bool{}

@@ -19,8 +19,8 @@ func hllSpecs() []Spec {
 	}
 }
 
-// pfaddUnsent returns how much a HyperLogLog can grow. It never exceeds its dense encoding, however many elements are
-// added.
+// pfaddUnsent returns how much a HyperLogLog can grow, for the quota check. A HyperLogLog never exceeds the size of its
+// dense encoding, however many elements are added.
 
 func pfaddUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	row, _ := tx.Get(tx.DB(db), args[1])
@@ -63,8 +63,8 @@ func pfaddCommand(c *Ctx, w *dataCall) {
 	c.Out.Int(bit(changed))
 }
 
-// pfcountCommand implements PFCOUNT. Like Redis, it caches the count of a single key in the value, but only if the call
-// may write.
+// pfcountCommand implements PFCOUNT. Like Redis, it caches the count of a single key in the HyperLogLog's header. It
+// skips that if the call isn't allowed to write.
 func pfcountCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) > 2 {
 		var merged datatype.HLLRegisters

@@ -52,7 +52,7 @@ func typeCommand(c *Ctx, w *dataCall) {
 	c.Out.Simple(datatype.TypeName(row.Type))
 }
 
-// parseConditions reads the options of EXPIRE behind the time, or replies with an error.
+// parseConditions parses the options NX, XX, GT and LT of EXPIRE, or replies with an error.
 func parseConditions(c *Ctx) (when datatype.Condition, ok bool) {
 	for _, arg := range c.Args[3:] {
 		switch {
@@ -134,8 +134,8 @@ func replyExpiry(c *Ctx, w *dataCall, after, unit int64) {
 	}
 }
 
-// renameGrows returns how much longer the new key name is than the old name. It returns 0 if the new key exists,
-// because overwriting that key frees at least as much.
+// renameGrows returns how many bytes RENAME would add, for the quota check: the amount by which the new key name is
+// longer than the old name. It returns 0 if the new key exists, because overwriting that key frees at least as much.
 func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
 	longer := len(args[2]) - len(args[1])
 	if longer <= 0 || absent(tx, db, args[1]) == 1 || absent(tx, db, args[2]) == 0 {
@@ -188,7 +188,8 @@ func copyOptions(args [][]byte, db int) (target int, replace bool, code Error) {
 	return target, replace, ""
 }
 
-// copyUnsent returns the keys and bytes that COPY would add, or zeros if it won't copy anything.
+// copyUnsent returns the keys and bytes that COPY would add, for the quota check. Both are 0 if COPY won't copy
+// anything.
 func copyUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	row, ok := tx.Get(tx.DB(db), args[1])
 	target, replace, code := copyOptions(args, db)

@@ -353,7 +353,8 @@ func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 // shortElements is the most elements that LRANGE may read in a cross-connection batch, where other clients wait for it.
 const shortElements = 128
 
-// shortRange is the Spec.More function of LRANGE. It gives FlagShort to a call with a small range.
+// shortRange is the Spec.More function of LRANGE. It marks a call with a small range as cheap enough to batch with
+// other clients' commands (FlagShort).
 func shortRange(args [][]byte) Flags {
 	from, ok := datatype.ParseInt(args[2])
 	to, good := datatype.ParseInt(args[3])

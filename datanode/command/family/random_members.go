@@ -36,8 +36,9 @@ func parseRandom(c *Ctx, word string) (o randomOptions, ok bool) {
 	return o, true
 }
 
-// With a negative count, elements are picked in batches, because a count of -9e18 is legal. Each batch scans the
-// collection once, so its size is the collection's size, clamped to these bounds.
+// With a negative count, elements are picked in batches, because the count may be as large as 9e18. Each batch scans
+// the collection once. To amortize that scan, a batch has as many picks as the collection has elements, within these
+// bounds.
 const (
 	pickBatchMin = 1024
 	pickBatchMax = 1 << 20
@@ -59,8 +60,9 @@ type randomSource struct {
 // pickSteps is the cost of one pick, measured in elements that a scan passes in the same time.
 const pickSteps = 64
 
-// pickEach is the variant of gather that seeks once for each element. ok is false if a scan would be faster, or if the
-// seeks turn out to be slow because each has to search the transaction's own writes.
+// pickEach picks count random elements into w.found, with one seek for each. ok is false if the caller should scan
+// instead: either a scan would be faster, or the seeks are slow because each has to search the transaction's
+// uncommitted writes.
 func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
 	if r.pick == nil || count > max(r.n/pickSteps, 1) {
 		return nil, false

@@ -76,9 +76,9 @@ func (r *Reply) Announce(n int) bool {
 	return ok
 }
 
-// ChargeTo makes the Reply charge its buffer to account a before it grows. It is for a Reply that isn't counted among a
-// connection's buffers. If the account has no room, the Reply overflows, and Err returns the reason. Reset releases the
-// charge, and so does the next ChargeTo. Call ChargeTo(nil) when the Reply is no longer needed.
+// ChargeTo makes the Reply charge its buffer to the memory account a before it grows. Use it for a Reply that doesn't
+// belong to a connection, such as a script's. If the account has no room, the Reply overflows, and Err returns the
+// reason. Reset or the next ChargeTo releases the charge. Call ChargeTo(nil) when the Reply is no longer needed.
 func (r *Reply) ChargeTo(a *budget.Account) { r.memory.Reset(a) }
 
 // Err returns the *budget.Error that made the Reply overflow, or nil.
@@ -400,7 +400,7 @@ func (r *Reply) insert(at int, kind byte, n int) {
 	r.PutBefore(at, end)
 }
 
-// PutBefore moves the bytes from offset end on to offset at, in front of the bytes that were there.
+// PutBefore reorders the buffer: it moves its tail, Bytes()[end:], in front of Bytes()[at:end].
 func (r *Reply) PutBefore(at, end int) {
 	if r.over {
 		return

@@ -190,8 +190,8 @@ func scanCommand(c *Ctx, w *dataCall) {
 	o.reply(c, w, scanKeys, nil, last)
 }
 
-// scan examines count elements and collects those that match. It goes further if the last name is too long to store in
-// a cursor. It returns the last name examined, or nil at the end of the collection.
+// scan examines COUNT elements and collects those that match. If the last element's name is too long to store in a
+// cursor, it continues to a shorter one. It returns the last name examined, or nil at the end of the collection.
 func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value []byte, row store.Row) bool), pairs bool) (last []byte) {
 	var seen int64
 	walk(func(name, value []byte, row store.Row) bool {

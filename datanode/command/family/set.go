@@ -88,7 +88,7 @@ func smismemberCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// smoveUnsent counts one new key if SMOVE would create its destination.
+// smoveUnsent counts one new key for the quota check, if SMOVE would create its destination.
 func smoveUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	_, from := tx.Get(tx.DB(db), args[1])
 	_, to := tx.Get(tx.DB(db), args[2])
@@ -245,8 +245,8 @@ func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
 	return sets, true
 }
 
-// seenKeys is the set of keys that a command has named so far. It keeps a key that is repeated a million times from
-// costing as much as a million sets.
+// seenKeys is the set of keys that a command has named so far. It is used to skip duplicates, so that repeating a key a
+// million times doesn't open a million sets.
 type seenKeys map[string]struct{}
 
 // addSeen adds the key, and reports whether it was already in the set.

@@ -133,8 +133,9 @@ func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
 	return true
 }
 
-// storeAll and the next two functions return upper bounds for what SUNIONSTORE, SINTERSTORE and SDIFFSTORE add: the
-// size of all sources, of the smallest, or of the first. They count one key if the destination doesn't exist.
+// storeAll and the next two functions estimate, for the quota check, how much SUNIONSTORE, SINTERSTORE and SDIFFSTORE
+// add. The upper bounds are the size of all sources, of the smallest source, and of the first source. One new key is
+// counted if the destination doesn't exist.
 
 func storeAll(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, key := range args[2:] {

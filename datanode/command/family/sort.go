@@ -312,8 +312,8 @@ func (o *sorter) fits() bool {
 	return o.bytes <= store.MaxTxBytes && o.space.Tx.Size() <= store.MaxTxBytes
 }
 
-// sort examines all elements and leaves the lowest ones, first in number, sorted in o.items, or replies with an error.
-// shown is how many of these are in the result.
+// sort scans all elements, and leaves the lowest ones sorted in o.items, or replies with an error. first is how many
+// elements to retain (LIMIT's offset plus count), and shown is how many of them are in the result.
 func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	o.items.compare = o.compare
 	if first < o.size {
@@ -323,7 +323,7 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 		o.space.Tx.Hold(int(min(first, o.size)) * sortItemBytes)
 		o.items.preallocate(o.size)
 	}
-	// The reply will consist of exactly the retained elements.
+	// whole is true if the reply will contain every element, and nothing else.
 	whole := o.target == 0 && len(o.gets) == 0 && first == o.size && shown == first
 	numbers, more := true, true
 	o.each(false, 0, o.size, func(element []byte) bool {

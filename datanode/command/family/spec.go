@@ -26,14 +26,15 @@ const (
 	FlagStale
 	FlagNoAuth
 	FlagNoScript
-	// FlagSession marks a command that reads or changes the session or the server, but not the store. It runs by
-	// itself, without a transaction.
+	// FlagSession marks a command that reads or changes the session or the server, but not the store. It runs outside
+	// any batch, without a transaction.
 	FlagSession
 	// FlagExclusive marks a command that locks its whole namespace. It runs as a batch of its own.
 	FlagExclusive
 	// FlagBlocking marks a command that may wait for another client.
 	FlagBlocking
-	// FlagNetwork marks a command that waits for another process. It runs by itself, without locks or a store handle.
+	// FlagNetwork marks a command that waits for another process. It runs outside any batch, and neither locks keys nor
+	// uses the store.
 	FlagNetwork
 	// FlagShort marks a data command whose cost is roughly proportional to the size of its arguments. It may share a
 	// batch with other connections' commands, which then wait for it.
@@ -54,12 +55,12 @@ const (
 	FlagSubscribed
 	// FlagNotes marks a read command that caches its result in the value if the call may write, as PFCOUNT does.
 	FlagNotes
-	// FlagPaid marks a connection command that counts against the namespace's rate limits, from which other connection
-	// commands are exempt. It is for commands that no handshake needs, and that have large replies or inspect other
-	// connections.
+	// FlagPaid marks a connection command that counts against the namespace's rate limits. Other connection commands
+	// are exempt. The flag is for commands that clients don't need during their handshake, and that have large replies
+	// or inspect other connections.
 	FlagPaid
-	// FlagScript marks a command that runs a script. The script may call any command without FlagNoScript. Its declared
-	// flags decide whether the call counts as a write.
+	// FlagScript marks a command that runs a script. The script may call any command that lacks FlagNoScript. The flags
+	// in the script's shebang line decide whether the call counts as a write.
 	FlagScript
 	// FlagCounts marks a FlagSession command that reports the amount of stored data. On a replica it waits, like a
 	// read, until the session's own writes are applied.
@@ -115,8 +116,8 @@ type Spec struct {
 	// Grows is for commands that are allowed in a full namespace as long as they add nothing. It returns the bytes that
 	// the call would add, and the arguments that would become new names.
 	Grows func(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte)
-	// Exchange is for exclusive commands that replace whole databases. It returns the change in the namespace's keys
-	// and bytes. Either may be negative.
+	// Exchange is for commands that replace whole databases, such as UNFLUSH. For the quota check, it returns the
+	// change in the namespace's number of keys and bytes. Either may be negative.
 	Exchange func(tx *store.Tx, args [][]byte) (keys, bytes int64)
 	// More is for commands whose flags depend on their arguments. It returns the call's additional flags.
 	More func(args [][]byte) Flags

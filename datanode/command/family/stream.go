@@ -9,7 +9,7 @@ import (
 
 func streamSpecs() []Spec {
 	return []Spec{
-		// XADD counts as short, although the first call that trims a long stream takes longer.
+		// XADD is flagged as cheap, although the first call that trims a long stream takes longer.
 		{Name: "xadd", Arity: -5, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Appends an entry to a stream, and can trim the stream.", Run: onData(xaddCommand)},
 		{Name: "xdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Deletes entries by id.", Run: onData(xdelCommand)},
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},

@@ -162,7 +162,8 @@ func xgroupDestroyCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// createconsumerUnsent counts the consumer's name a second time, because it is stored in two rows.
+// createconsumerUnsent counts the consumer's name a second time for the quota check, because the name is stored in two
+// rows.
 func createconsumerUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	return 0, int64(len(args[4]))
 }

@@ -6,9 +6,10 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// groupFree is the number of bytes per consumer group that a stream may use even in a full namespace, in addition to as
-// many bytes as its entries take. Without this allowance, consumers couldn't read a queue in order to shrink it. The
-// last quarter of the allowance is reserved for consumers that take over from others.
+// groupFree is part of an allowance that lets consumer groups grow even when the namespace's quota is exhausted.
+// Without it, consumers couldn't read a queue in order to shrink it. A stream's allowance is groupFree bytes per group,
+// plus the size of its entries. The last quarter of the allowance is reserved for new consumers, which may have to take
+// over from failed ones.
 const groupFree = 256
 
 // groupQuota is the number of bytes that a call may add to a stream's consumers and to its pending lists.

@@ -76,7 +76,7 @@ const (
 	// groupEntriesMax limits the entries in a reply of XREADGROUP, whatever COUNT says. Each entry becomes pending, and
 	// the transaction holds those rows in memory.
 	groupEntriesMax = 100_000
-	// A reply of XREADGROUP ends after the entry with which it reaches 1/groupReplyShare of the client-memory setting.
+	// XREADGROUP stops adding entries once its reply has reached 1/groupReplyShare of the client-memory setting.
 	groupReplyShare = 8
 )
 
@@ -247,7 +247,7 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 // an XREAD that has been blocked.
 func (r *streamRead) skipsWrongType(c *Ctx) bool { return !r.grouped && c.Waited }
 
-// answer writes the reply if there are entries or an error to reply with, and reports whether it did.
+// answer writes the reply if there are entries or an error to send, and reports whether it wrote a reply.
 func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	start, streams := c.Out.Len(), 0
 	r.start, r.entries = start, 0
@@ -305,7 +305,8 @@ func (r *streamRead) plain(c *Ctx, s *datatype.Stream, after datatype.StreamID) 
 }
 
 // fits reports whether the pending entries that the call would create fit in one transaction, or replies with an error.
-// Nothing has been written yet. A cheap upper bound nearly always suffices, and only otherwise are the entries counted.
+// It runs before anything is written. It tries a cheap upper bound first, and only counts the entries if that bound is
+// too large.
 func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 	var sum uint64
 	for i, key := range r.keys {
@@ -363,8 +364,8 @@ func undelivered(s *datatype.Stream, g *datatype.Group, limit uint64) (n uint64)
 	return n
 }
 
-// ofGroup writes XREADGROUP's entries for one stream, and reports whether the stream belongs in the reply. A read of
-// the consumer's pending entries always does, even if it is empty.
+// ofGroup writes XREADGROUP's entries for one stream, and reports whether the stream belongs in the reply. When a
+// consumer reads its own pending entries, the stream is always included, even without entries.
 func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	g, ok := s.Group(r.group)
 	if !ok || r.blocks && after == newEntries && undelivered(s, g, 1) == 0 {

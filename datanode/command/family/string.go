@@ -99,7 +99,7 @@ func getrangeCommand(c *Ctx, w *dataCall) {
 	replyPart(c, w.Space, c.Args[1], &row, from, to)
 }
 
-// setrangeUnsent returns the size of the zero padding that SETRANGE adds before the offset.
+// setrangeUnsent returns the size of the zero padding that SETRANGE would add before the offset, for the quota check.
 func setrangeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	offset, _ := datatype.ParseInt(args[2])
 	if offset > datatype.MaxStringBytes-int64(len(args[3])) || len(args[3]) == 0 {

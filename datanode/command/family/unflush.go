@@ -13,8 +13,9 @@ const (
 )
 
 // unflushCommand implements UNFLUSH, which undoes a FLUSHDB or FLUSHALL. UNFLUSH LIST replies with an array for each
-// flush that can be undone: its number, its time, the time until which its data is retained, and each database's
-// number, keys and bytes. Otherwise the command restores one flush, and replies with that flush's array.
+// flush that can be undone. The array has the flush's number, its time, the time until which its data is retained, and
+// each database's number, key count and size. Without LIST, the command undoes one flush, and replies with that flush's
+// array.
 func unflushCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
 		list := w.Tx.Aside()

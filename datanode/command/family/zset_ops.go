@@ -23,8 +23,9 @@ func zsetOperationSpecs() []Spec {
 	}
 }
 
-// numberedUnsent returns an upper bound for what ZUNIONSTORE and similar commands add, which is the size of all
-// sources. A plain set counts more than twice, because in a sorted set each member gains a score and may take two rows.
+// numberedUnsent estimates, for the quota check, how much ZUNIONSTORE and similar commands add. The upper bound is the
+// total size of all sources. A source that is a plain set counts at more than twice its size, because in a sorted set
+// each member gains a score and may take two rows.
 func numberedUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, at := range numberedKeys(args, 2, 1, nil) {
 		row, _ := tx.Get(tx.DB(db), args[at])

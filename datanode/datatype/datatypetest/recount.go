@@ -1,4 +1,4 @@
-// Package datatypetest checks what types keep about themselves against the rows they have written.
+// Package datatypetest checks the counts and sizes that the data types store against the rows that actually exist.
 package datatypetest
 
 import (
@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Recount walks all live rows of a database, checks every spread collection's count and size against its sub
-// rows, and returns the counters that the database should have.
+// Recount scans all live rows of a database, and returns the counters that the database should have. For each
+// collection that has a row per element, it also checks the stored count and size against those rows.
 func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 	var c store.Counters
 	for key, row := range tx.Keys(db, store.KeyBounds{}) {
@@ -53,7 +53,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 		if members != row.Count || sum != row.Bytes || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
-		if row.Count == 0 && row.Type != store.TypeString { // which may be all zeros
+		if row.Count == 0 && row.Type != store.TypeString { // A string of only zero bytes may have no rows.
 			return c, fmt.Errorf("%q is empty and there", key)
 		}
 	}
@@ -79,7 +79,7 @@ func rowSize(r store.Row) int {
 	case store.TypeString:
 		n += 1 + len(binary.AppendUvarint(nil, r.Length))
 	case store.TypeList:
-		n += 8 // where it starts
+		n += 8 // the index of the first element
 	case store.TypeStream:
 		n += len(binary.AppendUvarint(nil, r.Groups)) + len(r.Data)
 	}

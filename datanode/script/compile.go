@@ -21,8 +21,8 @@ var (
 // Code is the large part of a Script: its source and its compiled form. Any number of interpreters can run it
 // concurrently.
 //
-// A cache detaches the Code from a Script that it evicts. Planned commands may refer to the Script indefinitely, and
-// would otherwise keep memory alive that no account is charged for.
+// When a cache evicts a Script, it clears the Script's pointer to its Code. A queued command can refer to the Script
+// indefinitely, and would otherwise keep the Code in memory without being charged for it.
 type Code struct {
 	source string
 	proto  *lua.Proto
@@ -35,7 +35,8 @@ type Code struct {
 // entryBytes is what a cached script takes beside its text and its compiled form.
 const entryBytes = 512
 
-// Compile reads a script that belongs to no cache, and charges no budget. Its error is what the client gets.
+// Compile compiles a script without caching it or charging a memory budget. Its error can be sent to the client as it
+// is.
 func Compile(source []byte) (*Script, error) {
 	s, code, err := compileScript(source, nil)
 	if err != nil {
@@ -69,7 +70,7 @@ func compileLibrary(source []byte, a *budget.Account) (*Script, *Code, error) {
 	return &Script{SHA: Sum(source), library: true}, code, err
 }
 
-// compileText compiles a source from the offset body on. A syntax error gets the prefix.
+// compileText compiles source[body:]. prefix is prepended to the message of a syntax error.
 func compileText(source []byte, body int, name, prefix string, a *budget.Account) (*Code, error) {
 	var memory budget.Meter
 	memory.Reset(a)
@@ -87,8 +88,8 @@ func compileText(source []byte, body int, name, prefix string, a *budget.Account
 	return &Code{source: text, proto: proto, bytes: entryBytes + len(text) + proto.Size()}, nil
 }
 
-// use charges large code for as long as any call runs it, once for all calls, because its cache may evict it meanwhile.
-// Call done with the same account afterwards.
+// use charges large code to the account a while any call is running the code, because the cache may evict it and drop
+// its own charge meanwhile. Concurrent calls share one charge. Call done with the same account afterwards.
 func (c *Code) use(a *budget.Account) error {
 	if c.bytes <= budget.Free {
 		return nil

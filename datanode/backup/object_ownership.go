@@ -10,10 +10,15 @@ import (
 	"strings"
 )
 
-// A file of a save is stored as DIR/CLUSTER/DIGEST-COPY-FILE. The digest names the content, so no backup can replace what another one needs. The cluster's
-// id proves who may delete the object. COPY is 0 unless earlier copies are archived. FILE is the base name, for people who restore by hand.
+// A backed-up file is stored as DIR/CLUSTER/DIGEST-COPY-FILE:
 //
-// Earlier releases named objects by table number and by backup. Manifests list their objects' names, so either release reads the other's backups.
+//   - CLUSTER is the ID of the only cluster that may delete the object.
+//   - DIGEST is derived from the content, so no backup can overwrite data that another backup needs.
+//   - COPY is 0, unless the file had to be uploaded again because earlier copies were moved to cold storage.
+//   - FILE is the file's base name, for people who restore by hand.
+//
+// Earlier releases named objects by sstable number and by backup. Manifests list their objects' names, so old and new
+// releases can read each other's backups.
 var (
 	contentName   = regexp.MustCompile(`^(?:tables|saves)/([^/]+)/[0-9a-f]{64}-\d+-[^/]+$`)
 	numberedTable = regexp.MustCompile(`^tables/([^/]+)/\d+/\d+\.sst$`)
@@ -21,7 +26,7 @@ var (
 		`(?:save\.json|view\.base|log/[0-9a-f]{16}\.log|pebble/(?:MANIFEST-\d+|OPTIONS-\d+|\d+\.log|marker\.[^/]+))$`)
 )
 
-// objectName names a copy of a file whose checksum is set.
+// objectName returns the object name for copy number copyNumber of a file. f.SHA256 must be set.
 func (r *Repo) objectName(cluster string, f *File, copyNumber int) string {
 	dir := savesDir
 	if isTable(f) {
@@ -32,28 +37,31 @@ func (r *Repo) objectName(cluster string, f *File, copyNumber int) string {
 
 func isTable(f *File) bool { return strings.HasSuffix(f.Name, ".sst") }
 
-// diskName returns the start of a disk's incarnation, with which the names of its backups end.
+// diskName shortens an incarnation, the ID of a node's data directory, to the form that ends the names of that node's
+// backups.
 func diskName(incarnation string) string {
 	return strings.ToLower(incarnation[:min(len(incarnation), 8)])
 }
 
-// diskOf returns the diskName in a backup's name.
+// diskOf returns the last part of a backup's name, which identifies the data directory that was backed up.
 func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, '-')+1:] }
 
 // manifestOrigin is the cluster and the disk that a manifest comes from.
 type manifestOrigin struct{ cluster, incarnation string }
 
-// ownership is the evidence of which objects a cluster may delete. The claim alone isn't enough: the place may hold
-// foreign files, another cluster's place, or a second cluster's backups from a release whose claim wasn't atomic.
+// ownership decides which stored objects a cluster may delete. Owning the backup location isn't enough. The location
+// may also hold unrelated files, another cluster's backup directory, or backups of a second cluster from a release that
+// didn't reliably prevent sharing.
 type ownership struct {
 	cluster      string
-	incarnations map[string]bool // of the cluster's disks, in lower case
+	incarnations map[string]bool // IDs of the cluster's data directories, in lower case
 	disks        map[string]bool // the same, as diskOf returns them
 	backups      map[string]bool // object names of the cluster's manifests
 }
 
-// ownership finds out which of the listed backups are the cluster's. A manifest that can't be read is the cluster's if its disk is in Incarnations, or
-// a readable one has the same disk.
+// ownership determines which of the listed backups belong to the cluster. If a manifest can't be read, the data
+// directory ID in the backup's name decides. That ID must be in r.Incarnations, or in one of the cluster's readable
+// manifests.
 func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) {
 	own := ownership{r.Cluster, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	origins, newest := map[string]manifestOrigin{}, ""
@@ -98,7 +106,7 @@ func (o ownership) addDisk(incarnation string) {
 	o.incarnations[strings.ToLower(incarnation)], o.disks[diskName(incarnation)] = true, true
 }
 
-// object reports whether the cluster has stored a file of a save under a name.
+// object reports whether the named object is a backed-up file that belongs to the cluster.
 func (o ownership) object(name string) bool {
 	name, _ = cutSuffix(name)
 	if m := contentName.FindStringSubmatch(name); m != nil {

@@ -36,8 +36,8 @@ type Ctx struct {
 	Scripted bool
 	// Waited is true if the command has already been blocked. It then skips keys of the wrong type instead of failing.
 	Waited bool
-	// Served is true if the command is blocked, and is being called by another client's batch that has written
-	// ServedKey. The command may then read no other source key.
+	// Served is true if the command was blocked, and is being retried inside the batch of another client that has
+	// written ServedKey. The command may then read no other source key.
 	Served    bool
 	ServedKey string
 
@@ -62,7 +62,7 @@ type Client interface {
 	Room() int64
 	// RefuseName returns the error reply if the namespace's limits don't allow a name of this length, and otherwise "".
 	RefuseName(name []byte) Error
-	// ReplyBytes returns the limit on the total size of all clients' buffers.
+	// ReplyBytes returns the limit on the total size of all clients' buffers, in bytes.
 	ReplyBytes() int64
 }
 
@@ -79,8 +79,8 @@ type On struct {
 	Gone bool
 }
 
-// mayRead reports whether a blocking command may read one of its keys. When another client's batch serves the command,
-// only the key that this batch wrote is locked and may be read.
+// mayRead reports whether a blocking command may read one of its keys. When the command is retried inside another
+// client's batch, only the key that the other client wrote is locked, and only that key may be read.
 func (c *Ctx) mayRead(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
 
 // seconds parses a timeout in seconds and rounds it up to milliseconds, or replies with Redis' error.

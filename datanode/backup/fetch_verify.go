@@ -20,9 +20,9 @@ import (
 // fetchedFile marks a directory that Fetch hasn't finished. A later Fetch verifies its files and keeps the intact ones.
 const fetchedFile = "FETCHING"
 
-// Fetch writes a backup's save into a directory, which exists and is empty, or was left by a Fetch of the same backup that was cut short. Each
-// file is compared with the manifest. An error is ErrKey, *Damaged, which names the object, or the storage's or the disk's; a save isn't whole before
-// Fetch has returned nil, and can't be opened.
+// Fetch downloads a backup's files into dir, and verifies each against the manifest. dir must exist, and must be empty
+// or left over from an interrupted Fetch of the same backup. It can't be opened as a store until Fetch has returned
+// nil. The error is ErrKey, *Damaged, or an error of the storage or the disk.
 func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*Manifest, error) {
 	m, err := r.Manifest(ctx, b)
 	if err != nil {
@@ -38,7 +38,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 		return nil, err
 	}
 	p.begin(m)
-	var last *File // saveFile makes the directory a valid save, so it is written last.
+	var last *File // saveFile marks the directory as complete, so it is written last.
 	for i := range m.Files {
 		if m.Files[i].Name == saveFile {
 			last = &m.Files[i]
@@ -60,7 +60,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	return m, atomicfile.SyncDir(dir)
 }
 
-// saveFile is the file of a save that is written last.
+// saveFile is the metadata file that marks a snapshot directory as complete, so it is written last.
 const saveFile = "save.json"
 
 // fetch downloads one file, unless an intact copy exists.
@@ -140,8 +140,8 @@ func (nowhere) Close() error { return nil }
 
 func discard() (io.WriteCloser, error) { return nowhere{io.Discard}, nil }
 
-// Verify downloads all objects of a backup, and the log up to the next backup, and returns the damaged ones. It marks
-// damaged tables, so that the next backup uploads them again.
+// Verify downloads all objects of a backup, and the log up to the next backup, and returns the damaged objects. It
+// flags damaged sstables in the storage, so that the next backup uploads them again.
 func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Damaged, err error) {
 	if err := r.checkOwner(ctx); err != nil {
 		return nil, err
@@ -171,7 +171,8 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	return append(damaged, inLog...), err
 }
 
-// verifyAfter checks the log between a backup and the next one. A gap is damage only after the newest backup: a node that leaves one makes a backup at once.
+// verifyAfter checks the stored log between a backup and the next one. A gap in the log only counts as damage after the
+// newest backup, because a node that has to skip entries makes a new backup at once.
 func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error) {
 	list, err := r.List(ctx)
 	if err != nil {
@@ -195,11 +196,11 @@ func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error)
 	return damaged, err
 }
 
-// mark stores a marker for each damaged table. The table itself is retained, because most of its rows may still be
-// readable and may exist nowhere else.
+// mark stores a marker object for each damaged sstable. The sstable itself is retained, because most of its rows may
+// still be readable and may exist nowhere else.
 func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 	for _, d := range damaged {
-		if !strings.HasPrefix(d.Object, tablesDir) { // every backup reads its other objects back
+		if !strings.HasPrefix(d.Object, tablesDir) { // Only sstables need markers: every backup verifies the other objects.
 			continue
 		}
 		if _, err := r.write(ctx, damagedDir+d.Object, int64(len(d.What)), content([]byte(d.What))); err != nil {
@@ -209,7 +210,7 @@ func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 	return nil
 }
 
-// readFull is io.ReadFull on a buffered reader, whose errors say that a part was cut short.
+// readFull is like io.ReadFull, but returns errCut if the input ends early.
 func readFull(in *bufio.Reader, b []byte) error {
 	if _, err := io.ReadFull(in, b); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errCut

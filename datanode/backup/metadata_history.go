@@ -17,19 +17,20 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The history of the metadata is stored beside the log, in series. One process writes a series. Its first object holds
-// a full view and the others hold later changes, so a series can be read without any other series or backup. A node
-// that takes over starts its own series, and two nodes may write concurrently. This package doesn't interpret the
-// content.
+// The history of the cluster's metadata is stored beside the log, as series of objects. The first object of a series
+// holds a full view and the others hold later changes, so a series can be read on its own. Each series has a single
+// writer. A node that takes over starts a new series, and two nodes may write their series concurrently. This package
+// doesn't interpret the content.
 //
-// Each object's name also records the time up to which the series is complete, and where the log ended at that time. If
-// the metadata hasn't changed, a marker object without content replaces the previous marker. That distinguishes an idle
-// cluster from one whose node has stopped uploading.
+// Each object's name also records the time up to which the series is complete, and where the log ended at that time.
+// While the metadata doesn't change, the writer keeps replacing an empty marker object, as a heartbeat. That
+// distinguishes an idle cluster from one whose node has stopped uploading.
 const (
 	metadataDir = "metadata/" // START-ID-COUNT-UNTIL-LOGTIME-INDEX-EPOCH.view or .mark, in hex
 	metadataMax = 2 << 30     // bytes of one object
 
-	// A series ends after so long, or so many objects: a restore reads it from its start, and it is removed as a whole.
+	// A new series is started after seriesAge, or after seriesObjects objects. Series must stay short, because a
+	// restore reads a series from its start, and a series can only be deleted as a whole.
 	seriesAge     = 24 * time.Hour
 	seriesObjects = 1000
 )
@@ -40,7 +41,7 @@ type LogEnd struct {
 	AtMS         int64 // Unix milliseconds
 }
 
-// metadataName is the name of an object of a series.
+// metadataName is the parsed name of one object of the stored metadata history.
 type metadataName struct {
 	startMS int64 // when the series' first view was current
 	id      uint32
@@ -66,17 +67,17 @@ func parseMetadata(name string) (m metadataName, ok bool) {
 	return m, err == nil && m.name() == plain
 }
 
-// Series is a stored sequence of views.
+// Series is a stretch of the stored metadata history: a full view, followed by changes.
 type Series struct {
-	StartMS, UntilMS int64    // it is complete from and up to these Unix milliseconds
+	StartMS, UntilMS int64    // The period that the series covers, in Unix milliseconds.
 	Objects          []string // to be read in this order
-	Missing          error    // *Damaged if an object is missing after those; UntilMS then ends before it
+	Missing          error    // *Damaged if an object is missing. Objects and UntilMS then stop before it.
 	LogEnds          []LogEnd
 
 	names []metadataName
 }
 
-// lastMS is the latest time that any of the series' objects names.
+// lastMS returns the latest time in the names of the series' objects, even beyond a missing object.
 func (s *Series) lastMS() (ms int64) {
 	for _, m := range s.names {
 		ms = max(ms, m.untilMS)
@@ -101,7 +102,8 @@ func (s *Series) add(m metadataName) {
 	}
 }
 
-// Metadata lists the series that reach up to a time or beyond, by their start. A place that only earlier releases have written to has none.
+// Metadata lists the series of stored metadata that end at or after fromMS, ordered by their start. Backups made by
+// earlier releases have no stored metadata.
 func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
 	var names []metadataName
 	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
@@ -116,7 +118,7 @@ func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err e
 	if err != nil {
 		return nil, fmt.Errorf("list the stored metadata: %w", err)
 	}
-	order := func(m metadataName) uint64 { // a mark follows the object of the same count
+	order := func(m metadataName) uint64 { // An empty marker sorts after the object with the same count.
 		if m.mark {
 			return 2*m.count + 1
 		}
@@ -134,7 +136,7 @@ func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err e
 	return slices.DeleteFunc(list, func(s Series) bool { return s.lastMS() < fromMS }), nil
 }
 
-// ReadMetadata returns the content of one of a series' objects. Errors are *Damaged, ErrKey and the storage's.
+// ReadMetadata returns the content of one of Series.Objects. It returns *Damaged, ErrKey or a storage error.
 func (r *Repo) ReadMetadata(ctx context.Context, object string) (data []byte, err error) {
 	err = r.get(ctx, object, func(in io.Reader) (err error) {
 		data, err = io.ReadAll(io.LimitReader(in, metadataMax))
@@ -153,7 +155,8 @@ func (r *Repo) ReadMetadata(ctx context.Context, object string) (data []byte, er
 	return data[:end], nil
 }
 
-// SeriesWriter stores one series. It is for one goroutine. After an error the caller begins another series, since the object may have been stored.
+// SeriesWriter uploads one Series. It is not safe for concurrent use. After an error the caller must start a new
+// series, because the failed object may or may not have been stored.
 type SeriesWriter struct {
 	repo  *Repo
 	began time.Time
@@ -165,12 +168,13 @@ func (r *Repo) NewSeries(startMS int64) *SeriesWriter {
 	return &SeriesWriter{repo: r, began: r.Now(), last: metadataName{startMS: startMS, id: rand.Uint32()}}
 }
 
-// Full reports whether it is time for another series.
+// Full reports whether the series is old or long enough that the caller should start a new one.
 func (w *SeriesWriter) Full() bool {
 	return w.last.count >= seriesObjects || w.repo.Now().Sub(w.began) >= seriesAge
 }
 
-// Append stores changes, or a mark if there are none, and says that the series is complete up to untilMS.
+// Append uploads metadata changes, and records that the series is complete up to untilMS. If there are no changes, it
+// uploads an empty marker object instead.
 func (w *SeriesWriter) Append(ctx context.Context, changes []byte, untilMS int64, log LogEnd) error {
 	previous, m := w.last, w.last
 	if m.untilMS, m.log, m.mark = untilMS, log, len(changes) == 0; !m.mark {
@@ -197,7 +201,8 @@ func appendChecksum(to, of []byte) []byte {
 func (r *Repo) tidyMetadata(ctx context.Context, oldest Backup) error {
 	list, err := r.Metadata(ctx, 0)
 	for _, s := range list {
-		// A series that may still be written to stays: its next object would lack its start.
+		// Keep a series that a node may still be appending to. Its later objects would be useless without the earlier
+		// ones.
 		if end := time.UnixMilli(s.lastMS()); end.Add(clockSkewMax).Before(oldest.Made) && r.Now().Sub(end) > seriesAge {
 			for _, m := range s.names {
 				err = errors.Join(err, r.delete(ctx, m.object))
@@ -207,7 +212,8 @@ func (r *Repo) tidyMetadata(ctx context.Context, oldest Backup) error {
 	return err
 }
 
-// verifyLog reads back the parts of the log and the metadata that lead from a backup up to a time in Unix milliseconds, or to their end for 0.
+// verifyLog downloads and checks the stored log and metadata history from the backup m up to untilMS (Unix
+// milliseconds). An untilMS of 0 means up to the end.
 func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damaged []*Damaged, err error) {
 	note := func(err error) error {
 		if d, ok := errors.AsType[*Damaged](err); ok {

@@ -15,14 +15,14 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// A place (a backup location) belongs to the cluster whose ID is in ownerObject. That object also proves that the right
-// volume is mounted, so only Claim writes it.
+// A backup location (a directory or bucket, called a "place") belongs to the cluster whose ID is in ownerObject. That
+// object also proves that the right volume is mounted, so only Claim writes it.
 //
 // Many S3-compatible servers ignore If-None-Match, and many network filesystems have no hard links. So Claim only
-// relies on a listing showing earlier writes. It writes an announcement below claimsDir, lists that directory, and
-// writes ownerObject only if it sees no other cluster's announcement and there is still no owner. Of two competing
-// clusters, the one that lists later sees the other's announcement, or its ownerObject once the announcement is
-// withdrawn. If each sees the other, both withdraw and retry after a random delay.
+// assumes that a listing shows earlier writes. It writes an announcement object below claimsDir, and lists that
+// directory. If it sees no other cluster's announcement, and there is still no owner, it writes ownerObject. When two
+// clusters compete, the one that lists later sees either the other's announcement or the other's ownerObject. If each
+// sees the other's announcement, both withdraw and retry after a random delay.
 const (
 	ownerObject = "cluster"
 	claimsDir   = "claims/" // CLUSTER-RANDOM
@@ -35,16 +35,18 @@ const (
 var claimName = regexp.MustCompile(`^claims/([^/]+)-[a-z2-7]{26}$`)
 
 var (
-	// ErrOwned is returned for a place that has another cluster's backups. Sharing it would mix up the two logs.
+	// ErrOwned is returned for a backup location that has another cluster's backups. Sharing it would mix up the two
+	// clusters' logs.
 	ErrOwned = errors.New("this place has the backups of another cluster: give another one, or another prefix")
-	// ErrUnclaimed is returned where a place lacks the object that names its cluster, as an empty mount point does.
+	// ErrUnclaimed is returned if the backup location lacks the object that names its cluster, as an empty mount point
+	// does.
 	ErrUnclaimed = errors.New(`this place lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
 		"to begin anew in an empty place, run atoll backup schedule --off, and then schedule it again")
-	// errContended is returned while another cluster is claiming the place.
+	// errContended is returned while another cluster is claiming the backup location.
 	errContended = errors.New("another cluster is claiming this place: give another one, or try again in ten minutes")
 )
 
-// owner returns the ID of the cluster that has claimed the place, or "".
+// owner returns the ID of the cluster that has claimed the backup location, or "".
 func (r *Repo) owner(ctx context.Context) (string, error) {
 	var id []byte
 	err := r.get(ctx, ownerObject, func(in io.Reader) (err error) {
@@ -60,7 +62,7 @@ func (r *Repo) owner(ctx context.Context) (string, error) {
 	return string(id), err
 }
 
-// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the place.
+// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the backup location.
 func (r *Repo) ownedBy(ctx context.Context, cluster string) error {
 	switch owner, err := r.owner(ctx); {
 	case err != nil:
@@ -80,8 +82,9 @@ func (r *Repo) checkOwner(ctx context.Context) error {
 	return r.ownedBy(ctx, r.Cluster)
 }
 
-// checkKey returns ErrKey if this node has no key, and the newest backup or the log after it is encrypted. Older backups don't count, since earlier releases
-// could turn encryption off in a place. Any key is accepted: that is how an operator changes it.
+// checkKey returns ErrKey if this node has no encryption key, but the newest backup or the log after it is encrypted.
+// Older backups are ignored, because earlier releases allowed turning encryption off. A different key is accepted, so
+// that an operator can rotate keys.
 func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
 	if r.Key != nil {
 		return nil
@@ -104,8 +107,9 @@ func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
 	return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node has no backup-key; to turn encryption off, schedule a new place", ErrKey, id)
 }
 
-// Check returns nil if this node may add to the place: Cluster has claimed it, and the node wouldn't put plain text beside encrypted backups. Errors are
-// ErrUnclaimed, ErrOwned, ErrKey and the storage's.
+// Check returns nil if this node may write to the backup location. r.Cluster must have claimed the location, and the
+// node must not add unencrypted objects to encrypted backups. Check returns ErrUnclaimed, ErrOwned, ErrKey or a storage
+// error.
 func (r *Repo) Check(ctx context.Context) error {
 	list, err := r.List(ctx)
 	if err != nil {
@@ -114,7 +118,8 @@ func (r *Repo) Check(ctx context.Context) error {
 	return r.checkKey(ctx, list)
 }
 
-// Probe is Check, and also writes, lists and deletes an object. It returns ErrUnclaimed only for a place that is otherwise usable.
+// Probe is like Check, but also tests writing, listing and deleting an object. It returns ErrUnclaimed only if the
+// backup location is otherwise usable.
 func (r *Repo) Probe(ctx context.Context) error {
 	checked := r.Check(ctx)
 	if checked != nil && !errors.Is(checked, ErrUnclaimed) {
@@ -126,8 +131,8 @@ func (r *Repo) Probe(ctx context.Context) error {
 	return checked
 }
 
-// Claim claims the place for a cluster, unless another cluster owns it. If several clusters call it concurrently, at
-// most one succeeds.
+// Claim reserves the backup location for a cluster, unless another cluster owns it. If several clusters call Claim
+// concurrently, at most one succeeds.
 func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 	for i := 1; ; i++ {
 		if err := r.ownedBy(ctx, clusterID); !errors.Is(err, ErrUnclaimed) {
@@ -161,7 +166,8 @@ func (r *Repo) claim(ctx context.Context, cluster string) error {
 	})
 }
 
-// checkLeftovers refuses a place that has lost its ownerObject, and whose newest backup is another cluster's or can't be read.
+// checkLeftovers checks a backup location that has no owner on record. It returns an error if there are backups, and
+// the newest one belongs to another cluster or can't be read.
 func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	list, err := r.list(ctx)
 	if err != nil || len(list) == 0 {
@@ -174,7 +180,8 @@ func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	return err
 }
 
-// announce stores the cluster's announcement for the duration of f, and tells f whether another cluster has one too.
+// announce writes an object that says that the cluster is about to claim the backup location, calls f, and deletes the
+// object. contended tells f whether another cluster has such an object too.
 func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
 	name := claimsDir + cluster + "-" + strings.ToLower(rand.Text())
 	if err := r.putText(ctx, name, cluster); err != nil {
@@ -204,7 +211,8 @@ func (r *Repo) putText(ctx context.Context, name, text string) error {
 	})
 }
 
-// Unclaim undoes a Claim of Cluster that wasn't followed by a schedule. A place with backups stays claimed.
+// Unclaim releases r.Cluster's claim on the backup location, for a caller that didn't schedule backups after all. A
+// location that contains backups stays claimed.
 func (r *Repo) Unclaim(ctx context.Context) error {
 	if err := r.ownedBy(ctx, r.Cluster); err != nil {
 		return err

@@ -59,8 +59,9 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 	return atomicfile.SyncDir(filepath.Dir(d.path(name)))
 }
 
-// mode returns the permissions of new directories, or an error if the root is missing. They follow the root's, so that the operator decides whether
-// nodes with different user ids share the place. Other users get access only where they may write to the root: a default of 0755 doesn't publish the data.
+// mode returns the permissions for new directories, or an error if the root is missing. The permissions are copied from
+// the root, so that the operator decides whether nodes with different user IDs can share it. The bits for "others" are
+// only copied if the root is world-writable, so a default of 0755 doesn't expose the data.
 func (d *directory) mode() (fs.FileMode, error) {
 	info, err := os.Stat(d.root)
 	switch {
@@ -132,7 +133,8 @@ func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	return nil, d.explain(err)
 }
 
-// List walks the directory. It skips subdirectories that this user can't read, such as another cluster's place.
+// List walks the directory. It skips subdirectories that this user can't read, such as another cluster's backup
+// directory.
 func (d *directory) List(ctx context.Context, prefix string, each func(Object)) error {
 	if _, err := d.mode(); err != nil {
 		return err

@@ -10,19 +10,19 @@ import (
 const MaxStringBytes = 512 << 20
 
 // NameMax bounds the length of new keys, members, fields, groups and consumers. These names become part of Pebble keys,
-// and Pebble keeps the first and last key of every sstable in memory and in its manifest. With names as long as an
-// sstable, it would keep all of them.
+// and Pebble keeps the first and last key of every sstable in memory and in its manifest. If a single name could fill
+// an sstable, every such name would stay in memory.
 const NameMax = 1 << 20
 
 // Space is one database as one command sees it. Every data type is opened through it.
 type Space struct {
 	Tx     *store.Tx
 	DB     store.DB
-	Limits *Limits // If it is nil, every modified collection is spread.
+	Limits *Limits // If it is nil, every modified collection gets one row per element.
 	Buf    *Buffers
-	// Longest is what a string may grow to, in bytes; 0: MaxStringBytes.
+	// Longest is the maximum length in bytes to which a string may grow. 0 means MaxStringBytes.
 	Longest int64
-	// Looks counts the keys that are looked up; nil counts none.
+	// Looks counts keyspace hits and misses. If it is nil, they aren't counted.
 	Looks *Lookups
 	// Events collects keyspace notifications. It is nil if there are no subscribers.
 	Events *Events
@@ -80,7 +80,7 @@ func (b *Buffers) Trim() {
 	}
 }
 
-// get returns the row of a key that must have that type if it is there.
+// get returns a key's row. It returns ErrWrongType if the key exists with a type other than t.
 func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error) {
 	ok = s.Tx.Read(s.DB, key, &row)
 	s.countLookup(key, ok)
@@ -90,8 +90,8 @@ func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error)
 	return row, ok, nil
 }
 
-// collection is the state that all types except strings share. A collection is either packed, with all elements in its
-// key row, or spread, with sub rows for each element.
+// collection is the state that all types except strings share. A small collection is "packed": all elements are in the
+// key's row. A large one is "spread": each element has one or more rows of its own, called sub rows.
 type collection struct {
 	Space
 	key      []byte
@@ -101,7 +101,7 @@ type collection struct {
 	changed  bool   // the key row has to be written
 }
 
-// emptyPacked is the packed form of a collection that isn't there yet.
+// emptyPacked is the single-row encoding of a collection without elements.
 var emptyPacked = [packedHeader]byte{}
 
 // open loads the collection at key into c, which must be zero. It fills in c because the struct is too large to be
@@ -128,7 +128,7 @@ func (s Space) fresh(key []byte, t store.Type) collection {
 	return collection{Space: s, key: key, row: store.Row{Type: t}, packed: emptyPacked[:]}
 }
 
-// GiveUp discards a fresh collection that won't be saved, so that the sweeper removes its rows.
+// GiveUp discards a new collection that won't be saved. Any rows that it has written are deleted in the background.
 func (c *collection) GiveUp() {
 	if c.row.Spread {
 		c.Tx.DropVersion(c.row.Version)
@@ -145,7 +145,7 @@ func (c *collection) Len() int64 {
 	return int64(n)
 }
 
-// fits reports whether so many elements, in a packed form of size bytes, stay one row.
+// fits reports whether count elements with an encoded size of size bytes may be stored in a single row.
 func (c *collection) fits(count, size int) bool {
 	l := c.Limits.of(c.row.Type)
 	return count <= min(l.Members, packedCountMax) && size <= l.Bytes
@@ -154,7 +154,7 @@ func (c *collection) fits(count, size int) bool {
 // Spread reports whether the elements have rows of their own.
 func (c *collection) Spread() bool { return c.row.Spread }
 
-// check panics with store.Damage when a packed form doesn't parse.
+// check panics with store.Damage if err, an error from decoding stored data, is not nil.
 func (c *collection) check(err error) { check(err) }
 
 func check(err error) {
@@ -163,7 +163,7 @@ func check(err error) {
 	}
 }
 
-// edit copies the packed form to where it may be changed.
+// edit copies the elements of a single-row collection to a scratch buffer, where they may be modified.
 func (c *collection) edit() {
 	c.changed = true
 	if !c.editable {
@@ -172,10 +172,11 @@ func (c *collection) edit() {
 	}
 }
 
-// edited stores the packed form after a change that may have reallocated it.
+// edited records p as the collection's encoded elements, after a change that may have reallocated them.
 func (c *collection) edited(p []byte) { c.packed, c.Buf.edit = p, p }
 
-// Save writes the key row if something has changed, and deletes the key when nothing is left; it reports whether it did that.
+// Save writes the key's row if the collection has changed. If no element is left, Save deletes the key and returns
+// true.
 func (c *collection) Save() (gone bool) {
 	if !c.changed {
 		return false
@@ -195,7 +196,7 @@ func (c *collection) getSub(s store.Sub, name []byte) ([]byte, bool) {
 	return c.Tx.GetSub(c.DB, c.key, c.row.Version, s, name)
 }
 
-// sizeSub returns the accounted size of a SubMember row, and whether it exists.
+// sizeSub returns the size of an element's row (name plus value), and whether the row exists.
 func (c *collection) sizeSub(name []byte) (uint64, bool) {
 	n, ok := c.Tx.SizeMember(c.DB, c.key, c.row.Version, name)
 	if !ok {
@@ -204,7 +205,8 @@ func (c *collection) sizeSub(name []byte) (uint64, bool) {
 	return uint64(len(name) + n), true
 }
 
-// putSub writes a sub row that replaces one of oldSize bytes (0: a new one).
+// putSub writes one of the collection's per-element rows, and updates the collection's size. oldSize is the size of the
+// row that is replaced, or 0 for a new row.
 func (c *collection) putSub(s store.Sub, name, value []byte, oldSize uint64) {
 	c.Tx.PutSub(c.DB, c.key, c.row.Version, s, name, value)
 	if size := store.SubSize(name, value); size != oldSize {
@@ -223,24 +225,26 @@ func (c *collection) deleteSub(s store.Sub, name []byte, size uint64) {
 const rowWeight = 64
 
 const (
-	// changeFew is the size up to which a change is always made in place, in the transaction's own log entry.
+	// changeFew is the size in bytes up to which a change to a collection is always made in place, without rewriting
+	// the collection.
 	changeFew = 1 << 20
-	// changeMany is the size above which it never is: the transaction would hold all those rows, and other writers
-	// would wait for its log entry.
+	// changeMany is the size in bytes above which the collection is always rewritten. A change in place would keep all
+	// its rows in memory, and other writers would wait for its large log entry.
 	changeMany = 32 << 20
-	// Between the two, up to 1/changeShare of a collection is changed in place, because a rewrite would take much
-	// longer.
+	// Between changeFew and changeMany, a change is made in place if it affects at most 1/changeShare of the
+	// collection. A rewrite would then take much longer.
 	changeShare = 8
 )
 
-// shouldRewrite reports whether a change of that many rows and bytes is better made by rewriting the collection under a
-// new version. A rewrite is spilled in steps, and doesn't block other writers.
+// shouldRewrite reports whether a change of that many rows and bytes is better made by copying the collection to new
+// rows than in place. The copy is written to disk in steps, and doesn't block other writers.
 func (c *collection) shouldRewrite(rows, bytes uint64) bool {
 	change := rows*rowWeight + bytes
 	return change > changeMany || change > changeFew && (c.row.Count*rowWeight+c.row.Bytes)/changeShare < change
 }
 
-// startSpread turns the key row into that of a spread collection without elements.
+// startSpread switches the collection to one row per element. It starts empty, under a new version number, and the
+// caller adds the elements.
 func (c *collection) startSpread() {
 	c.row.Spread, c.row.Data = true, nil
 	c.row.Version, c.row.Count, c.row.Bytes = c.Tx.NewVersion(), 0, 0

@@ -16,19 +16,19 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The group's log is stored in parts, each of which holds whole entries. Any node can continue where another has
-// stopped, because an entry is identical in every log that has it, and a part's name includes the epoch and checksum of
-// its last entry. After a failover that lost entries, the next part starts where the logs diverge. A part that starts
-// later leaves a gap, which Spans shows.
+// The replication log is stored in objects called parts, each of which holds whole entries. Any node can continue where
+// another has stopped: an entry is identical in every log that has it, and a part's name includes the epoch and
+// checksum of its last entry. After a failover that lost entries, the next part starts where the logs diverge. A part
+// that starts later leaves a gap, which Spans shows.
 //
-// Two nodes may store parts concurrently, and one of them may lag or have entries that a failover has lost. So the
-// order of uploads is meaningless. The authoritative log is the one with the highest epoch, and then the highest index.
-// It is followed backwards: a part's name also includes the epoch of the entry before its first. Any part that ends in
-// that epoch has the same entries up to that point, because an epoch has a single primary.
+// Two nodes may upload parts concurrently, and one of them may lag or have entries that a failover has lost. So the
+// order of uploads is meaningless. Instead, the authoritative log is found by starting at the part with the highest
+// epoch and index, and going backwards. Each part's name includes the epoch of the entry that precedes the part. Any
+// part that ends in that epoch can serve as its predecessor, because an epoch has a single primary.
 //
-// Entries are stored once their node has applied and fsynced them. A primary applies entries that its replicas may
-// lack, and those are superseded if a failover loses them. Waiting for the replicas instead would leave out everything
-// that is written while one of them is down.
+// A node uploads entries once it has applied and fsynced them, without waiting for replicas. If a failover then loses
+// some of these entries, the new primary's parts supersede them. Waiting for the replicas would leave out everything
+// that is written while a replica is down.
 //
 // A part is a header followed by entries, in little endian. The header is partMagic, the version (u32), the first and
 // the last index (u64 each), and the CRC-32C of these (u32). An entry is the body's length (u32), its CRC-32C (u32),
@@ -42,7 +42,7 @@ const (
 	clockSkewMax = time.Hour // The largest assumed difference between the clocks of two primaries.
 )
 
-// part is a stored part of the log, as described by its object name.
+// part is one stored object with a range of log entries. All fields but archived come from the object's name.
 type part struct {
 	first, last uint64 // indexes
 	before      uint64 // The epoch of the entry before first, or of first itself if the part continues no other part.
@@ -105,7 +105,7 @@ func authoritativeParts(parts []part) []part {
 				continue
 			}
 			p.last = min(p.last, next.first-1)
-			// The next part follows a different entry with this index, so leave a gap.
+			// p's entry at this index isn't the one that the next part continues. Drop it, which leaves a gap.
 			if p.epoch < next.before && p.last == next.first-1 {
 				p.last--
 			}
@@ -229,12 +229,13 @@ type Shipper struct {
 	log     *replog.Log
 	applied func() uint64
 	pin     *replog.Pin
-	next    part // The fields first and before of the next part. before is 0 if it continues no other part.
+	next    part // The next part to upload. Only first and before are set; before is 0 if there is no predecessor.
 	began   bool
 }
 
 // Ship returns a Shipper that uploads the entries of l up to the index that applied returns. Until Close, it pins the
-// entries that are not uploaded yet, within the limits of a replog.Pin.
+// entries that aren't uploaded yet, so that log retention doesn't delete them. replog.Pin limits how much can be
+// pinned.
 func (r *Repo) Ship(l *replog.Log, applied func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, applied: applied}
 }
@@ -294,8 +295,8 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	if len(parts) > 0 {
 		after = st.First - 1
 	} else if newest.Index > 0 {
-		// Nothing was written between that backup and the last node's end. The backup's own last entry is stored too, so that a
-		// restore can tell whether this log continues it.
+		// No log is stored yet, so start at the newest backup. Include that backup's last entry, so that a restore can
+		// check that this log continues the backup.
 		after = min(after, max(newest.Index, st.First)-1)
 	}
 	for _, p := range slices.Backward(parts) {

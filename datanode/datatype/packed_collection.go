@@ -7,27 +7,27 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A packed collection is one key row:
+// A small collection is "packed": all its elements are encoded in the key's row.
 //
 //	count, 2 bytes little endian | element, count times
 //	set element: uvarint len(member) | member
 //	hash element: uvarint len(field) | field | uvarint len(value) | value
-//	the same of a hash with expiring fields, as its row says: time (packed_expiry.go) | hash element
+//	hash element, if any field expires: uvarint expiry | hash element
 //	list element: uvarint len(element) | element
 //	zset element: 8 bytes of score (appendScore) | uvarint len(member) | member, in the order of (score, member)
 //
-// Nothing follows the last element. The type's tag stands in the row's header, so the form itself carries
-// none; another form would be another tag. Lengths are minimal uvarints, so equal content in equal order has
-// one encoding.
+// Nothing follows the last element. The data type is stored in the row's header, so a new encoding needs a new type
+// tag. Lengths are minimal uvarints, so the same elements in the same order always have the same encoding.
 const (
 	packedHeader   = 2
 	packedCountMax = 1<<16 - 1
 )
 
-// Limits are the sizes up to which a collection stays packed in its key row, and a string stays in one row.
+// Limits are the sizes up to which a collection or a string is stored in a single row. Larger values are spread over
+// many rows.
 type Limits struct {
 	Hash, List, Set, ZSet Limit
-	String                StringLimit // zero: DefaultLimits'
+	String                StringLimit // If it is zero, DefaultLimits.String applies.
 }
 
 // StringLimit decides when a string is split into pieces.
@@ -39,7 +39,7 @@ type StringLimit struct {
 
 const defaultString, defaultPiece = 16 << 10, 12
 
-// Limit bounds the packed form of one type.
+// Limit bounds the collections of one type that are stored in a single row.
 type Limit struct {
 	Members int // the largest number of fields or members, at most 65535
 	Bytes   int // the largest packed form, in bytes
@@ -51,7 +51,8 @@ func LimitsOf(members, bytes int) Limits {
 	return Limits{Hash: l, List: l, Set: l, ZSet: l, String: StringLimit{bytes, 4 * bytes, 4}}
 }
 
-// DefaultLimits are those of a node without configuration. A HyperLogLog stays one row, and SETBIT writes 4 KiB of a large bitmap.
+// DefaultLimits are used unless a node is configured otherwise. With them, a HyperLogLog fits in one row, and SETBIT on
+// a large bitmap writes only 4 KiB.
 var DefaultLimits = func() Limits {
 	l := LimitsOf(128, 2<<10)
 	l.String = StringLimit{defaultString, 1 << 20, defaultPiece}
@@ -77,7 +78,7 @@ func (l *Limits) of(t store.Type) Limit {
 	case t == store.TypeZSet:
 		return l.ZSet
 	}
-	return Limit{} // is never packed
+	return Limit{} // Other types never fit in a single row.
 }
 
 func packedCount(p []byte) (int, error) {
@@ -120,8 +121,7 @@ func chunkSize(n int) int {
 	return size + n
 }
 
-// splice replaces p[from:to] by room bytes, whose content the caller writes, and returns the grown or
-// shrunk slice.
+// splice resizes the range p[from:to] to room bytes, and returns the resulting slice. The caller fills in the range.
 func splice(p []byte, from, to, room int) []byte {
 	switch grow := room - (to - from); {
 	case grow > 0:
@@ -139,7 +139,7 @@ func splice(p []byte, from, to, room int) []byte {
 type items struct {
 	p        []byte
 	at, left int
-	start    int // of the present element
+	start    int // offset of the current element
 	data     []byte
 	err      error
 }
@@ -149,7 +149,8 @@ func walkItems(p []byte) items {
 	return items{p: p, at: packedHeader, left: n, err: err}
 }
 
-// next steps to the next element and reports whether there is one. At the end err tells a damaged form.
+// next advances to the next element and reports whether there is one. After it returns false, w.err is set if the data
+// is corrupt.
 func (w *items) next() bool {
 	if w.err != nil {
 		return false
@@ -173,8 +174,8 @@ type pairs struct {
 	p           []byte
 	at, left    int
 	field, data []byte
-	start       int   // of the present element
-	timed       bool  // each element has a time
+	start       int   // offset of the current element
+	timed       bool  // each element has an expiry
 	ms          int64 // The current field's expiry, or 0.
 	err         error
 }
@@ -184,7 +185,8 @@ func walkPairs(p []byte, timed bool) pairs {
 	return pairs{p: p, at: packedHeader, left: n, timed: timed, err: err}
 }
 
-// next steps to the next element and reports whether there is one. At the end err tells a damaged form.
+// next advances to the next field and reports whether there is one. After it returns false, w.err is set if the data is
+// corrupt.
 func (w *pairs) next() bool {
 	if w.err != nil {
 		return false
@@ -215,7 +217,7 @@ func (w *pairs) next() bool {
 type scores struct {
 	p        []byte
 	at, left int
-	start    int // of the present element
+	start    int // offset of the current element
 	member   []byte
 	score    float64
 	err      error
@@ -251,8 +253,8 @@ func (w *scores) next() bool {
 	return true
 }
 
-// putPair sets a field of the packed hash in p, which is changed in place and grown, and reports whether
-// the field is new. A field that is there keeps its time.
+// putPair sets a field in p, the single-row encoding of a hash, and reports whether the field is new. It modifies p in
+// place and may grow it. An existing field keeps its expiry.
 func putPair(p []byte, timed bool, field, value []byte) (packed []byte, created bool, err error) {
 	w := walkPairs(p, timed)
 	for w.next() {
@@ -269,7 +271,7 @@ func putPair(p []byte, timed bool, field, value []byte) (packed []byte, created 
 	}
 	n, _ := packedCount(p)
 	if n == packedCountMax {
-		return p, false, errCorrupt // the limits keep it far below
+		return p, false, errCorrupt // Limits keeps the count far below this.
 	}
 	if timed {
 		p = append(p, 0)
@@ -293,7 +295,8 @@ func cutPair(p []byte, timed bool, field []byte) (packed []byte, removed bool, e
 	return p, false, w.err
 }
 
-// putScore inserts a member into the packed sorted set in p, which doesn't hold it, at its place.
+// putScore inserts a member in score order into p, the single-row encoding of a sorted set. The member must not be in p
+// yet.
 func putScore(p, member []byte, score float64) ([]byte, error) {
 	w := walkScores(p)
 	at := packedHeader
@@ -308,7 +311,7 @@ func putScore(p, member []byte, score float64) ([]byte, error) {
 	}
 	n, _ := packedCount(p)
 	if n == packedCountMax {
-		return p, errCorrupt // the limits keep it far below
+		return p, errCorrupt // Limits keeps the count far below this.
 	}
 	room := scoreSize + chunkSize(len(member))
 	p = splice(p, at, at, room)

@@ -39,7 +39,7 @@ const (
 	Declared       // The script has a shebang line. It may write unless NoWrites is set.
 )
 
-// flagNames are all that the first line of a script, or a function, may name.
+// flagNames maps all flag names that a shebang line or a function may use to their values.
 var flagNames = map[string]Flags{
 	"no-writes": NoWrites, "allow-oom": 0, "allow-stale": 0, "no-cluster": 0, "allow-cross-slot-keys": 0,
 }
@@ -75,13 +75,15 @@ func (s *Script) Text() (text string, ok bool) {
 	return "", false
 }
 
-// aloneCalls is the number of calls for which a script runs by itself after it has held up other clients.
+// aloneCalls is the number of calls for which a script is kept out of batches shared with other clients, after it has
+// delayed such a batch.
 const aloneCalls = 100
 
-// SetAlone makes the script's next aloneCalls calls run by themselves.
+// SetAlone keeps the script's next aloneCalls calls out of batches that are shared with other clients.
 func (s *Script) SetAlone() { s.alone.Store(aloneCalls) }
 
-// Alone reports whether this call should run by itself, and counts the call.
+// Alone reports whether this call must stay out of batches that are shared with other clients. It uses up one of the
+// calls set by SetAlone.
 func (s *Script) Alone() bool {
 	return s.alone.Load() > 0 && s.alone.Add(-1) >= 0
 }
@@ -94,13 +96,14 @@ func (s *Script) name() string {
 	return s.SHA.String()
 }
 
-// headerMax is how long the line "#!lua ..." of a script or a library may be, in bytes. Its words take many times its size.
+// headerMax is the maximum length in bytes of the shebang line ("#!lua ...") of a script or a library. Splitting the
+// line into words takes many times its size in memory.
 const headerMax = 16 << 10
 
 var errHeaderLong = family.Error("ERR the line that begins with #! may have 16384 bytes")
 
-// header reads the line that a text may begin with, such as "#!lua flags=no-writes", and returns the offset of what is to be compiled. The line's end
-// stays, so that errors count lines as the author does.
+// header parses an optional shebang line, such as "#!lua flags=no-writes", and returns the offset of the Lua code. The
+// offset is that of the line's newline, so that line numbers in errors match the source.
 func (s *Script) header(source []byte) (body int, err error) {
 	if !bytes.HasPrefix(source, []byte("#!")) {
 		return 0, nil

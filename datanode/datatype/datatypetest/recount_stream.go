@@ -8,7 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// recountStream checks what a stream, its groups and their consumers say of themselves against the rows.
+// recountStream checks the counts and sizes stored for a stream, its groups and their consumers against the actual
+// rows.
 func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 	var buf datatype.Buffers
 	s, err := datatype.Space{Tx: tx, DB: db, Buf: &buf}.Stream(key)
@@ -56,7 +57,7 @@ func recountStream(tx *store.Tx, db store.DB, key []byte, row store.Row) error {
 	return wrong
 }
 
-// recountGroup returns how many rows a group has beside its own.
+// recountGroup checks a group's counters, and returns the number of rows that its consumers and pending entries take.
 func recountGroup(g *datatype.Group) (rows uint64, err error) {
 	pending := map[datatype.StreamID]datatype.Pending{}
 	g.EachPending(datatype.StreamID{}, datatype.MaxStreamID, false, func(id datatype.StreamID, p datatype.Pending) bool {

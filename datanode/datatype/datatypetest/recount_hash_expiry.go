@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// recountTimes checks the rows that say when fields of a spread hash run out against the key row and each other, and returns
-// their size.
+// recountTimes checks a hash's field expiry rows against the key's row and against each other, and returns their total
+// size.
 func recountTimes(tx *store.Tx, db store.DB, key []byte, row store.Row) (size uint64, err error) {
 	of := map[string]int64{}
 	var at, first, last int64
