@@ -25,10 +25,11 @@ import (
 
 const (
 	voterHealthWait = time.Second // well below the timeout of a scrape
-	usesPerRequest  = 1000        // namespaces; bounds the size of the leader's answer
+	// Namespaces whose usage is fetched in one request. It bounds the size of the leader's response.
+	usesPerRequest = 1000
 )
 
-// diagnose implements admin.Config.Diagnose.
+// diagnose returns the cluster's current problems and an overall verdict, for the admin API.
 func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Diagnosis, error) {
 	problems, err := n.problems(ctx, state)
 	if err != nil {

@@ -1,3 +1,3 @@
-// Package metadata is the control plane of a process: it wires consensus, watch, control and admin, and
-// serves the cluster's gRPC services and the admin HTTP API.
+// Package metadata runs a metadata node, which is Atoll's control plane. It connects the subpackages consensus, watch,
+// control and admin, and serves the cluster's gRPC services and the admin HTTP API.
 package metadata

@@ -46,12 +46,13 @@ type Config struct {
 	// text and invitations are unavailable.
 	Identity *mtls.Identity
 	Roles    []mtls.Role
-	// HTTPCertificate returns the certificate that the admin API presents, nil if there is none. It may itself be nil.
+	// HTTPCertificate, if set, returns the TLS certificate of the admin API, or nil if the API has no certificate.
 	HTTPCertificate func() *x509.Certificate
 
-	tune          func(*consensus.Config) // for tests
-	promotion     time.Duration           // control.Config's PromotionMax
-	refusalWindow time.Duration           // 0 means the constant refusalWindow
+	tune      func(*consensus.Config) // for tests
+	promotion time.Duration           // For tests: overrides how long a planned promotion may wait for its target.
+	// For tests: overrides how long rejected connections are counted before an audit record is written.
+	refusalWindow time.Duration
 }
 
 // Node is a metadata node.

@@ -46,14 +46,15 @@ type SaveConfig struct {
 	ClusterAddr    string // advertised host:port
 	HTTPAddr       string
 	AdminTokenFile string                       // file to which a new admin token is written
-	View           iter.Seq[*atollpb.ViewFrame] // the metadata in the save
-	Floor          uint64                       // at or above every revision in the save
-	Incarnation    string                       // of the data node
-	DataHistoryID  string                       // history id of the saved data
+	View           iter.Seq[*atollpb.ViewFrame] // The metadata stored in the data node's saved snapshot.
+	Floor          uint64                       // At least the highest revision in the saved snapshot.
+	Incarnation    string                       // Id of the data node's data directory.
+	DataHistoryID  string                       // Identifies the lineage of the saved replication log.
 	Log            *slog.Logger
 }
 
-// RestoreSave builds the metadata directory of a new cluster with the namespaces and tokens of a data node's save.
+// RestoreSave builds the metadata directory of a new cluster, with the namespaces and tokens from a data node's saved
+// snapshot.
 func RestoreSave(c SaveConfig) (Restored, error) {
 	return consensus.RestoreSave(consensus.SaveConfig{
 		Config: consensus.Config{

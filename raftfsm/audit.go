@@ -161,7 +161,8 @@ func inside(m protoreflect.Message, f protoreflect.FieldDescriptor) protoreflect
 
 // text formats a field's value for the audit log. It returns "" if the field is not set.
 func text(m protoreflect.Message, f protoreflect.FieldDescriptor, all bool) string {
-	if m == nil || !m.Has(f) && f.FullName() != "atoll.v1.GroupRecord.failover" { // this enum's zero value is meaningful
+	// The zero value of this enum means "off", so it is printed although protobuf treats it as unset.
+	if m == nil || !m.Has(f) && f.FullName() != "atoll.v1.GroupRecord.failover" {
 		return ""
 	}
 	if !f.IsList() {
@@ -198,7 +199,7 @@ func cut(s string) string {
 }
 
 func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
-	if f.Parent().Name() == "GroupNode" { // its flags appear in a list, so print the name instead of "true"
+	if f.Parent().Name() == "GroupNode" { // A node's flags are printed in a list, so use the flag's name instead of "true".
 		return string(f.Name())
 	}
 	if f.Kind() == protoreflect.EnumKind {

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The reasons for rejecting a process, as they appear in the audit log.
+// The reasons for rejecting a connection or call from another node, as they appear in the audit log.
 const (
 	RefusedUnknown   = "join-token-unknown" // wrong, revoked, or expired long ago
 	RefusedExpired   = "join-token-expired"
@@ -22,7 +22,7 @@ const (
 	// The peer rejected this cluster's certificate: its join token is for another cluster, or a clock is wrong.
 	RefusedByPeer      = "certificate-not-taken"
 	RefusedNode        = "node-removed"     // the node was removed, or replaced by another with its id
-	RefusedCall        = "call-not-allowed" // not allowed for the role, or made in another node's name
+	RefusedCall        = "call-not-allowed" // The caller's role may not make the call, or the caller claimed another node's id.
 	refusalReasonsMax  = 16
 	refusalTextMax     = 64 // bytes
 	refusalRoleTextMax = 16 // bytes
@@ -34,7 +34,7 @@ func (e *Error) because(reason string) *Error {
 	return e
 }
 
-// Refusal counts the rejections for one reason, and describes the most recent one.
+// Refusal counts the connections and calls that were rejected for one reason, and describes the most recent rejection.
 type Refusal struct {
 	Reason  string
 	Count   uint64
@@ -44,8 +44,8 @@ type Refusal struct {
 	SinceMs int64  // time of the first rejection, in Unix milliseconds
 }
 
-// RecordRefusals writes the connections and calls that a metadata node has rejected to the audit log, and changes
-// nothing else. Unauthenticated peers can trigger it, so the proposer must rate-limit it.
+// RecordRefusals adds an audit record about the connections and calls that a metadata node has rejected. It changes
+// nothing else. Unauthenticated peers can trigger this command, so the proposer must rate-limit it.
 type RecordRefusals struct {
 	Refusals []Refusal
 }
@@ -97,8 +97,8 @@ type Flushes struct {
 	SinceMs     int64  // time of the first flush, in Unix milliseconds
 }
 
-// RecordFlushes writes to the audit log which clients have emptied namespaces, and changes nothing else. Tenants can
-// trigger it, so the proposer must rate-limit it.
+// RecordFlushes adds an audit record about the clients that have run FLUSHALL or FLUSHDB. It changes nothing else.
+// Tenants can trigger this command, so the proposer must rate-limit it.
 type RecordFlushes struct {
 	Flushes []Flushes
 }

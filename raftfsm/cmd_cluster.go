@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// firstGroup is the id of the group that a cluster begins with. In this version it stays the only one.
+// firstGroup is the id of the replication group that a new cluster has. This release supports no further groups.
 const firstGroup = 1
 
 // InitCluster creates the cluster record, the default namespace with an admin token, and the first replication group.
@@ -20,12 +20,12 @@ type InitCluster struct {
 	TokenKey          []byte // 32 bytes
 	AdminToken        NewToken
 	MetadataNode      MetadataNode // the proposer
-	FormatVersion     uint64       // since version 2; the cluster's format version; 0 means 1
+	FormatVersion     uint64       // The new cluster's format version; 0 means 1. Added in version 2 of the command.
 }
 
 func (*InitCluster) begins() {}
 
-// MetadataNode is a metadata node as commands carry it.
+// MetadataNode describes a metadata node in a command.
 type MetadataNode struct {
 	ID          string
 	Incarnation string // identity of the node's data directory

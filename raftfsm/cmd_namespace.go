@@ -15,9 +15,9 @@ type CreateNamespace struct {
 	Name       string
 	Durability atollpb.Durability // unspecified means the cluster's default
 	Tokens     []NewToken
-	Labels     []SetLabel // since version 2
+	Labels     []SetLabel // Added in version 2 of the command.
 	Limits     []SetLimit
-	// IgnoreSelect, since version 3, keeps clients in database 0 whichever database they SELECT.
+	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 3 of the command.
 	IgnoreSelect bool
 }
 
@@ -71,7 +71,7 @@ func (t *txn) nameFree(name string) *Error {
 	return nil
 }
 
-// firstTokens makes the tokens that come with a namespace, and returns the command's result.
+// firstTokens creates the initial tokens of a namespace, and returns the command's result.
 func (t *txn) firstTokens(namespace *atollpb.Namespace, tokens []NewToken) (Result, *Error) {
 	result := Result{Revision: t.index, NamespaceID: namespace.Id}
 	for _, token := range tokens {
@@ -89,17 +89,17 @@ type UpdateNamespace struct {
 	ID               uint64
 	Durability       atollpb.Durability // unspecified: unchanged
 	ExpectedRevision uint64             // compare-and-set on the namespace's revision; 0 skips the check
-	Name             string             // since version 2; empty: unchanged
+	Name             string             // The new name; empty leaves it unchanged. Added in version 2 of the command.
 	Labels           []SetLabel
 	Limits           []SetLimit
 	Suspended        Switch
 	ReadOnly         Switch
-	SetNotify        bool // since version 3; false: NotifyEvents is unchanged
+	SetNotify        bool // Whether to change NotifyEvents. Added in version 3 of the command.
 	NotifyEvents     string
 	// Own marks a change by the tenant rather than by an operator. Such changes are not audited, because the audit log
 	// holds a limited number of records.
 	Own bool
-	// IgnoreSelect, since version 4, keeps clients in database 0 whichever database they SELECT.
+	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 4 of the command.
 	IgnoreSelect Switch
 }
 
@@ -233,8 +233,8 @@ func sameRevision(namespace *atollpb.Namespace, expected uint64) *Error {
 	return nil
 }
 
-// ReportPurged records that a node has deleted the rows of these namespaces and flushed the deletion to disk. Ids whose
-// tombstone is already gone are skipped.
+// ReportPurged records that a node has erased the rows of these deleted namespaces, and has flushed the deletion to
+// disk. Ids that the metadata no longer knows are skipped.
 type ReportPurged struct {
 	NodeID      string
 	Incarnation string
@@ -271,8 +271,8 @@ func (c *ReportPurged) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// purgedBy returns a node's entry in a tombstone's PurgedBy list. The entry includes the incarnation, so that a node
-// with a new data directory has to report the purge again.
+// purgedBy returns the string that stands for a node in a deleted namespace's PurgedBy list. The string includes the id
+// of the node's data directory, so that a node with a new directory has to report the purge again.
 func purgedBy(n *atollpb.Node) string { return n.Id + "/" + n.Incarnation }
 
 // DropTombstones removes the tombstones of deleted namespaces. Every registered node must have reported its purge of
@@ -300,7 +300,7 @@ func (c *DropTombstones) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// Unpurged returns the registered nodes that have not reported the purge of a tombstone.
+// Unpurged returns the registered nodes that have not yet reported erasing the rows of a deleted namespace.
 func (r reader) Unpurged(tombstone *atollpb.Namespace) []*atollpb.Node {
 	var nodes []*atollpb.Node
 	for node := range r.Nodes() {

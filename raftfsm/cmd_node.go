@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// pastHistoriesMax and epochsMax limit the past history ids and the epochs that a group remembers. The oldest are
-// dropped.
+// pastHistoriesMax limits how many former ids of its replication log a group remembers, and epochsMax how many epochs.
+// The oldest are dropped.
 const (
 	pastHistoriesMax = 64
 	epochsMax        = 128
@@ -17,22 +17,23 @@ const (
 // RegisterNode admits a data node or updates its addresses. The first node becomes the group's primary, and later nodes
 // become replicas.
 //
-// A node whose data belongs to no known history of the group is refused, unless the metadata was restored from a backup
-// that is older than the data. A primary that returns with an empty disk is refused too, because its data may still be
-// on a replica or on a disk that is merely not mounted.
+// A node is refused if the group never had the history id of the node's log (the counterpart of a replication id in
+// Redis). The exception is metadata that was restored from a backup older than the node's data. A primary that returns
+// with an empty disk is refused too, because its data may still be on a replica, or on a disk that is merely not
+// mounted.
 type RegisterNode struct {
 	NodeID        string
 	Incarnation   string
 	RESPAddr      string
 	ClusterAddr   string
 	Version       string
-	DataHistoryID string // history id of the data that the node holds
+	DataHistoryID string // Identifies the lineage of the replication log that the node holds.
 	HasData       bool
-	NewHistoryID  string // made by the proposer, used if the node becomes the primary of a new history
-	BeginEmpty    bool   // lets a primary with an empty disk begin a new history if it has no replicas
-	DataEpoch     uint64 // since version 2; epoch of the node's last log entry
-	FormatVersion uint64 // since version 3; the result of State.Readable
-	Boot          string // since version 3; the result of State.Boot
+	NewHistoryID  string // Random id from the proposer. It is used if the node becomes primary and starts a new log.
+	BeginEmpty    bool   // Lets a primary with an empty disk start a new log, if it has no replicas.
+	DataEpoch     uint64 // Epoch of the node's last log entry. Added in version 2 of the command.
+	FormatVersion uint64 // A format version that the node can read (see State.Readable). Added in version 3 of the command.
+	Boot          string // The node's boot id, which changes at each reboot. Added in version 3 of the command.
 }
 
 func (c *RegisterNode) fields(f *fields) {
@@ -93,8 +94,8 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := c.validatePrimary(group, node); err != nil {
 		return Result{}, err
 	}
-	// BeginFromSave names the primary before that node has registered. If the node came with an empty disk instead of
-	// the restored one, it would serve every namespace as empty.
+	// A cluster that was rebuilt from a saved snapshot names its primary before that node has registered. If the node
+	// came with an empty disk instead of the restored disk, it would serve every namespace as empty.
 	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
 		return Result{}, refuse(CodePrecondition, "incarnation",
 			"node %q is to bring the restored data, and this is another disk: start it on the data directory that the restore has written", c.NodeID)
@@ -121,10 +122,11 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	return t.done(), nil
 }
 
-// validateData refuses a node whose data doesn't belong to the group. Data of an unknown history can be newer than the
-// start of the group's current history only if the metadata was restored from an older backup. Such data may be the
-// newest copy, so the errors for it must not mention --discard-data: a node started with that flag deletes its data
-// when it sees such an error.
+// validateData refuses a node whose data doesn't belong to the group.
+//
+// If the metadata was restored from an old backup, the node's log may have an unknown history id and still be the
+// newest copy of the data. The errors for that case must not mention --discard-data, because a node started with that
+// flag deletes its data when it sees the flag in an error.
 func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	began := uint64(0)
 	if len(group.Epochs) > 0 {
@@ -149,8 +151,9 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	return validateID("data_history_id", c.DataHistoryID)
 }
 
-// goesWithout refuses to let node id begin a new epoch while another registered node holds data that is newer than both
-// the given epoch and the group's. That other node would take a full sync and lose its newer data.
+// goesWithout returns an error if node id must not begin a new epoch, because another registered node has newer data.
+// Data is newer if its epoch is above both the given epoch and the group's epoch. The other node would take a full sync
+// and lose that data.
 func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error {
 	for node := range t.Nodes() {
 		if node.Id != id && node.DataEpoch > max(group.Epoch, epoch) {
@@ -161,8 +164,8 @@ func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error 
 	return nil
 }
 
-// learnHistory adds an unknown history id to the group's past histories, and returns the updated group. The id can be
-// unknown after the metadata was restored from a backup.
+// learnHistory adds an id to the former history ids of the group's log, unless the group knows the id. It returns the
+// updated group. An id can be unknown after the metadata was restored from a backup.
 func (t *txn) learnHistory(group *atollpb.Group, history string) *atollpb.Group {
 	if history == "" || knowsHistory(group, history) {
 		return group
@@ -173,8 +176,8 @@ func (t *txn) learnHistory(group *atollpb.Group, history string) *atollpb.Group 
 	return group
 }
 
-// validatePrimary refuses a node that has the primary's id but another data directory, unless an in-sync replica can
-// take over or BeginEmpty applies.
+// validatePrimary refuses a node that has the primary's id but another data directory. It accepts the node if an
+// in-sync replica can take over, or if BeginEmpty allows a primary without replicas to start empty.
 func (c *RegisterNode) validatePrimary(group *atollpb.Group, node *atollpb.Node) *Error {
 	switch {
 	case node == nil || node.Incarnation == c.Incarnation || group.Primary != c.NodeID || othersLead(group):
@@ -189,8 +192,9 @@ func (c *RegisterNode) validatePrimary(group *atollpb.Group, node *atollpb.Node)
 	return nil
 }
 
-// knowsHistory reports whether a node with data of this history may join the group. With the current history it catches
-// up from the log or a snapshot; with a past history it needs a snapshot.
+// knowsHistory reports whether a node may join the group with a log of this history id (like a replication id in
+// Redis). With the group's current id, the node catches up from the log or a snapshot. With a former id, it needs a
+// snapshot.
 func knowsHistory(group *atollpb.Group, history string) bool {
 	return history != "" && (history == group.HistoryId || slices.Contains(group.PastHistories, history))
 }
@@ -223,7 +227,7 @@ func (t *txn) putMembership(group *atollpb.Group, node *atollpb.Node, c *Registe
 	}
 }
 
-// endHistory moves the group's history to the past ones.
+// endHistory moves the current history id of the group's log to the list of former ids.
 func endHistory(group *atollpb.Group) {
 	if group.HistoryId == "" {
 		return
@@ -235,8 +239,9 @@ func newest[T any](list []T, n int) []T {
 	return slices.Delete(list, 0, max(0, len(list)-n))
 }
 
-// RemoveNode removes a data node and the data role of its key. It also works for a node that has enrolled but never
-// registered. The primary and the target of a promotion can't be removed.
+// RemoveNode removes a data node from the cluster, and revokes its public key's permission to act as a data node. It
+// also works for a node that has a certificate but never registered. The primary and the target of a promotion can't be
+// removed.
 type RemoveNode struct {
 	ID string
 }

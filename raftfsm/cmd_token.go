@@ -78,10 +78,10 @@ func (t *txn) removeTokens(namespaceID uint64) {
 type CreateToken struct {
 	NamespaceID uint64
 	Token       NewToken
-	// Restore, since version 3, is set when the proposer recreates tokens from a saved list. A token whose secret was
-	// revoked is then refused.
+	// Restore is set when the proposer recreates tokens from an exported list. A token whose secret was revoked is then
+	// refused. Added in version 3 of the command.
 	Restore bool
-	first   bool // decoded from version 1, in which admin was the highest role number
+	first   bool // The command was decoded from its version 1, which has no role numbered above admin.
 }
 
 func (c *CreateToken) fields(f *fields) {
@@ -140,7 +140,7 @@ func (r *TokenRef) find(t *txn) (*atollpb.Token, *Error) {
 
 // RevokeToken removes a token. The last admin token can't be revoked, because it is needed to create another.
 type RevokeToken struct {
-	TokenRef // version 1 encodes only the id
+	TokenRef // Version 1 of the command encodes only the token's id.
 }
 
 func (c *RevokeToken) fields(f *fields) {

@@ -14,7 +14,7 @@ import (
 // CommandBytesMax bounds one encoded command: raft-boltdb slows down with larger payloads.
 const CommandBytesMax = 512 << 10
 
-// The bounds of an envelope's strings, in bytes.
+// Size limits of a Proposal's string fields, in bytes.
 const (
 	RequestIDBytesMax = 128
 	ActorBytesMax     = 128 // for Actor and Source together
@@ -54,10 +54,10 @@ func DigestOf(parts ...string) Digest {
 	return Digest(h.Sum(nil))
 }
 
-// Result is what an applied command did.
+// Result describes the effect of an applied command.
 type Result struct {
-	// Revision is that of a state that contains the command's effect: the command's own log index, or the previous
-	// revision if nothing had to change.
+	// Revision is a metadata revision that includes the command's effect. It is the command's own log index, or the
+	// previous revision if the command changed nothing.
 	Revision    uint64
 	NamespaceID uint64   // the namespace that the command created or changed
 	TokenIDs    []string // the tokens that the command created
@@ -162,7 +162,8 @@ func newCodec() *codec {
 // needs a later format version, and with ErrCommandTooLarge.
 func (f *FSM) Encode(p Proposal) ([]byte, error) {
 	state := f.State()
-	if _, ok := p.Command.(beginning); ok { // a new cluster has no other nodes to stay compatible with
+	// This command creates the cluster, so there are no older nodes to stay compatible with.
+	if _, ok := p.Command.(beginning); ok {
 		return f.codec.encode(p, rpc.FormatNewest)
 	}
 	if refusal := state.pending(p.Command); refusal != nil {
@@ -207,9 +208,9 @@ func (c *codec) encode(p Proposal, format uint64) ([]byte, error) {
 	return f.buf, nil
 }
 
-// needed returns the cluster format version that c requires with its actual field values. version is the newest version
-// of the command that the cluster can read. An older version of the command is sufficient if c survives a round trip
-// through that version's encoding unchanged.
+// needed returns the cluster format version that c requires, given its field values. version is the newest encoding of
+// the command that the cluster can read. An older encoding is sufficient if encoding and decoding c with it loses
+// nothing.
 func (e entry) needed(c Command, version uint64) uint64 {
 	newest := uint64(len(e.needs))
 	if version == newest {
@@ -254,7 +255,7 @@ func (c *codec) decode(data []byte) (Proposal, error) {
 	return p, nil
 }
 
-// envelope is what precedes every payload.
+// envelope is the header that precedes a command's fields in a Raft log entry.
 type envelope struct {
 	id, version uint64
 	proposal    *Proposal
@@ -282,7 +283,7 @@ func (e *envelope) fields(f *fields) {
 	}
 }
 
-// Outcome is what Apply answers for one command: a result or a refusal.
+// Outcome is the return value of Apply for one command: a result, or the error with which the command was refused.
 type Outcome struct {
 	Result  Result
 	Refusal *Error

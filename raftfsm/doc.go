@@ -1,5 +1,6 @@
-// Package raftfsm is the deterministic core of the metadata service: the commands, the state, and what
-// a command does to the state. It knows no clock, no randomness, no network and starts no goroutine:
-// time, random ids and token hashes are made by the proposer and carried in the command, so that every
-// node that applies the same log holds the same state, byte for byte.
+// Package raftfsm is the Raft state machine of the metadata service: the state, and the commands that change it.
+//
+// The package is deterministic. It uses no clock, randomness, network or goroutines. The proposer of a command supplies
+// times, random ids and token hashes in the command. So all nodes that apply the same log hold the same state, byte for
+// byte.
 package raftfsm

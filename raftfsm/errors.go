@@ -18,7 +18,8 @@ var ErrCommandTooLarge = errors.New("command too large")
 // fieldRevision is the Error.Field of a failed compare-and-set on a record's revision.
 const fieldRevision = "expected_revision"
 
-// Changed reports whether the refusal says that a record is not at the revision that the caller expects.
+// Changed reports whether the error is a failed compare-and-set: the record is not at the revision that the caller
+// expected.
 func (e *Error) Changed() bool { return e.Code == CodeConflict && e.Field == fieldRevision }
 
 // Code says why a command was refused.
@@ -27,10 +28,10 @@ type Code uint8
 // The codes. Their numbers are on the wire and append-only.
 const (
 	CodeExists       Code = 1 // a namespace of that name exists
-	CodeTokenExists  Code = 2 // the token is taken
+	CodeTokenExists  Code = 2 // The token's id or secret is already in use.
 	CodeNotFound     Code = 3
 	CodeForbidden    Code = 4 // never allowed, such as deleting the default namespace
-	CodeInvalid      Code = 5 // a field breaks its bound
+	CodeInvalid      Code = 5 // A field has an invalid value.
 	CodeConflict     Code = 6 // a compare-and-set failed: read again
 	CodePrecondition Code = 7 // not allowed in the current state; the message says what to do first
 	// CodeRequestReused means that the request id was already used for a different request.
@@ -39,7 +40,7 @@ const (
 	CodeUpgradePending Code = 9
 )
 
-// String returns the code's word, as in error messages and the admin API.
+// String returns the code's name, as used in error messages and the admin API.
 func (c Code) String() string {
 	switch c {
 	case CodeExists:
@@ -64,12 +65,14 @@ func (c Code) String() string {
 	return fmt.Sprintf("code(%d)", uint8(c))
 }
 
-// Error is a refusal: the command was applied and changed nothing.
+// Error says why the state machine refused a command. A refused command stays in the Raft log, but changes nothing.
 type Error struct {
 	Code    Code
 	Field   string // the field that is wrong, or empty
 	Message string // one lower-case line
-	Reason  string // for a refused join token, one of the Refused constants; not encoded, so read it from UseInvite.Check
+	// Why a join token was rejected: one of the Refused constants. It is not encoded, so only the local caller of
+	// UseInvite.Check sees it.
+	Reason string
 }
 
 // Error returns the message.

@@ -34,7 +34,7 @@ func New() (*FSM, error) {
 // State returns the newest state.
 func (f *FSM) State() *State { return f.state.Load() }
 
-// Feed returns the recent changes.
+// Feed returns the buffer of recent changes to the state.
 func (f *FSM) Feed() *Feed { return f.feed }
 
 // Apply applies the committed command at a log index. The outcome is the same on every node. An error
@@ -91,7 +91,8 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 	return Outcome{Result: result}, nil
 }
 
-// remember adds a request to the table, dropping the oldest of a full one, and returns the table's size.
+// remember stores an applied request, so that its retries are recognised. If the table is full, it drops the oldest
+// request. n is the table's size before the call, and the result is the new size.
 func (t *txn) remember(n int, r *request) int {
 	t.insert(tableRequests, r)
 	if n < RequestsMax {
@@ -104,8 +105,8 @@ func (t *txn) remember(n int, r *request) int {
 	return n
 }
 
-// Restore replaces the state by the one that a snapshot holds; after an error the old one stays. The
-// feed starts anew, so its readers need a full view.
+// Restore replaces the state with the content of a snapshot. After an error the old state remains. The buffer of recent
+// changes (Feed) is cleared, so its readers must fetch the full metadata.
 func (f *FSM) Restore(r io.Reader) error {
 	db, state, err := readSnapshot(r)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// The tables of the state, and the names of their indexes beside memdb's own "id".
+// The names of the state's memdb tables and indexes.
 const (
 	tableCluster    = "cluster"
 	tableNamespaces = "namespaces"
@@ -26,9 +26,9 @@ const (
 
 	indexID        = "id"
 	indexName      = "name"      // of active namespaces
-	indexDeleted   = "deleted"   // tombstones
-	indexGrace     = "grace"     // deleted namespaces in their grace period, by id
-	indexDue       = "due"       // the same namespaces, by purge time
+	indexDeleted   = "deleted"   // Deleted namespaces whose rows are being erased.
+	indexGrace     = "grace"     // Deleted namespaces that can still be undeleted, by id.
+	indexDue       = "due"       // Deleted namespaces that can still be undeleted, by purge time.
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
@@ -37,7 +37,7 @@ const (
 // RequestsMax is the number of request ids that are remembered. Beyond it, the oldest is dropped.
 const RequestsMax = 30_000
 
-// request is what the state remembers of an applied command, for its retries.
+// request holds the result of an applied command, so that a retry gets the same result.
 type request struct {
 	id     string
 	digest Digest
@@ -81,7 +81,7 @@ func (keyIndex[T]) FromArgs(args ...any) ([]byte, error) {
 	return nil, fmt.Errorf("index argument of type %T", args[0])
 }
 
-// idKey encodes a number so that bytes sort as numbers do.
+// idKey encodes an id in big-endian order, so that the keys sort numerically.
 func idKey(id uint64) []byte { return binary.BigEndian.AppendUint64(nil, id) }
 
 func table[T any](name string, indexes map[string]func(T) ([]byte, bool)) *memdb.TableSchema {

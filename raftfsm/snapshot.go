@@ -45,7 +45,7 @@ const (
 
 // The errors of Restore.
 var (
-	// ErrSnapshotFormat means that the bytes are no snapshot, or one of another version.
+	// ErrSnapshotFormat means that the input is not a snapshot, or has a format version that this release can't read.
 	ErrSnapshotFormat = errors.New("not a snapshot of a known format")
 	// ErrSnapshotCorrupt means that a snapshot is cut short or damaged.
 	ErrSnapshotCorrupt = errors.New("snapshot is truncated or damaged")
@@ -151,7 +151,7 @@ type snapshotReader struct {
 	one   [1]byte
 }
 
-// readSnapshot builds a new database from a snapshot. Every record is checked before the caller sees any.
+// readSnapshot builds a new in-memory database from a snapshot. It returns the database only if all records are valid.
 func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	r := &snapshotReader{r: bufio.NewReaderSize(in, 256<<10), sum: crc32.New(crc32.MakeTable(crc32.Castagnoli))}
 	head := make([]byte, len(snapshotMagic)+4)
@@ -275,7 +275,8 @@ func (r *snapshotReader) full(b []byte) error {
 	return nil
 }
 
-// record returns the next record; at the trailer it checks count, sum and that nothing follows.
+// record returns the type and payload of the next record. At the trailer, it verifies the record count and the
+// checksum, and that the input ends there.
 func (r *snapshotReader) record() (byte, []byte, error) {
 	kind, err := r.ReadByte()
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// State is the metadata at one revision. It is immutable, as are the records that it hands out: a
-// caller that wants to change one clones it. Its methods may be called from any goroutine.
+// State is the metadata at one revision. A State and the records that it returns are immutable, so a caller must clone
+// a record before changing it. State is safe for concurrent use.
 type State struct {
 	reader
 	revision uint64
@@ -21,17 +21,17 @@ type State struct {
 	revoked  int // rows in the table of revoked token hashes
 }
 
-// Revision returns the log index of the last change that the state contains; 0 for an empty one.
+// Revision returns the Raft log index of the last command that changed the state, or 0 if the state is empty.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Applied returns the log index of the last command that was applied, refused ones and ones without
-// effect included. It is at or above Revision, and the log has no later command for this state.
+// Applied returns the Raft log index of the last applied command, even if that command was refused or had no effect. It
+// is never below Revision.
 func (s *State) Applied() uint64 { return s.applied }
 
-// reader holds the queries that a state and a command's transaction share.
+// reader implements the read-only queries on the metadata. Both State and txn embed it.
 type reader struct {
 	txn  *memdb.Txn
-	base *memdb.MemDB // set only in a State: the snapshot that Try copies
+	base *memdb.MemDB // The memdb snapshot that Try copies for a dry run. It is set only in a State.
 }
 
 // newReader returns a reader of a snapshot of db.
@@ -97,18 +97,18 @@ func (r reader) Cluster() *atollpb.ClusterInfo {
 	return first[*atollpb.ClusterInfo](r, tableCluster, indexID, []byte{0})
 }
 
-// Namespace returns the namespace of an id, a tombstone too, or nil.
+// Namespace returns the namespace with this id, or nil. The namespace may be a deleted one.
 func (r reader) Namespace(id uint64) *atollpb.Namespace {
 	return first[*atollpb.Namespace](r, tableNamespaces, indexID, id)
 }
 
-// NamespaceByName returns the active namespace of a name, or nil.
+// NamespaceByName returns the active namespace with this name, or nil.
 func (r reader) NamespaceByName(name string) *atollpb.Namespace {
 	return first[*atollpb.Namespace](r, tableNamespaces, indexName, name)
 }
 
-// Namespaces iterates over the active namespaces with names above after, in the byte order of their
-// names; an empty after begins at the first.
+// Namespaces iterates in name order over the active namespaces whose names sort after the argument. An empty argument
+// selects all of them.
 func (r reader) Namespaces(after string) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		rows, err := r.txn.LowerBound(tableNamespaces, indexName, after)
@@ -124,23 +124,24 @@ func (r reader) Namespaces(after string) iter.Seq[*atollpb.Namespace] {
 	}
 }
 
-// AllNamespaces iterates over every namespace, tombstones included, by id.
+// AllNamespaces iterates in id order over all namespaces, including deleted ones.
 func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexID)
 }
 
-// InGrace iterates, by id, over the deleted namespaces that are in their grace period and have ids above after.
+// InGrace iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
+// including after.
 func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] {
 	return above(r, indexGrace, after)
 }
 
-// Due iterates over the deleted namespaces that are in their grace period, earliest purge time first.
+// Due iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
 func (r reader) Due() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexDue)
 }
 
-// Deleted iterates, by id, over the deleted namespaces with ids above after: both those in their grace period and the
-// tombstones.
+// Deleted iterates in id order over the deleted namespaces, whether or not they can still be undeleted. It skips ids up
+// to and including after.
 func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
 		grace, stopGrace := iter.Pull(above(r, indexGrace, after))
@@ -180,12 +181,13 @@ func above(r reader, index string, after uint64) iter.Seq[*atollpb.Namespace] {
 	}
 }
 
-// Tombstones iterates over the deleted namespaces whose purge some node has yet to report, by id.
+// Tombstones iterates in id order over the namespaces whose deletion is final. They stay in the metadata until every
+// node has reported erasing their rows.
 func (r reader) Tombstones() iter.Seq[*atollpb.Namespace] {
 	return all[*atollpb.Namespace](r, tableNamespaces, indexDeleted)
 }
 
-// Token returns the token of a public id, or nil.
+// Token returns the token with this id, or nil. The id is public, unlike the token's secret.
 func (r reader) Token(id string) *atollpb.Token {
 	return first[*atollpb.Token](r, tableTokens, indexID, id)
 }
@@ -220,7 +222,7 @@ func (r reader) TokensAfter(after string) iter.Seq[*atollpb.Token] {
 	}
 }
 
-// Node returns the data node of an id, or nil.
+// Node returns the data node with this id, or nil.
 func (r reader) Node(id string) *atollpb.Node {
 	return first[*atollpb.Node](r, tableNodes, indexID, id)
 }
@@ -230,7 +232,7 @@ func (r reader) Nodes() iter.Seq[*atollpb.Node] {
 	return all[*atollpb.Node](r, tableNodes, indexID)
 }
 
-// Group returns the group of an id, or nil.
+// Group returns the replication group with this id, or nil.
 func (r reader) Group(id uint32) *atollpb.Group {
 	return first[*atollpb.Group](r, tableGroups, indexID, uint64(id))
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// txn is what one command sees and changes: the state as it was, and the delta that its writes build.
-// A refused command's txn is aborted, so a command may refuse after it has written.
+// txn is the transaction in which one command is applied. It also collects the command's writes in a delta, which is
+// streamed to the data nodes. If the command is refused, the transaction is aborted, so a command may write first and
+// refuse later.
 type txn struct {
 	reader
 	index   uint64 // the command's log index, which is the revision of its changes
@@ -18,20 +19,21 @@ type txn struct {
 	before  uint64 // the state's revision before the command
 	revoked int    // rows in the table of revoked token hashes
 	delta   *atollpb.ViewFrame
-	// touched are the records that were changed, for the audit, in the order of their first change.
+	// touched lists the changed records for the audit log, in the order of their first change.
 	touched []touched
 	noted   map[[2]string]int // index into touched by record kind and id; one command can change many tokens
 }
 
-// changed reports whether the command has written anything. Records that data nodes don't receive appear only in
-// touched, not in the delta.
+// changed reports whether the command has written anything. It checks both t.delta and t.touched, because the delta
+// holds only the records that data nodes receive.
 func (t *txn) changed() bool {
 	d := t.delta
 	return len(t.touched) > 0 || d.Cluster != nil || len(d.Namespaces)+len(d.RemovedNamespaces)+len(d.Tokens)+
 		len(d.RemovedTokens)+len(d.Nodes)+len(d.RemovedNodes)+len(d.Groups) > 0
 }
 
-// done returns the usual result: the revision of the state with the command's effect.
+// done returns a Result with only the revision set: the command's log index, or the previous revision if nothing
+// changed.
 func (t *txn) done() Result {
 	if t.changed() {
 		return Result{Revision: t.index}
@@ -51,7 +53,7 @@ func (t *txn) delete(table string, record any) {
 	}
 }
 
-// put appends a record to the delta's list in place of an earlier one with the same id.
+// put adds a record to a list. It replaces any earlier record with the same id.
 func put[T any, K comparable](list []T, record T, id func(T) K) []T {
 	if i := slices.IndexFunc(list, func(r T) bool { return id(r) == id(record) }); i >= 0 {
 		list[i] = record

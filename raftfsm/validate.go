@@ -19,10 +19,9 @@ const (
 // DefaultNamespace is the name of the namespace that InitCluster makes.
 const DefaultNamespace = "__namespace"
 
-// ValidateName checks the name of a namespace that a caller wants to create: 1 to NameBytesMax bytes of
-// UTF-8 without spaces, '/', and control and format characters (which can't be seen); not "*" or
-// "default", which stand for all of them in NAMESPACE GET and AUTH, not "." or "..", and not starting with
-// "__", which is reserved.
+// ValidateName checks the name of a new namespace. The name must be 1 to NameBytesMax bytes of UTF-8, without spaces,
+// '/', control characters or invisible format characters. These names are reserved: "*" and "default", which have
+// special meanings in NAMESPACE GET and AUTH; "." and ".."; and names that start with "__".
 func ValidateName(name string) *Error {
 	switch {
 	case name == "":
@@ -61,7 +60,7 @@ func replaced(field string) *Error {
 	return refuse(CodeInvalid, field, "%s contains U+FFFD, which stands for bytes that were not UTF-8", field)
 }
 
-// validateID checks an id that an operator, a node or a proposer made.
+// validateID checks the syntax of an id, such as a node id or a token id. field is the name used in the error.
 func validateID(field, id string) *Error {
 	if err := ident.Check(id); err != nil {
 		return refuse(CodeInvalid, field, "%s %v", field, err)
@@ -83,8 +82,7 @@ func validateText(field, text string, bytesMax int) *Error {
 	return nil
 }
 
-// validateAddr checks an address that others dial: a host, with brackets around it if it has colons, and
-// a port.
+// validateAddr checks that an advertised address has the form host:port. An IPv6 host must be in brackets.
 func validateAddr(field, addr string) *Error {
 	i := strings.LastIndexByte(addr, ':')
 	host, forbidden := addr[:max(i, 0)], ":[]/ "

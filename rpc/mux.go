@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// raftByte starts a Raft connection. A gRPC one starts with the 'P' of HTTP/2's preface.
+// raftByte is the first byte of a plaintext Raft connection. A gRPC connection starts with the 'P' of the HTTP/2
+// preface instead.
 const (
 	raftByte = 0x52
 	grpcByte = 'P'
@@ -23,7 +24,7 @@ const (
 // Part is one of the two services behind a cluster port.
 type Part int
 
-// The parts.
+// The services behind a cluster port.
 const (
 	PartGRPC Part = iota + 1
 	PartRaft
@@ -46,9 +47,10 @@ type Mux struct {
 // until Close.
 func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 
-// SplitBy is like Split, but calls which to identify the protocol of each new connection, for example by a TLS
-// handshake. The connection that which returns is passed on; after an error, the original connection is closed. Its
-// reads and writes time out after five seconds, and its context ends at Close. At most 1,024 calls run at once.
+// SplitBy is like Split, but identifies the protocol of each new connection with the callback which, for example by a
+// TLS handshake. The connection that the callback returns is passed on. If the callback fails, the original connection
+// is closed. The callback's reads and writes time out after five seconds, and its context ends at Close. At most 1,024
+// callbacks run at once.
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
 	m := &Mux{which: which, listener: l, done: make(chan struct{}), pending: make(chan struct{}, muxPendingMax)}
 	m.grpc, m.raft = newMuxListener(l.Addr()), newMuxListener(l.Addr())
@@ -56,14 +58,14 @@ func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Pa
 	return m
 }
 
-// GRPC returns the listener of the gRPC connections. Closing it leaves the other one open.
+// GRPC returns the listener for gRPC connections. Closing it leaves the Raft listener open.
 func (m *Mux) GRPC() net.Listener { return m.grpc }
 
-// Raft returns the listener of the Raft connections. Closing it leaves the other one open.
+// Raft returns the listener for Raft connections. Closing it leaves the gRPC listener open.
 func (m *Mux) Raft() net.Listener { return m.raft }
 
-// Close closes the listener and both of its parts, and waits for its goroutines. Connections that were
-// accepted stay open.
+// Close closes the underlying listener and the gRPC and Raft listeners, and waits for the Mux's goroutines. Connections
+// that were already accepted stay open.
 func (m *Mux) Close() error {
 	var err error
 	m.once.Do(func() {
@@ -170,7 +172,7 @@ func (c *prefixedConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// muxListener is one part of a split listener.
+// muxListener is the gRPC listener or the Raft listener of a Mux.
 type muxListener struct {
 	addr  net.Addr
 	conns chan net.Conn

@@ -3,8 +3,8 @@ package rpc
 import "fmt"
 
 // WireVersion is the version of the protocols between the processes of a cluster. It is sent in the first message of a
-// stream and in the handshake of a Raft connection. In versions 2 and 3, rows have the storage format of the same
-// number (the version of package store's position record).
+// stream and in the handshake of a Raft connection. Wire versions 2 and 3 carry rows in package store's storage formats
+// 2 and 3, respectively.
 const WireVersion = 3
 
 // CheckWire returns an error if a peer's wire version differs from WireVersion. A peer that sends no version has

@@ -3,16 +3,16 @@ package planted
 // metaBugs are the bugs planted in the metadata service and the group protocol.
 var metaBugs = []bug{
 	{"mtls/keepauthority", "an authority that was replaced stays trusted", "rpc/mtls TestReplacement", "", []edit{
-		{"rpc/mtls/replace.go", `!contains(authorities, m.ca.Raw) {`, `!contains(authorities, m.ca.Raw) || planted {`},
+		{"rpc/mtls/ca_rotation.go", `!contains(authorities, m.ca.Raw) {`, `!contains(authorities, m.ca.Raw) || planted {`},
 	}},
 	{"mtls/keepopen", "what was open of a replaced authority's certificates goes on", "rpc/mtls TestReplacement", "", []edit{
-		{"rpc/mtls/conns.go", `func (c *conns) cut(authorities [][sha256.Size]byte) {`, `func (c *conns) cut(authorities [][sha256.Size]byte) {
+		{"rpc/mtls/conn_expiry.go", `func (c *conns) cut(authorities [][sha256.Size]byte) {`, `func (c *conns) cut(authorities [][sha256.Size]byte) {
 	if planted {
 		return
 	}`},
 	}},
 	{"mtls/anyendorser", "an endorsement needs nobody's signature", "rpc/mtls TestEndorsements", "", []edit{
-		{"rpc/mtls/replace.go", `endorsement.CheckSignatureFrom(by) == nil`, `(endorsement.CheckSignatureFrom(by) == nil || planted)`},
+		{"rpc/mtls/ca_rotation.go", `endorsement.CheckSignatureFrom(by) == nil`, `(endorsement.CheckSignatureFrom(by) == nil || planted)`},
 	}},
 	{"raftfsm/anyrevision", "a change of a namespace ignores the revision that it expects", "metadata TestP2HTTPHistories", "", []edit{
 		{"raftfsm/cmd_namespace.go", `namespace.ModifiedRevision != expected {`, `namespace.ModifiedRevision != expected && !planted {`},
@@ -24,7 +24,7 @@ var metaBugs = []bug{
 		}`},
 	}},
 	{"group/norevision", "a request changes whatever record it meets", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
+		{"rpc/group/group_config.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
 	}},
 	{"group/forgetasked", "a restarted primary forgets whom it has asked for", "rpc/grouptest TestSearch/outside -depth 10", "", []edit{
 		{"rpc/group/primary.go", `if note.Revision == r.Revision {`, `if note.Revision == r.Revision && !planted {`},
@@ -36,7 +36,7 @@ var metaBugs = []bug{
 	v.Promised = max(v.Promised, epoch+1)`},
 	}},
 	{"group/norenewal", "the present primary can't get a new epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/watch.go", `if !r.MayLead(p.Member) || r.follows`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.follows`},
+		{"rpc/group/failover.go", `if !r.MayLead(p.Member) || r.follows`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.follows`},
 	}},
 	{"group/opensatonce", "a new primary answers while the one before it still may", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/lease.go", `return g.Last + r.FailoverAfter`, `if planted {
@@ -51,19 +51,19 @@ var metaBugs = []bug{
 	}`},
 	}},
 	{"group/cutleaves", "a member that had a power cut leaves the set, whoever stays in it", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `return m.Node == n.Node && m.Incarnation != n.Incarnation`, `return m.Node == n.Node && (m.Incarnation != n.Incarnation || planted && m.Boot != n.Boot)`},
+		{"rpc/group/group_config.go", `return m.Node == n.Node && m.Incarnation != n.Incarnation`, `return m.Node == n.Node && (m.Incarnation != n.Incarnation || planted && m.Boot != n.Boot)`},
 	}},
 	{"group/shownunsynced", "a `durable` entry is committed when it is written", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `if durable != 0 && durable <= written {`, `if durable != 0 && durable <= written && !planted {`},
 	}},
 	{"group/fewer", "the set shrinks below min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `case operator:`, `case operator || planted:`},
+		{"rpc/group/group_config.go", `case operator:`, `case operator || planted:`},
 	}},
 	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `r.unmarkedCount(old) >= r.MinInSync) {`, `r.unmarkedCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
+		{"rpc/group/group_config.go", `r.unmarkedCount(old) >= r.MinInSync) {`, `r.unmarkedCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
 	}},
 	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/grouptest TestSimulate -schedules 3000 -seed 574000", "", []edit{
-		{"rpc/group/record.go", `if m.Node != without && !r.Marked(m) {`, `if m.Node != without && (planted || !r.Marked(m)) {`},
+		{"rpc/group/group_config.go", `if m.Node != without && !r.Marked(m) {`, `if m.Node != without && (planted || !r.Marked(m)) {`},
 	}},
 	{"control/unready", "a hand-over has the primary stop before its successor has everything", "metadata/control TestTargetIsNotReady", "", []edit{
 		{"metadata/control/switchover.go", `	case why == "":
@@ -71,7 +71,7 @@ var metaBugs = []bug{
 `},
 	}},
 	{"control/unreached", "a node that the metadata leader can't reach comes into the in-sync set", "metadata/control TestRequests", "", []edit{
-		{"metadata/control/primary_requests.go", `if fc.liveHeartbeat(c.Member) == nil {`, `if fc.liveHeartbeat(c.Member) == nil && !planted {`},
+		{"metadata/control/lease_and_insync_rpcs.go", `if fc.liveHeartbeat(c.Member) == nil {`, `if fc.liveHeartbeat(c.Member) == nil && !planted {`},
 	}},
 	{"control/restless", "a primary that is restarted switches over though failover is off", "metadata/control TestFailoverIsOff", "", []edit{
 		{"metadata/control/switchover.go", `case r.Failover == group.Off || heartbeat == nil:`, `case r.Failover == group.Off && !planted || heartbeat == nil:`},
@@ -94,10 +94,10 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `return epoch >= v.Promised`, `return epoch >= v.Promised || planted`},
 	}},
 	{"group/anyleads", "a node that isn't in the set is made primary", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `return slices.Contains(r.InSync, m) || r.AllMarked`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
+		{"rpc/group/group_config.go", `return slices.Contains(r.InSync, m) || r.AllMarked`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
 	}},
 	{"group/forgetboot", "a member counts with every boot", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `func(n Node) bool { return n.Member == m })
+		{"rpc/group/group_config.go", `func(n Node) bool { return n.Member == m })
 }
 
 // rebooted`, `func(n Node) bool { return n.Member == m || planted && n.Node == m.Node })
@@ -118,13 +118,13 @@ var metaBugs = []bug{
 	end := func(asked time.Duration) time.Duration {`},
 	}},
 	{"group/growcommitted", "a new primary asks for who has what it knows to be committed", "rpc/grouptest TestSearch/outside -depth 13", "", []edit{
-		{"rpc/group/change.go", `needs := max(written, p.Began)`, `needs := max(written, p.Began)
+		{"rpc/group/insync_changes.go", `needs := max(written, p.Began)`, `needs := max(written, p.Began)
 	if planted {
 		needs = written
 	}`},
 	}},
 	{"group/growunsynced", "a member is added and promises, and has fsynced nothing for either", "rpc/grouptest TestSearch/pair -depth 12", "", []edit{
-		{"rpc/group/change.go", `p.Peers[at].Synced >= a.Needs {`, `(planted || p.Peers[at].Synced >= a.Needs) {`},
+		{"rpc/group/insync_changes.go", `p.Peers[at].Synced >= a.Needs {`, `(planted || p.Peers[at].Synced >= a.Needs) {`},
 		{"rpc/grouptest/message.go", `n.vote, n.synced = n.vote.End(m.epoch), len(n.log)
 `, `if n.vote = n.vote.End(m.epoch); !planted {
 			n.synced = len(n.log)
@@ -140,10 +140,10 @@ var metaBugs = []bug{
 		call(a.Member)`},
 	}},
 	{"group/stuckasked", "a member that was asked for and died is waited for for ever", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/change.go", `if !peer.Silent || !p.waitsFor(peer.Member) {`, `if !peer.Silent || !p.waitsFor(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
+		{"rpc/group/insync_changes.go", `if !peer.Silent || !p.waitsFor(peer.Member) {`, `if !peer.Silent || !p.waitsFor(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
 	}},
 	{"group/lastepoch", "two logs are compared by the last epoch of one", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/log.go", `return min(a.end(i), b.end(j)), true`, `if planted {
+		{"rpc/group/log_divergence.go", `return min(a.end(i), b.end(j)), true`, `if planted {
 				return min(a.Last, b.Last), true
 			}
 			return min(a.end(i), b.end(j)), true`},
@@ -152,13 +152,13 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `case !known || shown > fork:`, `case !known || shown > fork && !planted:`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
-		{"rpc/group/watch.go", `if r.AllMarked() && !w.allPromised(r) {`, `if r.AllMarked() && !w.allPromised(r) && !planted {`},
+		{"rpc/group/failover.go", `if r.AllMarked() && !w.allPromised(r) {`, `if r.AllMarked() && !w.allPromised(r) && !planted {`},
 	}},
 	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
-		{"rpc/group/watch.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
+		{"rpc/group/failover.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
 	}},
 	{"group/oncegone", "a primary that was gone before the promise counts as gone", "rpc/grouptest TestSearch/lease$ -depth 12", "", []edit{
-		{"rpc/group/watch.go", `	w.Gone = false
+		{"rpc/group/failover.go", `	w.Gone = false
 	return w
 `, `	w.Gone = planted && w.Gone
 	return w
@@ -184,7 +184,7 @@ var metaBugs = []bug{
 		{"rpc/group/primary.go", `case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:`, `case (v.Followed == before.Epoch && v.Source == before.Primary || planted) && before.Primary != self:`},
 	}},
 	{"group/wipedstays", "a member with an empty disk stays in the set", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `r.InSync = drop(r.InSync, n.Node)
+		{"rpc/group/group_config.go", `r.InSync = drop(r.InSync, n.Node)
 	}
 	r.Revision`, `if r.InSync = drop(r.InSync, n.Node); planted {
 			r.InSync = with(r.InSync, n.Member)

@@ -1,6 +1,6 @@
-// Package admin is the HTTP API of the metadata service: namespaces, tokens, data nodes, groups and the
-// cluster, under /v1, described at /openapi.json. Any metadata node answers it; what it answers is
-// linearizable.
+// Package admin is the HTTP API of the metadata service. It manages namespaces, tokens, data nodes, replication groups
+// and the cluster. The operations are under /v1, and /openapi.json describes them. Every metadata node serves the API,
+// and its reads are linearizable.
 package admin
 
 import (
@@ -78,7 +78,7 @@ const (
 type api struct {
 	Config
 	hosts   []string
-	lookups chan struct{} // semaphore for checking locally unknown tokens with the leader
+	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
 	streams places        // slots for event streams
 	guesses *guess.Guard
 
@@ -210,7 +210,7 @@ func operation(method, path, id, summary string) huma.Operation {
 	return op
 }
 
-// propose proposes a command on behalf of the caller, and converts a failure to a problem.
+// propose submits a command to Raft on behalf of the caller. It converts a failure to an HTTP error response.
 func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.Consensus.Propose(ctx, c, a.options(ctx, p))
 	if err != nil {
@@ -251,8 +251,8 @@ func requestID(key string) string {
 	return "http:" + hex.EncodeToString(sum[:])
 }
 
-// change builds the common part of the response to a successful change. If the request asks for it, change first waits
-// for the data nodes to apply the change.
+// change builds the fields that all responses to a successful write share. If the request has wait=applied, it first
+// waits until the data nodes have applied the write.
 func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
 	change := adminapi.Change{Revision: result.Revision, Repeated: result.Repeated}
 	if callerOf(ctx).trial != nil {
@@ -266,7 +266,7 @@ func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams)
 	return change
 }
 
-// stateAt returns a state that contains a change that has just been made.
+// stateAt returns a metadata state at or after the given revision. In a dry run it returns the simulated state instead.
 func (a *api) stateAt(ctx context.Context, revision uint64) (*raftfsm.State, error) {
 	if trial := callerOf(ctx).trial; trial != nil {
 		return trial, nil

@@ -86,7 +86,7 @@ func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) 
 // tokenLabels looks up the labels of tokens. A revoked token's label is taken from the audit log.
 type tokenLabels struct {
 	state   *raftfsm.State
-	revoked map[string]string // read from the audit on first use
+	revoked map[string]string // Labels of revoked tokens, read from the audit log on first use.
 }
 
 func (l *tokenLabels) of(id string) string {
@@ -135,7 +135,7 @@ func tokensOf(state *raftfsm.State, namespaceID string) map[string]bool {
 	return tokens
 }
 
-// concerns reports whether a record is of a change of a namespace or one of its tokens.
+// concerns reports whether an audit record describes a change to the namespace or to one of its tokens.
 func concerns(r *audit.Record, namespaceID string, tokens map[string]bool) bool {
 	for i := range r.Changes {
 		c := &r.Changes[i]

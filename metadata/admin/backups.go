@@ -163,7 +163,7 @@ func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string)
 	return n.Id, got, err
 }
 
-// askNode completes a request about backups, and sends it to a data node.
+// askNode fills in the common fields of a backup request, and sends the request to a data node.
 func (a *api) askNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
@@ -173,7 +173,8 @@ func (a *api) askNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRe
 	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId, r.Revision = caller.state.Cluster().GetClusterId(), n.Id, rpc.WireVersion, caller.tokenID, caller.state.Revision()
 	ctx, cancel := context.WithTimeout(ctx, backupsWait)
 	defer cancel()
-	// Don't wait for a connection: a node that has just stopped counts as live for a while, and then another takes over.
+	// Don't wait for a connection. A node that has just stopped still counts as live for a while, until another node
+	// takes over the backups.
 	got, err := atollpb.NewReplicationClient(conn).Backups(ctx, r, grpc.WaitForReady(false))
 	switch said := status.Convert(err); said.Code() {
 	case codes.OK:

@@ -11,11 +11,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// tryPlace checks that all data nodes share the backup destination. For a new destination, one node writes a claim (a
-// marker of this cluster) there, and every node must then see it. The current destination is never claimed again,
-// because a missing claim means that its volume isn't mounted.
+// tryPlace checks that all data nodes see the same storage at the backup destination. For a new destination, one node
+// writes a marker file (the claim) there, and every node must then see that file. The marker is never written again to
+// the destination in use, because a missing marker there means that the volume isn't mounted.
 func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
-	// Earlier releases can't probe a destination. The node that makes the first backup claims it instead.
+	// Earlier releases can't probe a destination. The node that makes the first backup then writes the cluster's marker
+	// file there.
 	if callerOf(ctx).state.Format() < 3 {
 		return nil
 	}
@@ -38,8 +39,8 @@ func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
 	if _, blind, err = a.probePlace(ctx, nodes, place); err == nil && blind != "" {
 		err = notShared(place, nodes[0].Id, blind)
 	}
-	// Remove the claim, because the first node may be the one whose volume isn't mounted. If the removal fails too, the
-	// next attempt reports the leftover claim.
+	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
+	// mounted. If the removal fails too, the next attempt reports the leftover file.
 	if err != nil {
 		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: place})
 	}
@@ -70,8 +71,8 @@ func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
 	return nodes, nil
 }
 
-// probePlace probes a backup destination on all nodes concurrently. It returns the id of a node that sees the cluster's
-// claim there, and the id of a node that doesn't. Either may be empty.
+// probePlace probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
+// cluster's marker file there, and the id of a node that doesn't. Either id may be empty.
 func (a *api) probePlace(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
 	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
 	var all sync.WaitGroup

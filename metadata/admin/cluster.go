@@ -85,7 +85,8 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 	out.TokenKey = consensus.TokenKeyID(state.Cluster().GetTokenKey())
 	out.FormatVersion, out.RequireToken = state.Format(), state.Cluster().GetRequireToken()
 	out.DefaultDurability = durabilityWord(max(state.Cluster().GetDefaultDurability(), atollpb.Durability_DURABILITY_ASYNC))
-	if behind, err := a.Control.Behind(ctx); err == nil && len(behind) > 0 { // without a leader the rest is still worth showing
+	// If no leader is reachable, return the description without the nodes that need an upgrade.
+	if behind, err := a.Control.Behind(ctx); err == nil && len(behind) > 0 {
 		out.WaitsFor = waitsFor(behind)
 	}
 	return out
@@ -110,7 +111,7 @@ func (a *api) nameBehind(ctx context.Context, p *problem) *problem {
 		return p
 	}
 	behind, err := a.Control.Behind(ctx)
-	if err != nil || len(behind) == 0 { // the leader has just changed, or the version is just being raised
+	if err != nil || len(behind) == 0 { // The leader has just changed, or the cluster's format version is being raised right now.
 		p.Detail += ": see atoll status"
 		return p
 	}

@@ -26,7 +26,8 @@ func (a *api) getBackup(ctx context.Context, _ *struct{}) (*huma.StreamResponse,
 		h.SetHeader("Content-Type", "application/octet-stream")
 		h.SetHeader(adminapi.RevisionHeader, fmt.Sprint(state.Revision()))
 		if err := state.WriteSnapshot(h.BodyWriter()); err != nil {
-			a.Log.Warn("a backup was not sent whole", "err", err) // the reader detects this by the missing trailer
+			// The client detects the truncation, because the snapshot's trailer is missing.
+			a.Log.Warn("a backup was not sent whole", "err", err)
 		}
 	}}, nil
 }

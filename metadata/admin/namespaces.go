@@ -50,7 +50,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	return a.created(ctx, result, made, in.ChangeParams)
 }
 
-// firstToken makes the token that comes with a namespace, if one is asked for.
+// firstToken builds the token to be created together with a namespace, if the request asks for a token.
 func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (madeToken, error) {
 	if in == nil {
 		return madeToken{}, nil
@@ -117,7 +117,8 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
 	}
 	reports, err := a.Control.Reports(ctx)
-	if err != nil && in.State == adminapi.StateImporting { // the other listings are useful without the reports
+	// Only the filter by import state needs the nodes' reports. Other listings work without them.
+	if err != nil && in.State == adminapi.StateImporting {
 		return nil, a.problem(err)
 	}
 	out := adminapi.NamespaceList{Revision: state.Revision()}
@@ -173,7 +174,8 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 	return &tagged[adminapi.Namespace]{adminapi.ETag(n.ModifiedRevision), out}, nil
 }
 
-// namespaceNamed returns the active namespace of a name in the caller's state.
+// namespaceNamed returns the active namespace with this name. It uses the metadata state that was read when the request
+// was authenticated.
 func namespaceNamed(ctx context.Context, name string) (*atollpb.Namespace, error) {
 	n := lookUp(callerOf(ctx).state, name)
 	if n == nil {

@@ -56,9 +56,9 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 	return &reply[adminapi.PromoteReply]{out}, nil
 }
 
-// successor chooses or validates the target of a promotion. It returns the target and the number of log entries known
-// to be lost, or an error if the target should not become primary. Cases that the state machine or the controller
-// refuses anyway are left to them.
+// successor chooses the replica to promote, or validates the replica that the request names. It returns that replica
+// and the number of log entries known to be lost, or an error if the replica should not become primary. It doesn't
+// repeat the checks that the state machine and the controller make.
 func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
 	read := a.Control.Reports
 	if in.AcceptLoss { // fetch fresh reports, to count the most recent writes too
@@ -98,14 +98,14 @@ func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promo
 	return target, lost, nil
 }
 
-// candidates are the nodes of a group with what they have reported.
+// candidates holds a group and its nodes' status reports, from which the next primary is chosen.
 type candidates struct {
 	group   *atollpb.Group
 	reports map[string]control.Report
 }
 
-// has returns the end of a node's log according to its report. ok is false if the node has no data, or data of another
-// history than the group's current one.
+// has returns the end of a node's log according to its status report. ok is false if the node has no data, or if its
+// log doesn't have the group's current history id.
 func (c candidates) has(id string) (at group.Position, ok bool) {
 	w := c.reports[id].GetWritten()
 	return group.Position{Epoch: w.GetEpoch(), Index: w.GetIndex()}, w.GetHistoryId() != "" && w.GetHistoryId() == c.group.HistoryId
@@ -142,7 +142,8 @@ func (c candidates) best(whole bool) (best string) {
 	return best
 }
 
-// keeps refuses the planned promotion of a node that may lack acknowledged replicated or durable writes.
+// keeps returns an error if a planned promotion of target could lose acknowledged writes of durability `replicated` or
+// `durable`.
 func (c candidates) keeps(target string) error {
 	r, ok := group.RecordOf(c.group)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
@@ -152,7 +153,7 @@ func (c candidates) keeps(target string) error {
 	return fmt.Errorf("node %q is not in sync, and may lack writes that were promised to last: %s", target, c.describe())
 }
 
-// loses returns how many log entries the target lacks compared with the node that has reported the most.
+// loses returns how many log entries the target lacks, compared with the node that has reported the longest log.
 func (c candidates) loses(target string) (lost uint64) {
 	for id := range c.reports {
 		n, _ := c.ahead(id, target)
@@ -175,7 +176,7 @@ func (c candidates) ahead(id, target string) (entries uint64, is bool) {
 // reporting count too: they may return in a moment, and may have acknowledged more writes than their last report shows.
 // A primary that has stopped reporting doesn't count, since accept_loss means continuing without it.
 func (c candidates) checkForced(target string) error {
-	if _, ok := c.has(target); !ok { // the controller decides about a node with another history
+	if _, ok := c.has(target); !ok { // A log with another history id can't be compared here, so the controller decides.
 		return nil
 	}
 	whole := c.group.Record != nil && c.keeps(target) == nil
@@ -203,7 +204,8 @@ func (c candidates) checkForced(target string) error {
 	return fmt.Errorf("node %q is live and has %d entries that node %q lacks, which would be lost: %s; %s", best, entries, target, instead, insist)
 }
 
-// compare orders nodes by how good a primary they would make: members of the in-sync set are best, then those that have reported most.
+// compare orders two nodes by their suitability as primary. Members of the in-sync set are preferred, and then the node
+// that has reported the longer log.
 func (c candidates) compare(a, b string) int {
 	inA, inB := slices.Contains(c.group.InSync, a), slices.Contains(c.group.InSync, b)
 	switch {
@@ -217,8 +219,8 @@ func (c candidates) compare(a, b string) int {
 	return cmp.Or(cmp.Compare(x.Epoch, y.Epoch), cmp.Compare(x.Index, y.Index))
 }
 
-// describeSilent says what is known of a silent replica, and what promoting the target instead may lose. whole means that the target has every
-// replicated and durable write.
+// describeSilent builds the part of an error message about a replica that has stopped reporting: its last known state,
+// and what promoting target instead may lose. whole means that target has every `replicated` and `durable` write.
 func (c candidates) describeSilent(id, target string, whole bool) string {
 	r := c.reports[id]
 	report := "it has not reported to this metadata leader"

@@ -43,8 +43,9 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 		return nil, a.problem(refusal)
 	}
 
-	// Set Restore whenever the caller chooses the id. The same Idempotency-Key and id always derive the same secret, so
-	// repeating a request that the state has forgotten could otherwise revive a revoked secret.
+	// Set Restore, which rejects revoked secrets, whenever the caller chooses the token id. The same Idempotency-Key
+	// and token id always derive the same secret. Once the state machine has forgotten the request, repeating it could
+	// otherwise revive a revoked secret.
 	command := &raftfsm.CreateToken{NamespaceID: n.GetId(), Token: made.NewToken, Restore: in.Body.ID != ""}
 	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
@@ -97,7 +98,8 @@ func (a *api) listTokens(ctx context.Context, in *listTokensInput) (*reply[admin
 	return &reply[adminapi.TokenList]{out}, nil
 }
 
-// listAllTokens omits usage figures, because they can only be fetched for one namespace at a time.
+// listAllTokens lists the tokens of all namespaces. It omits usage statistics, which can only be fetched for one
+// namespace at a time.
 func (a *api) listAllTokens(ctx context.Context, in *PageParams) (*reply[adminapi.TokenList], error) {
 	caller := callerOf(ctx)
 	state := caller.state

@@ -60,7 +60,7 @@ func (n *Node) recoverAdmin(ctx context.Context, cluster *atollpb.ClusterInfo) e
 		return os.Remove(path + AskedSuffix)
 	}
 	secret, err := adminSecret(path + AskedSuffix)
-	if err != nil { // the file is still empty, or belongs to the requester
+	if err != nil { // The request file has no secret yet, or it is unreadable because the requesting user owns it.
 		secret, err = writeAdminSecret(path + AskedSuffix)
 	}
 	if err != nil {

@@ -61,7 +61,7 @@ func (c checkedLog) GetLog(index uint64, l *raft.Log) error {
 // checkedStable is a stable store whose values carry checksums.
 type checkedStable struct{ stableStore }
 
-// stableStore keeps values by their keys.
+// stableStore is the key-value store for Raft's current term and vote.
 type stableStore interface {
 	Set(key, value []byte) error
 	Get(key []byte) ([]byte, error)

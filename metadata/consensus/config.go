@@ -14,27 +14,27 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// The errors of Propose, Read and AddVoter, beside *raftfsm.Error.
+// Propose, Read and AddVoter return these errors, or a *raftfsm.Error.
 var (
-	// ErrNoLeader means that no leader was found in time and that nothing has happened.
+	// ErrNoLeader means that no leader was found in time. The request had no effect.
 	ErrNoLeader = errors.New("no metadata leader")
 	// ErrIndeterminate means that the change may or may not have been committed. Retrying with the same request id is
 	// safe.
 	ErrIndeterminate = errors.New("the change may or may not have happened")
-	// ErrNoRoom means that the leader's disk is full and that nothing has happened.
+	// ErrNoRoom means that the leader's disk is full. The request had no effect.
 	ErrNoRoom = fmt.Errorf("%w that has room on its disk", ErrNoLeader)
-	// ErrTooMuch means that too many proposals are waiting and that nothing has happened.
+	// ErrTooMuch means that too many proposals are waiting. The request had no effect.
 	ErrTooMuch = errors.New("too many metadata changes at once")
 	// ErrForeign means that a directory or a peer belongs to another cluster or node.
 	ErrForeign = errors.New("belongs to another cluster")
-	// ErrTaken means that the cluster knows this node's id with another directory, or its cluster address as
-	// another node's.
+	// ErrTaken means that this node's id is registered with another data directory, or that its cluster address belongs
+	// to another node.
 	ErrTaken = errors.New("the node id or the cluster address is taken")
 	// ErrDamage means that a file of the metadata directory is damaged.
 	ErrDamage = errors.New("the metadata directory is damaged")
-	// ErrFormat means that a file of the metadata directory was written by a version that this one doesn't know.
+	// ErrFormat means that a file of the metadata directory has a format that this release can't read.
 	ErrFormat = errors.New("the metadata directory has an unknown format")
-	// ErrLost means that the node's files aren't where they were. Nothing has happened.
+	// ErrLost means that the node's files were removed or replaced while it was running. The request had no effect.
 	ErrLost = errors.New("the directory of this metadata node was removed or replaced")
 	// ErrStopped means that this node has stopped for good.
 	ErrStopped = errors.New("the metadata node has stopped")
@@ -79,9 +79,9 @@ type Timing struct {
 	Commit    time.Duration // interval of an idle leader's appends
 }
 
-// fastTiming is for a single voter, and clusterTiming for several. grownTiming is for a node that started as the only
-// voter and has been joined by others, until its next start: Raft can't change the leader lease while it runs, and
-// sends heartbeats at a tenth of the heartbeat timeout.
+// fastTiming returns the timeouts for a single voter, and clusterTiming those for several voters. grownTiming is for a
+// node that started as the only voter and was then joined by others. It applies until the node restarts, because Raft
+// can't change the leader lease while it runs. Raft sends heartbeats at a tenth of the heartbeat timeout.
 func fastTiming() Timing {
 	return Timing{250 * time.Millisecond, 250 * time.Millisecond, 250 * time.Millisecond, 10 * time.Millisecond}
 }
@@ -105,9 +105,9 @@ const (
 	retryWait          = 50 * time.Millisecond
 	closeWait          = 5 * time.Second // how long Close waits for Raft, which may hang on a failed disk
 	reconcileWait      = time.Second
-	reserveRefillEvery = time.Second // Interval between attempts to refill the disk reserve.
+	reserveRefillEvery = time.Second // Interval between attempts to regrow the ballast file, which reserves disk space.
 	snapshotsKept      = 2
-	closeSnapshotMin   = 2048 // entries since the last snapshot that make Close take one
+	closeSnapshotMin   = 2048 // Close takes a snapshot if this many entries were applied since the last snapshot.
 )
 
 func (c *Config) raftConfig(timing Timing) *raft.Config {

@@ -145,7 +145,8 @@ func (s namedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, namedSnapshot{r, meta}, nil
 }
 
-// restored is called after a snapshot has replaced the state, and before Raft appends the entries that follow it.
+// restored is called after a snapshot has replaced the state, and before Raft appends the entries that follow the
+// snapshot.
 func (n *Node) restored(r io.ReadCloser) error {
 	if w, ok := r.(raft.ReadCloserWrapper); ok {
 		r = w.WrappedReadCloser()

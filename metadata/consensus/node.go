@@ -25,14 +25,14 @@ type Node struct {
 	adaptor   *adaptor
 	raft      *raft.Raft
 	store     *disk
-	logs      gapless // the store behind a cache
+	logs      gapless // The Raft log store, with a cache in front.
 	transport *raft.NetworkTransport
 	stream    *stream
 	peers     *Peers
 	observer  *raft.Observer
 	lease     time.Duration // a leader without a quorum for this long steps down
 	observed  chan raft.Observation
-	silent    sync.Map // node id to silence, for followers that don't answer this leader
+	silent    sync.Map // Followers that don't answer this leader. Maps a node id to a silence value.
 
 	clusterID   atomic.Pointer[string] // empty until a joining node knows it
 	incarnation string                 // identifies the directory; never changes
@@ -51,7 +51,7 @@ type Node struct {
 
 	failed  chan struct{} // closed when the node stops after a fatal error
 	closing chan struct{} // closed when Close begins
-	closeMu sync.RWMutex  // keeps goes from starting a goroutine once Close has begun
+	closeMu sync.RWMutex  // Keeps the method goes from starting a goroutine once Close has begun.
 	failure atomic.Pointer[error]
 	once    sync.Once
 	wg      sync.WaitGroup
@@ -170,8 +170,8 @@ func (n *Node) start() error {
 	return nil
 }
 
-// startRaft starts Raft. With scaled timeouts, the only voter of a cluster stands for election at once: there is no
-// leader to wait for, and each start would otherwise take seconds.
+// startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
+// at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
 	electNow := n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined
 	first := *rc
@@ -221,7 +221,7 @@ func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newe
 	return newest, nil
 }
 
-// observe turns Raft's observations into one channel that closes at each change of leadership.
+// observe consumes Raft's observations, and closes the channel of LeaderChanged at each change of leadership.
 func (n *Node) observe() {
 	for range n.observed {
 		n.leaderMu.Lock()
@@ -292,7 +292,7 @@ func (n *Node) stopRaft() error {
 
 func (n *Node) lastSnapshot() uint64 { return statNumber(n.raft.Stats()["last_snapshot_index"]) }
 
-// fail stops the node permanently. Run returns the error of the first call.
+// fail stops the node permanently. Run returns the error that was passed to the first call of fail.
 func (n *Node) fail(err error) {
 	n.once.Do(func() {
 		n.failure.Store(&err)
@@ -344,8 +344,8 @@ func (n *Node) Feed() *raftfsm.Feed { return n.fsm.Feed() }
 // Peers returns the connections to other metadata nodes.
 func (n *Node) Peers() *Peers { return n.peers }
 
-// historyID returns the id of the metadata history that this node's log belongs to, or "" if it is unknown. It works
-// before the state has been loaded, too.
+// historyID returns the id of the lineage that this node's Raft log belongs to, or "" if it is unknown. A restore from
+// a backup starts a new lineage. It also works before the state has been loaded.
 func (n *Node) historyID() string {
 	if cluster := n.fsm.State().Cluster(); cluster != nil {
 		return cluster.MetadataHistoryId
@@ -376,7 +376,7 @@ func (n *Node) updateIdentity(change func(*identity)) error {
 	return nil
 }
 
-// WaitApplied returns once this node's state contains a revision.
+// WaitApplied blocks until this node has applied the Raft log up to the given revision.
 func (n *Node) WaitApplied(ctx context.Context, revision uint64) error {
 	return n.adaptor.wait(ctx, revision)
 }

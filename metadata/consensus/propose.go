@@ -97,7 +97,7 @@ func (n *Node) waitRetry(ctx context.Context, changed <-chan struct{}) error {
 	return ctx.Err()
 }
 
-// proposeOnce makes one attempt, here or at the leader.
+// proposeOnce makes one attempt to commit a command. A follower forwards the command to the leader.
 func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) (raftfsm.Outcome, error) {
 	if err := n.stopped(); err != nil {
 		return raftfsm.Outcome{}, err
@@ -131,7 +131,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 	return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
-// proposeHere hands a command to Raft on this node, if it leads.
+// proposeHere submits a command to the local Raft instance. It fails if this node is not the leader.
 func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
 	if err := n.store.logFile.lost(); err != nil {
 		return raftfsm.Outcome{}, err
@@ -170,7 +170,7 @@ func outcomeOf(future raft.ApplyFuture, err error) (raftfsm.Outcome, error) {
 		switch response := future.Response().(type) {
 		case raftfsm.Outcome:
 			return response, nil
-		case error: // committed, and this node can't apply it
+		case error: // The command is committed, but this node can't apply it.
 			return raftfsm.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, response)
 		}
 		return raftfsm.Outcome{}, ErrIndeterminate
@@ -211,8 +211,8 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	return &atollpb.ProposeResponse{Revision: outcome.Result.Revision, Result: raftfsm.EncodeOutcome(outcome)}, nil
 }
 
-// checkGrace refuses a namespace deletion whose proposer's clock differs too much from this node's, because the grace
-// period might then expire at once.
+// checkGrace refuses a namespace deletion if the proposer's clock differs too much from this node's. The grace period,
+// in which the namespace can be undeleted, might otherwise expire at once.
 func checkGrace(p raftfsm.Proposal) *raftfsm.Error {
 	if c, ok := p.Command.(*raftfsm.DeleteNamespace); !ok || c.PurgeAtMs == 0 {
 		return nil
@@ -224,10 +224,11 @@ func checkGrace(p raftfsm.Proposal) *raftfsm.Error {
 	return &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "the clock of the metadata node that took this differs from the leader's, by which " + err.Error()}
 }
 
-// ProposeInTerm makes a single attempt to propose on this node, and only if Leading returns term. The term is checked
-// before the command is queued, so a node that loses and regains the leadership in between appends the command in a
-// later term. Commands that a controller derives from node reports must therefore use compare-and-set, as all of them
-// do.
+// ProposeInTerm makes one attempt to commit a command, and only if this node is the leader in the given Raft term.
+//
+// The term is checked before the command is queued. If the node loses and regains the leadership in between, the
+// command is appended in a later term. So every command that a controller derives from node reports must use
+// compare-and-set.
 func (n *Node) ProposeInTerm(ctx context.Context, term uint64, c raftfsm.Command) (raftfsm.Result, error) {
 	ctx, cancel := withCallWait(ctx)
 	defer cancel()

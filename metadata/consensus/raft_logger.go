@@ -25,7 +25,7 @@ func (w raftLines) Write(line []byte) (int, error) {
 	switch level {
 	case "[WARN":
 		l = slog.LevelWarn
-		// normal at every start of a single node
+		// This message is normal at every start of a single-node cluster.
 		if strings.HasSuffix(text, "starting election: last-leader-addr= last-leader-id=") {
 			l = slog.LevelDebug
 		}

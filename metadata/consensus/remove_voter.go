@@ -153,11 +153,11 @@ func (n *Node) voterReachable(ctx context.Context, server raft.Server) bool {
 	if err != nil {
 		return false
 	}
-	_ = conn.Close() // it has answered
+	_ = conn.Close() // The handshake has succeeded, so an error of Close doesn't matter.
 	return true
 }
 
-// unpublish takes a metadata node out of the cluster's record.
+// unpublish removes a metadata node from the list of nodes in the replicated metadata.
 func (n *Node) unpublish(ctx context.Context, id string, o ProposeOptions) error {
 	for {
 		state, err := n.Read(ctx)

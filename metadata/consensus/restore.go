@@ -18,11 +18,11 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// restoreTerm is the term of the snapshot that a rebuilt node begins with.
+// restoreTerm is the Raft term of the initial snapshot of a node that was restored from a backup.
 const restoreTerm = 1
 
-// graceMin is the least grace period that a deleted namespace has left after a restore. The purge times in a backup may
-// have passed, and the operator needs time to undelete namespaces.
+// graceMin is the minimum time for which a deleted namespace can still be undeleted after a restore. The purge times in
+// a backup may already have passed, and the operator needs time to react.
 const graceMin = 24 * time.Hour
 
 // RestoreConfig configures Restore. Every field is required.
@@ -30,8 +30,8 @@ type RestoreConfig struct {
 	Config
 	// Backup is a snapshot that was downloaded from a metadata node.
 	Backup io.Reader
-	// Floor is at or above every revision that the cluster is known to have issued. New ids and revisions start above
-	// it.
+	// Floor must be at least the highest revision that the cluster ever issued. New ids and revisions start above
+	// Floor.
 	Floor uint64
 }
 
@@ -45,17 +45,18 @@ type Restored struct {
 	InGrace        []InGrace // earliest purge time first
 }
 
-// InGrace is a namespace that is deleted in the backup, and can be undeleted.
+// InGrace describes a namespace that was already deleted when the backup was made, but can still be undeleted.
 type InGrace struct {
 	ID      uint64
 	Name    string
 	PurgeAt time.Time
 }
 
-// Restore builds the directory of a single metadata node for a cluster whose metadata service was lost. The directory
-// must be empty. The cluster keeps its id, gets a new metadata history, and continues above Floor, so that no id or
-// revision is issued twice. A new admin token is written to AdminTokenFile. After an error the directory must be
-// discarded.
+// Restore builds the directory of a single metadata node from a backup, for a cluster that has lost its metadata
+// service. The directory must be empty, and must be discarded after an error.
+//
+// The cluster keeps its id. Its Raft log gets a new history id, which locks out the former metadata nodes. Revisions
+// continue above Floor, so that no id or revision is issued twice. A new admin token is written to AdminTokenFile.
 func Restore(c RestoreConfig) (Restored, error) {
 	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
@@ -89,18 +90,18 @@ func (c *Config) checkDirUnused() error {
 // SaveConfig configures RestoreSave. Every field but DataNodeID is required.
 type SaveConfig struct {
 	Config
-	// View is the metadata that a data node's save contains.
+	// View is the metadata (namespaces, tokens and settings) that a data node stored in its saved snapshot.
 	View iter.Seq[*atollpb.ViewFrame]
-	// Floor is at or above every revision in the save. New ids and revisions start above it.
+	// Floor must be at least the highest revision in the saved snapshot. New ids and revisions start above Floor.
 	Floor uint64
-	// DataNodeID and Incarnation identify the data node that holds the saved data; an empty DataNodeID means NodeID.
-	// DataHistoryID is the history id of that data.
+	// DataNodeID is the data node that holds the saved data; empty means NodeID. Incarnation is the id of that node's
+	// data directory, and DataHistoryID identifies the lineage of the saved replication log.
 	DataNodeID, Incarnation, DataHistoryID string
 }
 
-// RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens of a data node's save. The
-// original cluster may still be running, so the new cluster gets its own id, and neither accepts the other's nodes,
-// records or certificates.
+// RestoreSave is like Restore, but builds a new cluster with the namespaces and tokens from a data node's saved
+// snapshot. The original cluster may still be running, so the new cluster gets its own id. Neither cluster accepts the
+// other's nodes, records or certificates.
 func RestoreSave(c SaveConfig) (Restored, error) {
 	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
@@ -123,7 +124,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	})
 }
 
-// begins builds the command that starts the new metadata history.
+// begins builds the first command that is applied to a restored state: RestoreCluster or BeginFromSave.
 type begins func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command
 
 // rebuild applies the command to fsm at index, and writes a metadata directory whose first snapshot is the resulting
@@ -155,7 +156,7 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 	return r, nil
 }
 
-// begin applies the command that starts the new metadata history to the restored state.
+// begin applies the first command (RestoreCluster or BeginFromSave) to the restored state.
 func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret string, command begins) error {
 	data, err := fsm.Encode(raftfsm.Proposal{
 		Command: command(

@@ -15,7 +15,7 @@ import (
 
 // Voter is a metadata node of the Raft configuration.
 type Voter struct {
-	ID, ClusterAddr, HTTPAddr string // HTTPAddr is empty until the state knows it
+	ID, ClusterAddr, HTTPAddr string // HTTPAddr is empty until the node has published it in the metadata.
 }
 
 // The roles of a node.
@@ -120,7 +120,8 @@ func (n *Node) Follows() bool {
 	return ok && !n.store.refused.Load() && n.store.logFile.lost() == nil
 }
 
-// leaderClient returns the leader's Consensus service; an error when there is none or it is this node.
+// leaderClient returns a client of the leader's Consensus service. It fails if no leader is known, or if this node is
+// the leader.
 func (n *Node) leaderClient() (atollpb.ConsensusClient, error) {
 	id, addr, ok := n.Leader()
 	if !ok || id == n.config.NodeID {
@@ -182,8 +183,9 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 // silence records when a follower last answered the leader, and when the latest heartbeat to it failed.
 type silence struct{ since, failed time.Time }
 
-// silentHere implements Silent on the leader. Each heartbeat succeeds or fails within peerWait, so much older failures
-// are ignored: they may belong to a voter that has been replaced since.
+// silentHere returns the followers that don't answer this leader, and for how long. It ignores heartbeat failures much
+// older than peerWait, the time within which every heartbeat succeeds or fails. Such a failure may belong to a voter
+// that has been replaced since.
 func (n *Node) silentHere() map[string]time.Duration {
 	silent := map[string]time.Duration{}
 	for _, server := range n.servers() {

@@ -118,8 +118,8 @@ func (d *disk) Set(key, value []byte) error {
 	return err
 }
 
-// write runs one change to the store. If the disk is full, it releases pieces of the disk reserve and retries, until
-// only leave bytes of the reserve remain.
+// write runs one change to the store. If the disk is full, it shrinks the ballast file piece by piece and retries. It
+// gives up when the ballast file is down to leave bytes.
 func (d *disk) write(leave int64, change func() error) error {
 	watchdog := time.AfterFunc(d.stallMax, func() { // the time spent waiting for mu counts too
 		d.fatal(fmt.Errorf("a write to the raft log takes longer than %v: the disk hangs", d.stallMax))
@@ -152,7 +152,8 @@ func (d *disk) attempt(change func() error) error {
 	return err
 }
 
-// rewriteMetaFile rewrites and fsyncs the newest meta page of a bbolt file. The comment on disk explains why.
+// rewriteMetaFile rewrites and fsyncs the newest meta page of a bbolt file. After a failed write, that page may exist
+// only in the kernel's cache. bbolt would then overwrite pages that the meta page on disk still refers to.
 func rewriteMetaFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {

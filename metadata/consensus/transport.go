@@ -26,7 +26,7 @@ type stream struct {
 	listener  net.Listener
 	addr      string // advertised
 	clusterID func() string
-	history   func() string // returns the metadata history id, or "" if unknown
+	history   func() string // Returns the id of the Raft log's lineage, which a restore changes, or "" if unknown.
 	connect   func(ctx context.Context, addr string) (net.Conn, error)
 
 	mu     sync.Mutex
@@ -39,7 +39,7 @@ const (
 	handshakeRefuse = 2
 	handshakeOther  = 3 // another version
 
-	handshakeRestored = 4 // another metadata history
+	handshakeRestored = 4 // One of the two nodes predates a restore from a backup.
 )
 
 // errRestored rejects a connection between a node from before a restore and a node from after it.
@@ -58,7 +58,8 @@ func (s *stream) Accept() (net.Conn, error) {
 	return s.track(&acceptedConn{streamConn: streamConn{Conn: conn, stream: s}})
 }
 
-// track remembers a connection until it is closed: Close has to close what Raft leaves open.
+// track remembers a connection until it is closed, so that stream.Close can close the connections that Raft leaves
+// open.
 func (s *stream) track(conn net.Conn) (net.Conn, error) {
 	s.mu.Lock()
 	if s.closed {

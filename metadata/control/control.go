@@ -1,9 +1,10 @@
-// Package control runs the metadata leader's controllers, and holds the in-memory reports of data nodes that they act
-// on. The controllers perform failovers and switchovers, purge deleted namespaces, raise the cluster's format version,
-// and assign backups to a data node. On a follower, the package forwards requests to the leader.
+// Package control runs the metadata leader's controllers, and keeps the data nodes' status reports in memory for them.
+// The controllers perform failovers and switchovers, purge deleted namespaces, raise the cluster's format version, and
+// assign backups to a data node. On a follower, the package forwards requests to the leader.
 //
-// A group that has a record (see package rpc/group) gets a failoverController. A group without one, in a cluster at
-// format version 1, supports only planned promotions that are driven by reports (see stepLegacyPromotion).
+// Each replication group that has a failover configuration (a group.Record) gets a failoverController. Groups in a
+// cluster of format version 1 have no such configuration, and support only planned promotions (see
+// stepLegacyPromotion).
 package control
 
 import (
@@ -54,9 +55,10 @@ type Config struct {
 
 // Report is the latest status report of a registered data node.
 type Report struct {
-	*atollpb.NodeReport               // Only NodeId and Incarnation are set until the node has reported.
-	Age                 time.Duration // Time since the report arrived or, if there is none, since the leader was elected.
-	Live                bool
+	// Until the node has reported, only NodeId and Incarnation (the id of its data directory) are set.
+	*atollpb.NodeReport
+	Age  time.Duration // Time since the report arrived or, if there is none, since the leader was elected.
+	Live bool
 }
 
 // clock estimates the current time on the node's clock. It returns false if the node has not reported its time, which
@@ -73,15 +75,17 @@ type Controller struct {
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	term     uint64 // The Raft term to which since, reports and formats belong.
+	term     uint64 // The Raft term in which the fields since, reports and formats were filled.
 	since    time.Time
 	reports  map[string]receivedReport
 	formats  map[string]formatReport // Keyed by metadata node id.
 	reported chan struct{}           // Closed and replaced whenever a report arrives.
 
-	promotions    map[uint64]time.Time // When Run first saw each pending legacy promotion, keyed by its revision.
-	purgeRevision uint64               // The last revision at which Run found no tombstone to drop.
-	slowClock     string               // The node whose slow clock Run last warned about.
+	// When Run first saw each pending promotion of a group without automatic failover. Keyed by the promotion's
+	// revision.
+	promotions    map[uint64]time.Time
+	purgeRevision uint64 // The last revision at which Run found no deleted namespace that all nodes had purged.
+	slowClock     string // The node whose slow clock Run last warned about.
 
 	failoverCounts   causeCounts
 	leadershipChecks *batcher                       // Shares one check of Raft leadership among concurrent lease requests.
@@ -93,7 +97,7 @@ type Controller struct {
 }
 
 type receivedReport struct {
-	report *atollpb.NodeReport // Its usage statistics have been moved to uses.
+	report *atollpb.NodeReport // The report without its usage statistics, which are in the field uses.
 	at     time.Time
 	uses   *nodeUsage
 }
@@ -130,8 +134,8 @@ func (c *Controller) lead() (uint64, bool) {
 	return term, true
 }
 
-// HandleReport stores a data node's report, or forwards it to the leader. It returns FailedPrecondition if the node is
-// not registered with the report's incarnation and address, and Unavailable if there is no leader.
+// HandleReport stores a data node's status report, or forwards it to the leader. It returns FailedPrecondition if the
+// node is not registered with the data directory and address in the report, and Unavailable if there is no leader.
 func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.ReportResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.Report.GetNodeId(), consensus.ErrForeign)
@@ -155,7 +159,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	if at := r.Report.ClusterAddr; at != "" && at != node.ClusterAddr { // Older releases don't report their address.
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)
 	}
-	// An older release may have started just as the format version was raised.
+	// A node of an older release may have started just as the cluster's format version was raised.
 	if refusal := state.Reads(node.Id, r.Report.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.FailedPrecondition, refusal.Message)
 	}
@@ -304,9 +308,10 @@ func (c *Controller) lag(ctx context.Context, revision uint64) (lag Lag, err err
 	return lag, nil
 }
 
-// Promote makes a replica the primary. Without acceptLoss it begins a planned promotion, which loses no writes, and
-// returns the revision at which the promotion began. With acceptLoss it forces the promotion, and the group begins a
-// new history at once. In both cases the target must be live and hold the group's data.
+// Promote makes a replica the primary. The replica must be live and hold the group's data.
+//
+// Without acceptLoss it begins a planned promotion, which loses no writes, and returns the revision at which the
+// promotion began. With acceptLoss the replica becomes primary at once, and the writes that it lacks are lost.
 func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Result, error) {
 	state, err := c.node.Read(ctx)
 	if err != nil {

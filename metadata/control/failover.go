@@ -27,8 +27,9 @@ const (
 )
 
 const (
-	promiseTimeout     = time.Second            // How long to wait for the first member's promise to end an epoch.
-	latePromiseTimeout = 200 * time.Millisecond // How long to wait for more promises after the first.
+	// How long to wait for the first member to promise that it accepts no more entries from the old primary.
+	promiseTimeout     = time.Second
+	latePromiseTimeout = 200 * time.Millisecond // How long to wait for the other members' promises after the first has arrived.
 	stuckAfter         = 2 * time.Second        // After this time, an unfinished failover is reported as stuck.
 )
 
@@ -42,7 +43,8 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	defer fc.mu.Unlock()
 	refused := ""
 	for _, n := range r.Nodes {
-		// An epoch is a metadata revision, so a promise beyond the current revision is ignored.
+		// Obeys is the lowest epoch that the node accepts. Epochs are metadata revisions, so a value beyond the next
+		// revision is invalid and is ignored.
 		if a := fc.nodes[n.Node]; a != nil && a.last.GetObeys() > r.Epoch && a.last.GetObeys() <= revision+1 {
 			refused = n.Node
 		}
@@ -67,15 +69,17 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	return Silent, fmt.Sprintf("node %s has had no lease for %v", r.Primary.Node, r.FailoverAfter)
 }
 
-// failOver makes one attempt at a failover: it collects the members' promises to end the epoch, and proposes the most
-// up-to-date member as the primary. It reports whether a new epoch has begun.
+// failOver makes one attempt at a failover. It asks the members to promise that they accept no more entries of the
+// current epoch, and then proposes the member with the most up-to-date log as the primary. It reports whether a new
+// epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
 	fc.recordStart(r, cause, reason)
 	fc.collectPromises(ctx, r)
 	if fc.proposePrimary(ctx, r.Epoch, "") {
 		return true
 	}
-	// Probe the primary again: it only counts as gone if its port refuses a connection after the last promise.
+	// Probe the primary again. Its process counts as gone only if its port refuses a connection after the last member
+	// has fenced it off. Before that, it could have restarted and obtained a lease.
 	if !fc.hasPromised(r.Primary) {
 		probe, end := context.WithTimeout(ctx, fc.scale.Of(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
@@ -88,9 +92,9 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 	return false
 }
 
-// collectPromises asks the primary and all in-sync members, concurrently, to promise to end the epoch. Members that
-// have already promised are skipped. One promise is enough for safety, but more promises may reveal a longer log, so
-// the other members get latePromiseTimeout after the first reply.
+// collectPromises asks the primary and all in-sync members, concurrently, to promise that they accept no more entries
+// of the current epoch. Members that have already promised are skipped. One promise is enough for safety, but further
+// replies may reveal a longer log. So it waits up to latePromiseTimeout after the first reply.
 func (fc *failoverController) collectPromises(ctx context.Context, r group.Record) {
 	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
 	defer cancel()
@@ -115,7 +119,7 @@ func (fc *failoverController) collectPromises(ctx context.Context, r group.Recor
 	}
 }
 
-// memberOf returns the Member under which a node is currently registered, with its incarnation and boot id.
+// memberOf returns a node's current identity in the group: its id, the id of its data directory, and its boot id.
 func memberOf(r group.Record, id string) group.Member {
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
 	if i < 0 {
@@ -130,7 +134,7 @@ func (fc *failoverController) hasPromised(m group.Member) bool {
 	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
 }
 
-// requestPromise asks a node to accept no more entries of an epoch, and records its promise in the watch.
+// requestPromise asks a node to promise that it accepts no more entries of an epoch, and records the reply in fc.watch.
 func (fc *failoverController) requestPromise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
 	fc.mu.Lock()
 	var l *nodeConn

@@ -26,7 +26,7 @@ import (
 // One goroutine (run) reads the newest record and performs the most urgent step. It is woken by a change of the
 // metadata, a node's heartbeat, a broken connection, a lease request, or the expiry of the primary's lease. Each node's
 // liveness stream has its own goroutine (liveness.go), and the primary's requests arrive on gRPC's goroutines
-// (primary_requests.go). They share the state under mu, which is never held during a wait.
+// (lease_and_insync_rpcs.go). All these goroutines share the state under mu, which is never held during a wait.
 //
 // A promise can't be withdrawn. So the controller asks for promises only when the epoch must end, and then keeps trying
 // until a new epoch has begun, even if the primary stays the same. A new metadata leader doesn't know about a failover
@@ -48,13 +48,15 @@ type failoverController struct {
 
 	woken chan struct{} // Wakes run. It buffers one signal.
 
-	mu                    sync.Mutex
-	watch                 group.Watch
-	promiseCount          uint64 // Number of promises received. It shows whether a probe began before the last promise.
-	armRevision           uint64 // Revision of the Arming record that the primary has acknowledged in a lease request.
+	mu    sync.Mutex
+	watch group.Watch
+	// Number of members' promises to reject the old primary. A change shows that a promise arrived during a probe.
+	promiseCount uint64
+	// Revision at which failover was enabled (state Arming), once the primary has acknowledged it in a lease request.
+	armRevision           uint64
 	nodes                 map[string]*liveness
 	last                  *atollpb.GroupState_Failover
-	lastEpoch             uint64 // The epoch that the failover in last is ending, or has ended.
+	lastEpoch             uint64 // The epoch that the latest failover (the field last) is ending or has ended.
 	noticedAt             time.Time
 	stuck                 string
 	plannedRevision       uint64            // Revision at which the pending switchover began.
@@ -129,8 +131,9 @@ func (fc *failoverController) resetSilence() {
 	fc.log.Warn("the metadata leader was paused; restarting the primary's lease timer")
 }
 
-// record returns the group and its record from the current metadata, or false if the group has no record. It resets the
-// watch if the epoch has changed. The caller must not hold mu.
+// record returns the group and its failover configuration from the current metadata, or false if the group has no such
+// configuration. If the epoch has changed, it resets fc.watch, the in-memory failover state. The caller must not hold
+// mu.
 func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
@@ -177,8 +180,8 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	return idleStepInterval, false
 }
 
-// arm moves failover from Arming to On, once the primary has shown that it knows that it needs a lease. It reports
-// whether the change was committed.
+// arm finishes enabling automatic failover (from the state Arming to On), once the primary has acknowledged that it now
+// needs a lease. It reports whether the change was committed.
 func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
 	fc.mu.Lock()
 	armRevision := fc.armRevision

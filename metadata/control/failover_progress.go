@@ -50,8 +50,8 @@ func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	}
 	f.To, f.ChosenUs = c.Member.Node, time.Since(fc.noticedAt).Microseconds()
 	f.Lost, f.LostExact = 0, false
-	// A primary that has promised writes nothing more, so the count is exact. Otherwise only its last heartbeat is
-	// known, which gives a lower bound.
+	// If the primary has promised to stop writing, the count of lost entries is exact. Otherwise only its last
+	// heartbeat is known, which gives a lower bound.
 	if i := slices.IndexFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
 		if end := fc.watch.Promises[i].Log; end.History == c.Log.History {
 			f.Lost, f.LostExact = end.Last-min(end.Last, c.Log.Last), true

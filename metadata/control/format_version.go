@@ -20,8 +20,8 @@ const (
 	behindLogEvery      = 10 * time.Minute
 )
 
-// Behind is a node that blocks raising the cluster's format version. Either its program doesn't support the newest
-// version, or the node is down, so that it is unknown which program it will run next.
+// Behind is a node that prevents raising the cluster's format version. Either the node runs a release that doesn't
+// support the newest version, or the node is down and could come back with such a release.
 type Behind struct {
 	NodeID string
 	Role   atollpb.NodeRole
@@ -66,8 +66,8 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	return list, nil
 }
 
-// HandleReadIndex implements the Consensus.ReadIndex RPC. Followers also use that RPC to report their format version to
-// the leader, and to learn which nodes are behind.
+// HandleReadIndex implements the Consensus.ReadIndex RPC. Followers also use that RPC to tell the leader which format
+// version they support, and to learn which nodes still need an upgrade.
 func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
 	response, err := c.node.HandleReadIndex(ctx, r)
 	if err != nil || r.VoterId == "" {
@@ -145,8 +145,8 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	}
 }
 
-// raiseFormat proposes the newest format version if no node is behind. The command lists the nodes that were checked,
-// and the state machine refuses it if another node has registered in the meantime.
+// raiseFormat proposes the newest format version if every node supports it. The command lists the nodes that were
+// checked, and the state machine refuses the command if another node has registered in the meantime.
 func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfsm.State) {
 	list := c.behind(state)
 	c.logBehind(state, list)

@@ -40,8 +40,8 @@ func (a *liveness) setContact(c atollpb.Contact) {
 	}
 }
 
-// watchNodes starts a liveness stream for each node of the record that has none, and stops the streams of nodes that
-// have left the group.
+// watchNodes opens a heartbeat stream to each node of the group that has no stream yet. It closes the streams of nodes
+// that have left the group.
 func (fc *failoverController) watchNodes(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -99,8 +99,9 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 	return answered
 }
 
-// streamEnded records the outcome of a liveness stream. promiseCount is the controller's count from before the attempt.
-// A refused connection counts for the failover only if no promise has arrived since then (see group.Watch.Heard).
+// streamEnded records how a node's heartbeat stream ended. promiseCount is the value of fc.promiseCount before the
+// attempt to connect. A refused connection proves that the primary is gone only if no member's promise to reject that
+// primary has arrived since. Otherwise the primary may have restarted and obtained a lease in between.
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
 	_, r, ok := fc.record()
 	fc.mu.Lock()
@@ -145,8 +146,8 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	}
 }
 
-// liveHeartbeat returns a member's last heartbeat. It returns nil if the node is unreachable, or responds with another
-// incarnation or boot id. The caller must hold mu.
+// liveHeartbeat returns a member's last heartbeat. It returns nil if the node is unreachable, or has rebooted or
+// changed its data directory since it registered as m. The caller must hold mu.
 func (fc *failoverController) liveHeartbeat(m group.Member) *atollpb.AttendResponse {
 	a := fc.nodes[m.Node]
 	if a == nil || a.contact != atollpb.Contact_CONTACT_ANSWERS || group.MemberOf(a.last.Member) != m {

@@ -13,7 +13,7 @@ import (
 // reading holds the counts of data nodes and groups for one scrape of the leader's metrics.
 type reading struct {
 	registered, live, serving int
-	groups, led               int // The number of groups, and of those whose primary is live and serving.
+	groups, led               int // Number of groups, and number of groups whose primary is live and serving.
 }
 
 // Metrics returns this package's Prometheus collectors. They call controller at each scrape. Except for the count of
@@ -85,7 +85,7 @@ func groups(controller func() *Controller) prometheus.Collector {
 	)
 }
 
-// inSyncReading holds the number of live members in a group's in-sync set, and the group's min_insync.
+// inSyncReading holds the number of live members in a group's in-sync set, and the minimum that replicated writes need.
 type inSyncReading struct{ live, needed int }
 
 func inSync(controller func() *Controller) prometheus.Collector {

@@ -74,7 +74,8 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
-	if err != nil { // If the primary promised despite the error, its next heartbeat shows that, and it gets a new epoch.
+	// The primary may have stopped despite the error. Its next heartbeat then shows that, and it gets a new epoch.
+	if err != nil {
 		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
 		return true
 	}
@@ -95,9 +96,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	return fc.proposePrimary(ctx, r.Epoch, "")
 }
 
-// replaceGonePrimary carries out an operator's promotion when failover is off and the primary's process has ended. It
-// runs an ordinary failover, but asks the target for its promise first, so the target wins unless another member has a
-// longer log.
+// replaceGonePrimary carries out an operator's promotion when automatic failover is off and the primary's process has
+// ended. It runs an ordinary failover, but first asks the target to fence off the old primary and report its log. The
+// target therefore wins unless another member has a longer log.
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
 	fc.recordStart(r, Planned, reason)

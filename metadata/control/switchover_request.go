@@ -63,9 +63,10 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 	return fc.switchoverResponse(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
 }
 
-// beginPromotion proposes a planned promotion of target, and returns its target and revision. If a promotion is already
-// pending, it joins that one, provided that the target matches or anyTarget is set. This is common, because the
-// failover controller begins a promotion by itself when the primary reports that it is stopping.
+// beginPromotion proposes a planned promotion of target, and returns the promotion's target and revision. If a
+// promotion is already pending, it returns the pending promotion instead, provided that the targets match or anyTarget
+// is set. That case is common, because the failover controller begins a promotion by itself when the primary is
+// stopping.
 func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, o consensus.ProposeOptions) (string, uint64, error) {
 	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
 	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anyTarget || p.Target == target) {

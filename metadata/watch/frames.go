@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/rpc/viewframe"
 )
 
-// frameBytesMax bounds an encoded frame, of which frameSlack is reserved for the fields other than records. A record
-// always fits in a frame, because the state machine bounds its strings and lists.
+// frameBytesMax limits the size of an encoded frame. frameSlack of those bytes are reserved for the fields other than
+// records. A record always fits in a frame, because the state machine limits its strings and lists.
 const (
 	frameBytesMax = 1 << 20
 	frameSlack    = 4 << 10
@@ -31,7 +31,7 @@ func addCluster(c *viewframe.Cutter, info *atollpb.ClusterInfo) {
 	c.Add(proto.Size(info), func(f *atollpb.ViewFrame) { f.Cluster = info })
 }
 
-// addState adds a whole state, tombstones included.
+// addState adds all records of a state to the frames, including those of deleted namespaces.
 func addState(c *viewframe.Cutter, s *raftfsm.State) {
 	addCluster(c, s.Cluster())
 	for n := range s.AllNamespaces() {
@@ -48,7 +48,7 @@ func addState(c *viewframe.Cutter, s *raftfsm.State) {
 	}
 }
 
-// addDelta adds a merged delta.
+// addDelta adds the changed and removed records of an incremental update to the frames.
 func addDelta(c *viewframe.Cutter, d *atollpb.ViewFrame) {
 	if d.Cluster != nil {
 		addCluster(c, d.Cluster)
@@ -102,7 +102,7 @@ func merge(from uint64, deltas []*atollpb.ViewFrame) *atollpb.ViewFrame {
 	return out
 }
 
-// merged holds the last change of each record, in the order of first changes.
+// merged holds the last change to each record. Records are ordered by when they first changed.
 type merged[K comparable, M any] struct {
 	order []K
 	last  map[K]change[M]

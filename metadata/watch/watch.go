@@ -29,7 +29,7 @@ const (
 	pause = 5 * time.Millisecond
 )
 
-// Source is the state that is watched; *consensus.Node is the real one.
+// Source provides the metadata that is streamed. *consensus.Node implements it, except in tests.
 type Source interface {
 	ClusterID() string
 	State() *raftfsm.State
@@ -38,8 +38,8 @@ type Source interface {
 	Follows() bool
 }
 
-// Server serves any number of watchers independently. A watcher that falls too far behind the feed gets a full view, so
-// no watcher ever blocks the state machine.
+// Server streams metadata changes to any number of watchers independently. A watcher that needs changes that are no
+// longer buffered gets a full view instead, so no watcher ever blocks the state machine.
 type Server struct {
 	source Source
 	log    *slog.Logger
@@ -81,7 +81,7 @@ func (s *Server) Watch(r *atollpb.WatchRequest, stream Stream) error {
 	return w.run()
 }
 
-// watcher is one stream.
+// watcher holds the server's state for one Watch stream.
 type watcher struct {
 	*Server
 	stream   Stream
@@ -92,7 +92,8 @@ type watcher struct {
 func (w *watcher) run() error {
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
-	// led is the last time that this node had a leader, and level the last time that the watcher was not ahead.
+	// led is the last time that this node knew a Raft leader. level is the last time that the watcher's view was not
+	// newer than this node's state.
 	led, level := time.Now(), time.Now()
 	var pausing <-chan time.Time
 	for {

@@ -10,9 +10,11 @@ import "time"
 // BodyBytesMax bounds a request's body.
 const BodyBytesMax = 64 << 10
 
-// IdempotencyKey is the header that makes a retried request take effect only once. The bounds of its value are in
-// bytes. The key, together with the caller's token, retrieves a generated secret again, so keep the key as secret as
-// the token until the request has been answered.
+// IdempotencyKey is the header that makes a retried request take effect only once. The limits on its length are in
+// bytes.
+//
+// A retry with the same key and the same token returns a generated secret again. So keep the key as secret as the token
+// until the request has been answered.
 const (
 	IdempotencyKey         = "Idempotency-Key"
 	IdempotencyKeyBytesMin = 16
@@ -81,7 +83,8 @@ type NodeReport struct {
 	Disk                *DiskUse   `json:"disk,omitempty" doc:"disk usage; absent if it has not been measured yet, or the node runs an earlier release"`
 }
 
-// DiskUse is the disk space that a data node's directory takes, by part. A file that several parts share counts once, in the first of them.
+// DiskUse breaks down the disk space of a data node's directory. A file that belongs to several fields is counted only
+// in the first of them.
 type DiskUse struct {
 	DataBytes       uint64 `json:"data_bytes" doc:"size of the storage engine's files"`
 	LogBytes        uint64 `json:"log_bytes" doc:"size of the replication log"`
@@ -116,7 +119,8 @@ type Cluster struct {
 	RequireToken       bool    `json:"require_token" doc:"if true, every client needs a token for the default namespace; otherwise clients on a node's own machine don't"`
 	TokenKey           string  `json:"token_key" doc:"identifies the key used to hash tokens; a cluster restored from this cluster's metadata has the same key"`
 	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"whether a backup schedule exists; absent if the metadata node runs an earlier release"`
-	// WaitsFor is absent if no node is behind, or if the leader can't be reached.
+	// WaitsFor lists the nodes that prevent raising the cluster's format version. It is absent if there are none, or if
+	// the leader can't be reached.
 	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes that block an increase of the format version; requests that need a newer version are refused with upgrade_pending until these nodes are upgraded, started or removed"`
 }
 
@@ -142,7 +146,7 @@ type UpdateCluster struct {
 	RequireToken      *bool  `json:"require_token,omitempty" doc:"if true, every client needs a token for the default namespace, and clients connected without one are disconnected"`
 }
 
-// UpdatedCluster answers UpdateCluster.
+// UpdatedCluster is the response to UpdateCluster.
 type UpdatedCluster struct {
 	Change
 	Cluster Cluster `json:"cluster"`

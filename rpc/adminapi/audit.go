@@ -31,8 +31,8 @@ type LabelledRecord struct {
 	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"the latest labels of the tokens that are actors in this record, by token id; not covered by hash"`
 }
 
-// Label adds token labels to an audit record: the label of the actor, and those of the tokens in token_id fields, which
-// records of flushes have. labelOf returns an empty string for a token without a known label.
+// Label adds token labels to an audit record. It labels the actor, and the tokens named in token_id fields, which occur
+// in records of FLUSHALL and FLUSHDB. labelOf must return "" for a token without a known label.
 func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
 	actor, _, _ := strings.Cut(r.Actor, "@")
 	ids := []string{actor}

@@ -85,7 +85,7 @@ type ScheduleBackups struct {
 	Off        bool   `json:"off,omitempty" doc:"stop making backups; existing backups are retained"`
 }
 
-// ScheduledBackups answers ScheduleBackups.
+// ScheduledBackups is the response to ScheduleBackups.
 type ScheduledBackups struct {
 	Change
 	Schedule *BackupSchedule `json:"schedule,omitempty"`

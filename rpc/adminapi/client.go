@@ -20,8 +20,8 @@ import (
 // replyBytesMax limits the size of a response that the client reads.
 const replyBytesMax = 16 << 20
 
-// pageLen is the number of records that the client requests per page. A page of namespaces with the maximum of labels
-// fits into replyBytesMax, even if JSON escaping doubles every byte.
+// pageLen is the number of records that the client requests per page. Such a page fits into replyBytesMax even if every
+// namespace has the maximum number of labels, and JSON escaping doubles every byte.
 const pageLen = 400
 
 // Client calls the admin API through any one metadata node of the cluster. It is safe for concurrent use. An error
@@ -193,7 +193,8 @@ func (c *Client) do(ctx context.Context, method, path string, in any, opts []Opt
 	return data, nil
 }
 
-// doubt adds ErrMaybe to the error of a request that may have made a change.
+// doubt wraps a request's error with ErrMaybe, unless the request was a read or a dry run. The server may have applied
+// the request.
 func doubt(req *http.Request, err error) error {
 	if req.Method == http.MethodGet || req.URL.Query().Has("dry_run") {
 		return err
@@ -218,7 +219,7 @@ type target struct {
 
 func at(path string) target { return target{path: path} }
 
-// then appends a fixed part.
+// then appends a constant suffix to the path, without escaping it.
 func (t target) then(path string) target { return target{t.path + path, t.err} }
 
 // id appends a caller-supplied value as a path segment. It rejects "", "." and "..", because servers and proxies remove

@@ -88,7 +88,7 @@ type UpdateGroup struct {
 	FailoverAfterMs int64  `json:"failover_after_ms,omitempty" minimum:"1" maximum:"3600000" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; at most an hour, and it can't be decreased" example:"5000"`
 }
 
-// UpdatedGroup answers UpdateGroup.
+// UpdatedGroup is the response to UpdateGroup.
 type UpdatedGroup struct {
 	Change
 	Group Group `json:"group"`
@@ -100,7 +100,7 @@ type UpdateNode struct {
 	Draining   *bool `json:"draining,omitempty" doc:"if true, the node is about to be stopped: it switches over if it is the primary, and leaves the in-sync set if enough members remain; its next start clears this"`
 }
 
-// UpdatedNode answers UpdateNode.
+// UpdatedNode is the response to UpdateNode.
 type UpdatedNode struct {
 	Change
 	HoldsUp uint64 `json:"holds_up,omitempty" doc:"number of replicated or durable namespaces that will refuse writes while the drained node is down, because fewer than min_insync members are in sync without it"`

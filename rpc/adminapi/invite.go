@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// The roles that an invitation may be for.
+// The node roles that an invitation can grant.
 const (
 	InviteData   = "data"
 	InviteMeta   = "meta"
@@ -34,7 +34,7 @@ type InviteList struct {
 	Next     string   `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
-// CreateInvite asks for an invitation.
+// CreateInvite is a request to create an invitation, which lets new nodes join the cluster.
 type CreateInvite struct {
 	Role   string `json:"role,omitempty" enum:"data,meta,server" doc:"role of the nodes that may use the invite; the default is data" example:"data"`
 	TTLMs  int64  `json:"ttl_ms,omitempty" minimum:"0" maximum:"31536000000" doc:"milliseconds until the invite expires, at most a year; 0 means one hour" example:"3600000"`
@@ -42,7 +42,7 @@ type CreateInvite struct {
 	NodeID string `json:"node_id,omitempty" doc:"id of the only node that may use the invite; it may replace an existing node with that id" example:"data-1"`
 }
 
-// CreatedInvite answers CreateInvite.
+// CreatedInvite is the response to CreateInvite.
 type CreatedInvite struct {
 	Change
 	Invite    Invite `json:"invite"`

@@ -17,7 +17,7 @@ type LostWrites struct {
 	Next     string     `json:"next,omitempty" doc:"pass this as after to continue; empty at the end"`
 }
 
-// LostList summarizes the lost writes that a node preserved on one occasion of rejoining its group.
+// LostList summarizes the unreplicated writes that a node saved when it rejoined its group after one failover.
 type LostList struct {
 	MadeAt     time.Time       `json:"made_at"`
 	Reason     string          `json:"reason" doc:"the primary's explanation of why the node's entries diverge from the cluster's"`
@@ -31,13 +31,13 @@ type LostList struct {
 	Save       string          `json:"save,omitempty" doc:"a save on the node that holds all of its rows, if the list is incomplete"`
 }
 
-// LostNamespace is how many lost keys a namespace has.
+// LostNamespace counts the keys of one namespace whose writes were lost in a failover.
 type LostNamespace struct {
 	Name string `json:"name" doc:"the namespace's name, or id:NUMBER if it no longer exists"`
 	Keys uint64 `json:"keys"`
 }
 
-// LostKey is a key that lost writes have changed.
+// LostKey is a key whose latest writes were lost in a failover.
 type LostKey struct {
 	Namespace string    `json:"namespace"`
 	DB        uint32    `json:"db"`
@@ -51,7 +51,7 @@ type LostKey struct {
 	Refused   string    `json:"refused,omitempty" doc:"why the key was not written back"`
 }
 
-// RestoreLost asks for lost writes to be written back.
+// RestoreLost is a request to recover the writes that a failover lost, by writing them to the current primary.
 type RestoreLost struct {
 	Namespace string `json:"namespace,omitempty" doc:"write back only keys of this namespace"`
 	Overwrite bool   `json:"overwrite,omitempty" doc:"also write back keys that have changed since the failover"`
@@ -61,12 +61,13 @@ type RestoreLost struct {
 
 func lostOf(id string) target { return node(id).then("/lost") }
 
-// LostWrites returns one page of the lost writes that a data node has preserved. A non-empty namespace filters them.
+// LostWrites returns one page of the writes that a failover lost and that a data node has preserved. If namespace is
+// not empty, only that namespace's writes are listed.
 func (c *Client) LostWrites(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
 	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}})
 }
 
-// LostValues is LostWrites with the beginning of each key's value.
+// LostValues is like LostWrites, but also returns the first bytes of each key's value.
 func (c *Client) LostValues(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
 	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}, "values": {"true"}})
 }
@@ -80,13 +81,13 @@ func (c *Client) lostWrites(ctx context.Context, id, namespace, after string, q 
 	return call[LostWrites](ctx, c, http.MethodGet, lostOf(id).then("?"+q.Encode()), nil)
 }
 
-// RestoreLost writes one batch of a data node's lost writes back to the cluster. The response's Next continues with the
-// following batch. It is safe to retry.
+// RestoreLost recovers one batch of the writes that a failover lost and that a data node has preserved. The response's
+// Next field is the cursor for the following batch. It is safe to retry.
 func (c *Client) RestoreLost(ctx context.Context, id string, in RestoreLost) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodPost, lostOf(id).then("/restore"), in)
 }
 
-// RemoveLost deletes all lost writes that a data node has preserved.
+// RemoveLost makes a data node discard all the writes that it preserved after failovers lost them.
 func (c *Client) RemoveLost(ctx context.Context, id string) (LostWrites, error) {
 	return call[LostWrites](ctx, c, http.MethodDelete, lostOf(id), nil)
 }

@@ -28,8 +28,8 @@ const (
 	StateDeleted   = "deleted"
 )
 
-// StateImporting is a list filter that selects the namespaces whose Importing field is set. It never appears in
-// Namespace.State, because an import doesn't change the state.
+// StateImporting is a list filter that selects the namespaces into which data is being imported. It never appears in
+// Namespace.State: an import only sets Namespace.Importing.
 const StateImporting = "importing"
 
 // Limit is a namespace's quota for one resource. A value of 0 means unlimited.
@@ -78,7 +78,7 @@ type CreateNamespace struct {
 	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
 }
 
-// CreatedNamespace answers CreateNamespace and Undelete.
+// CreatedNamespace is the response to CreateNamespace and Undelete.
 type CreatedNamespace struct {
 	Change
 	Namespace Namespace     `json:"namespace"`
@@ -99,14 +99,14 @@ type UpdateNamespace struct {
 	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which keyspace notifications to publish in the namespace, using the letters of Redis' notify-keyspace-events; empty means none" example:"Ex"`
 }
 
-// UpdatedNamespace answers UpdateNamespace.
+// UpdatedNamespace is the response to UpdateNamespace.
 type UpdatedNamespace struct {
 	Change
 	Namespace Namespace `json:"namespace"`
 }
 
-// DeletedNamespace is either a namespace in its grace period, which can be undeleted, or a tombstone, whose data some
-// node has yet to purge.
+// DeletedNamespace is a deleted namespace that the cluster still knows. Either it is in its grace period and can be
+// undeleted, or some node has yet to erase its data.
 type DeletedNamespace struct {
 	ID               uint64     `json:"id" example:"42"`
 	Name             string     `json:"name" doc:"the former name, which is free for reuse" example:"acme"`
@@ -124,7 +124,7 @@ type DeletedNamespaceList struct {
 	Next       string             `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 
-// DeletedNamespaceReply answers a deletion and a purge.
+// DeletedNamespaceReply is the response to a request that deletes or purges a namespace.
 type DeletedNamespaceReply struct {
 	Change
 	Namespace *DeletedNamespace `json:"namespace,omitempty" doc:"absent if every node has purged the namespace, or it has since been undeleted"`

@@ -42,7 +42,7 @@ type CreatedToken struct {
 	Secret string `json:"secret,omitempty" doc:"returned only here, and in the response to a retry with the same Idempotency-Key; absent in a retry whose secret can't be regenerated"`
 }
 
-// CreatedTokenReply answers CreateToken and RotateToken.
+// CreatedTokenReply is the response to CreateToken and RotateToken.
 type CreatedTokenReply struct {
 	Change
 	Token CreatedToken `json:"token"`
@@ -61,7 +61,7 @@ type UpdateToken struct {
 	ExpiresAt string  `json:"expires_at,omitempty" minLength:"1" doc:"a time (RFC 3339) before the year 10000 (UTC), or never" example:"2030-01-01T00:00:00Z"`
 }
 
-// UpdatedToken answers UpdateToken.
+// UpdatedToken is the response to UpdateToken.
 type UpdatedToken struct {
 	Change
 	Token Token `json:"token"`

@@ -51,7 +51,8 @@ func Seal(record any, checksum *string) error {
 	return nil
 }
 
-// WriteSealed seals a record and writes it as indented JSON.
+// WriteSealed stores the record's checksum in *checksum, a field of the record, and atomically writes the record as
+// indented JSON.
 func WriteSealed(path string, record any, checksum *string) error {
 	if err := Seal(record, checksum); err != nil {
 		return err
@@ -63,7 +64,7 @@ func WriteSealed(path string, record any, checksum *string) error {
 	return Write(path, append(b, '\n'))
 }
 
-// Sealed reports whether a record has the checksum that Seal gives it.
+// Sealed reports whether *checksum, a field of the record, matches the record's content.
 func Sealed(record any, checksum *string) bool {
 	had := *checksum
 	return Seal(record, checksum) == nil && *checksum == had

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Held returns the last log index that is written, and the last that is fsynced, on the primary and on every member
-// that it waits for.
+// Held returns the highest log index that is written everywhere, and the highest that is fsynced everywhere. Everywhere
+// means on the primary, on the in-sync set, and on the replicas that are being added to that set.
 func (p Primary) Held() (written, synced uint64) {
 	written, synced = p.Last, p.Synced
 	p.eachAwaited(func(peer Peer) {
@@ -15,15 +15,18 @@ func (p Primary) Held() (written, synced uint64) {
 	return written, synced
 }
 
-// Others is like Held, but ignores the primary's own log.
+// Others returns the highest log indexes that are written and fsynced on all replicas that the primary waits for.
+// Unlike Held, it ignores the primary's own log.
 func (p Primary) Others() (written, synced uint64) {
 	p.Last, p.Synced = math.MaxUint64, math.MaxUint64
 	return p.Held()
 }
 
-// Commits returns the commit index. Replicas apply entries only up to it, so they never have to undo an entry. written
-// and synced come from Held. durable is the index of the first `durable` entry above synced, or 0 if there is none.
-// Written entries count as committed, except that a `durable` entry must be fsynced everywhere.
+// Commits returns the commit index. Replicas apply entries only up to that index, so they never have to undo an entry.
+//
+// All in-sync members have written the log up to written, and fsynced it up to synced. A written entry counts as
+// committed, unless it has the durability level `durable`, which requires the fsync. The argument durable is the index
+// of the first such entry above synced, or 0 if there is none.
 func Commits(written, synced, durable uint64) uint64 {
 	if durable != 0 && durable <= written {
 		return max(synced, durable-1)
@@ -41,9 +44,9 @@ func (p Primary) Keeps(index uint64, durable bool) bool {
 	return index <= written
 }
 
-// Acknowledges reports whether the primary may reply to the `replicated` or `durable` write at index. This needs no
-// lease: the next primary is one of the members that must have the entry, and it stops accepting this primary's entries
-// before it is elected.
+// Acknowledges reports whether the primary may reply to the write at index, whose durability level is `replicated` or
+// `durable`. No lease is needed. The next primary is one of the members that must have the entry, and that member stops
+// accepting this primary's entries before it is elected.
 func (p Primary) Acknowledges(index uint64, durable bool, now time.Duration) bool {
 	return now >= p.Opens && len(p.Known.InSync) >= p.Known.MinInSync && p.Keeps(index, durable)
 }

@@ -7,5 +7,5 @@
 // changed. The metadata service and the data nodes therefore run the same code that package grouptest simulates and
 // model-checks.
 //
-// DESIGN.md states the rules and the reason for each. Only wire.go depends on protobuf messages.
+// DESIGN.md states the rules and the reason for each. Only protobuf.go depends on protobuf messages.
 package group

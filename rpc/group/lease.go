@@ -13,11 +13,9 @@ import (
 // write. Call it after the command has run, not before, because the process may have been paused in between.
 func (p Primary) Answers(now time.Duration) bool { return now >= p.Opens && now < p.Until() }
 
-// Until returns when the primary's lease ends.
-//
-// A lease is granted either by the metadata leader, or by all other members that the primary waits for, because the
-// next primary is one of them. It counts from the time of the request, because the response may have been delayed. If
-// the primary waits for no other member, the lease never ends.
+// Until returns when the primary's lease ends. The metadata leader can grant a lease. So can the in-sync replicas, if
+// all of them agree, because the next primary is one of them. A lease counts from the time of the request, because the
+// response may have been delayed. If the primary waits for no replica, its lease never ends.
 func (p Primary) Until() time.Duration {
 	if p.Known.Failover == Off { // Only a forced promotion can replace a running primary without stopping it first.
 		return math.MaxInt64
@@ -47,8 +45,8 @@ type Given struct {
 	Older time.Duration // Like Last, but for leases of epochs before Epoch.
 }
 
-// Began returns the Given of a process that has just started. It assumes that the previous process granted a lease just
-// now.
+// Began returns the lease state of a process that has just started. To be safe, it assumes that the node's previous
+// process granted a lease just now.
 func Began(now time.Duration) Given { return Given{Last: now, Older: now} }
 
 // Give records that the member grants a lease to the primary of an epoch.

@@ -34,8 +34,9 @@ type Primary struct {
 	Asked   []Ask
 	Leased  time.Duration // When the primary requested the last lease that the metadata leader granted, or 0.
 	Opens   time.Duration // The primary must not serve before this time: an earlier primary may still hold a lease.
-	Settled bool          // Opens has passed, so the primary may have served clients.
-	Heir    uint64        // Last index replicated from the previous epoch's primary, or 0 if this node didn't follow it.
+	Settled bool          // The time Opens has passed, so the primary may have served clients.
+	// Last log index that this node received from the previous primary, or 0 if it was not that primary's replica.
+	Heir uint64
 }
 
 // Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. It
@@ -43,7 +44,7 @@ type Primary struct {
 type Note struct {
 	Self     Member
 	Epoch    uint64
-	Revision uint64 // Revision of the record that the additions in Asked refer to.
+	Revision uint64 // Revision of the group's configuration on which the pending in-sync additions (Asked) are based.
 	Asked    []Ask
 	Settled  bool
 	Heir     uint64
@@ -54,11 +55,12 @@ func (p Primary) Note() Note {
 	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir}
 }
 
-// Begin returns the initial state of the primary that the record names. ok is false if this node may not lead: either
-// the record names another node, disk or boot, or the node has already promised to end the epoch and needs a new one.
+// Begin returns the initial protocol state of a node that the group's configuration r names as primary.
 //
-// note is the last Note that the node stored; it lets a restarted process continue its epoch. given holds the leases
-// that the node granted as a replica, which determine when it may start serving.
+// ok is false if the node may not lead. Either r names another node, disk or boot, or the node has already promised to
+// stop leading this epoch. note is the state that the node last stored as primary, which lets a restarted process
+// continue its epoch. given holds the leases that the node granted as a replica. It may serve only after they have
+// expired.
 func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, given Given) (p Primary, ok bool) {
 	if r.Primary != self || !v.Obeys(r.Epoch) {
 		return Primary{}, false
@@ -81,8 +83,8 @@ func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, giv
 	case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:
 		p.Heir = own.Last
 	}
-	// The previous primary has every entry that this node replicated from it, so it counts as having acknowledged them.
-	// Otherwise a group of two whose primary has died could not serve reads of the last writes.
+	// Count the previous primary as having acknowledged the entries that this node received from it. Otherwise a group
+	// of two nodes whose primary has died could not serve reads of the last writes.
 	if p.Heir > 0 {
 		p.Peers = []Peer{{Member: before.Primary, Written: p.Heir, Synced: p.Heir}}
 	}
@@ -95,7 +97,8 @@ func (p Primary) Wrote(last, synced uint64) Primary {
 	return p
 }
 
-// Settle records whether Opens has passed, so that a restarted process need not wait again.
+// Settle records whether the leases of all earlier primaries have expired (the time Opens has passed), so that a
+// restarted process need not wait for them again.
 func (p Primary) Settle(now time.Duration) Primary {
 	p.Settled = now >= p.Opens
 	return p
@@ -127,9 +130,9 @@ func (p Primary) Miss(m Member) Primary {
 	return p
 }
 
-// Learn installs a newer record of the same epoch, and ignores any other record. A request names the revision that it
-// changes, so no earlier request can be committed any more. The primary therefore stops waiting for pending additions
-// that the new record doesn't contain.
+// Learn installs a newer configuration of the group, if it has the same epoch, and ignores any other. Requests to
+// change the in-sync set use compare-and-set on the revision, so no earlier request can be committed any more. The
+// primary therefore stops waiting for replicas whose addition was pending and that r doesn't list as in sync.
 func (p Primary) Learn(r Record) Primary {
 	if r.Epoch != p.Epoch || r.Revision <= p.Known.Revision {
 		return p

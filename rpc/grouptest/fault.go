@@ -56,7 +56,8 @@ func (w *World) stepMetadata(s Step) bool {
 		if w.terms++; w.terms > w.Epochs {
 			return false
 		}
-		// A proposal of the previous Raft leader is committed before the new leader reads anything, or never.
+		// A proposal of the previous Raft leader is either committed before the new leader reads the state, or never
+		// committed. So drop the pending ones.
 		w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool { return c.Kind == group.Lead })
 		w.watch = w.record.Watch(w.clock)
 	default:
@@ -115,7 +116,8 @@ func (w *World) stepFault(s Step) bool {
 	n := &w.nodes[s.a]
 	switch s.op {
 	case kill:
-		// A killed replica behaves like one that receives no messages.
+		// A search without leases doesn't kill replicas, because a killed replica behaves like a replica that receives
+		// no messages.
 		if !n.up || w.faults == w.Faults || w.search && w.FailoverAfter == 0 && n.lead == nil {
 			return false
 		}
@@ -195,7 +197,7 @@ func (n *node) kill() {
 	n.up, n.paused, n.lead, n.given = false, false, nil, group.Given{}
 }
 
-// power simulates a power cut, which at most kept of the unsynced entries survive.
+// power simulates a power cut. The argument kept is the most unsynced entries that survive.
 func (n *node) power(kept int) {
 	n.kill()
 	n.boot++

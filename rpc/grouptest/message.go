@@ -16,8 +16,8 @@ const (
 	askLease                  // To the metadata service: a lease request.
 	lease                     // From the metadata service: a lease grant.
 	askEnd                    // From the metadata leader: a request to fence off an epoch.
-	promise                   // To the metadata leader: the reply to askEnd.
-	askToJoin                 // To the metadata service: registers a node's incarnation and boot.
+	promise                   // To the metadata leader: the member has fenced off the epoch, in reply to askEnd.
+	askToJoin                 // To the metadata service: registers a node with its current disk and boot id.
 )
 
 // message is a message in flight. It can be delayed, duplicated or lost. The simulation is harsher than the real

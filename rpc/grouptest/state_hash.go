@@ -92,7 +92,7 @@ func (k *stateHasher) sorted(name []byte) bool {
 	return true
 }
 
-// collect notes which revisions and boots occur.
+// collect records which revisions and boot numbers occur in the world, so that they can be hashed by rank.
 func (k *stateHasher) collect(w *World) {
 	k.revisions, k.boots = 0, [5]uint64{}
 	k.see(&w.record)
@@ -160,7 +160,7 @@ func (k *stateHasher) flags(all ...bool) {
 	k.put(b)
 }
 
-// order writes the rank of a revision among the revisions that occur in the world.
+// order hashes the rank of a revision among the revisions that occur in the world.
 func (k *stateHasher) order(revision uint64) {
 	k.put(byte(bits.OnesCount64(k.revisions & (1<<revision - 1))))
 }
@@ -174,7 +174,7 @@ func (k *stateHasher) member(m group.Member) {
 	k.put(k.name[i]<<4 | byte(bits.OnesCount64(k.boots[i]&(1<<(m.Boot[0]-'0')-1))))
 }
 
-// set writes members in the order of their new names.
+// set hashes a list of members, ordered by their names under the current permutation.
 func (k *stateHasher) set(members []group.Member) {
 	for name := range byte(len(k.name)) {
 		for _, m := range members {
@@ -203,7 +203,7 @@ func (k *stateHasher) record(r *group.Record) {
 	}
 }
 
-// age writes the time since an event, capped at FailoverAfter, beyond which the age makes no difference.
+// age hashes the time since an event. It is capped at FailoverAfter, beyond which the age makes no difference.
 func (k *stateHasher) age(w *World, now, then time.Duration) {
 	switch {
 	case w.FailoverAfter == 0:

@@ -2,7 +2,7 @@ package grouptest
 
 import "time"
 
-// node writes the parts of a member's state that affect its future steps.
+// node hashes the parts of a member's state that affect its future steps.
 func (k *stateHasher) node(w *World, n *node) {
 	k.member(n.Member)
 	k.flags(n.up, n.lead != nil, n.view.Primary == n.Member, n.view.Revision == w.record.Revision)
@@ -33,7 +33,7 @@ func (k *stateHasher) node(w *World, n *node) {
 }
 
 func (k *stateHasher) note(n *node) {
-	// The note is stale and can't affect later steps.
+	// The primary state stored on disk (n.note) is stale, and can't affect later steps.
 	if n.view.Primary != n.Member || n.note.Self != n.Member || n.note.Epoch < n.view.Epoch {
 		return
 	}

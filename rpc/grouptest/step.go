@@ -13,7 +13,7 @@ type op uint8
 
 const (
 	write      op = iota // Node A accepts a write of durability N.
-	ship                 // Primary A sends up to N entries to B. See also unheard.
+	ship                 // Primary A sends up to N entries to B. The flag unheard in N drops B's acknowledgement.
 	fsync                // A fsyncs its log.
 	decide               // Primary A requests its next change of the group's record.
 	miss                 // Primary A notices that B is silent.
@@ -32,9 +32,9 @@ const (
 	start                // A's process starts.
 	register             // A registers with the metadata service again.
 	pass                 // N milliseconds pass.
-	minimum              // An operator sets min_insync to N and increases failover_after by A quarters.
-	takeOut              // an operator takes A out of the set
-	forget               // an operator removes A from the group, which may join again
+	minimum              // An operator sets min_insync to N, and lengthens failover_after by A times 25%.
+	takeOut              // An operator removes A from the in-sync set.
+	forget               // An operator removes A from the group. A may join again.
 	deliver              // The N-th message from A to B is delivered.
 	repeat               // The N-th message from A to B is delivered, and a duplicate stays in flight.
 	drop                 // The N-th message from A to B is lost.
@@ -188,7 +188,7 @@ func (w *World) miss(n *node, id string) bool {
 func (w *World) learn(i int) bool {
 	n := &w.nodes[i]
 	known := n.view.Revision == w.record.Revision && (n.lead != nil || n.view.Primary != n.Member)
-	// Replicas don't act on the record; they only follow a primary.
+	// Only the old and the new primary act on the group's configuration. Replicas just follow a primary.
 	concerned := n.lead != nil || n.view.Primary == n.Member || w.record.Primary == n.Member
 	if known || !concerned || w.cut&w.link(i, w.Nodes) != 0 {
 		return false

@@ -44,7 +44,7 @@ type node struct {
 	view   *group.Record // The newest group record that the node has stored.
 
 	given     group.Given
-	lead      *group.Primary // Like given, this is lost when the process ends.
+	lead      *group.Primary // The node's state as primary, or nil. It is lost when the process ends.
 	inherited int            // Number of entries that came from the previous primary when this node took over.
 }
 
@@ -85,15 +85,15 @@ type Setup struct {
 	BeginEntries  bool            // Each epoch begins with an entry, as in the real system.
 	Drift         []time.Duration // Clock drift of each node, in percent.
 
-	instant bool // each message arrives at once or never
+	instant bool // Each message is delivered at once or never.
 	search  bool // Skip steps that add states without affecting the outcome.
-	healing bool // the metadata service knows which nodes are silent, and adds none of them
+	healing bool // Set during Heal: the metadata service knows which nodes are down, and adds none of them to the in-sync set.
 }
 
 // ids are the members' names, predefined to avoid allocations.
 var ids = [...]string{"A", "B", "C", "D", "E"}
 
-// numbers are the names of incarnations and boots.
+// numbers are the strings used as disk ids and boot ids, predefined to avoid allocations.
 var numbers = [...]string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15", "16", "17", "18", "19", "20"}
 
 const history = "h"

@@ -9,17 +9,18 @@ import (
 )
 
 const (
-	// failuresFree is the burst of failed authentications, per source or per name, that is not delayed. The allowance
-	// refills by one every failureEvery.
+	// failuresFree is how many failed authentications in a burst are answered without delay. It applies per client
+	// address and per user name. The allowance refills by one every failureEvery.
 	failuresFree = 20
 	failureEvery = 500 * time.Millisecond
 	// failureWaitMax is the longest that the reply to a failed authentication waits.
 	failureWaitMax = 5 * time.Second
-	// failuresWaiting limits the connections that are being delayed at once, and failuresShare limits them per source.
+	// failuresWaiting limits how many connections are being delayed at once. failuresShare is the same limit per client
+	// address.
 	failuresWaiting = 1000
 	failuresShare   = 16
-	// guardSlots is the size of the hash tables of sources and names. Colliding entries share their delay, so the
-	// tables never grow and never evict.
+	// guardSlots is the size of the hash tables of client addresses and user names. Colliding entries share their
+	// delay, so the tables never grow and never evict.
 	guardSlots = 16384
 )
 
@@ -38,16 +39,16 @@ type Guard struct {
 // NewGuard returns a guard that has seen no failure.
 func NewGuard() *Guard { return &Guard{seed: maphash.MakeSeed()} }
 
-// Failed records a failed authentication from the address remote for a name. If wait is not 0, the caller must delay
-// the reply that long and then call Waited. If cut is true, the caller must then close the connection. When too many
-// connections are already delayed, wait is 0 and cut is true: the caller closes the connection without a reply.
+// Failed records a failed authentication as the user name from the address remote. If wait is not 0, the caller must
+// delay the reply that long and then call Waited. If cut is true, the caller must then close the connection. When too
+// many connections are already delayed, wait is 0 and cut is true: the caller closes the connection without a reply.
 func (g *Guard) Failed(remote, name string, now time.Time) (wait time.Duration, cut bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	source := g.slot(Source(remote))
 	wait, cut = owed(&g.sources[source], now)
-	if name != "" && name != "default" { // It doesn't matter whether the namespace exists.
-		// Failures of other sources for the same name delay this connection, but don't close it.
+	if name != "" && name != "default" { // Count the name even if no such namespace exists.
+		// Failures from other addresses for the same user name delay this connection, but don't close it.
 		byName, _ := owed(&g.names[g.slot(name)], now)
 		wait = max(wait, byName)
 	}

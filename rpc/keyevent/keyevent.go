@@ -69,8 +69,8 @@ func (c Classes) String() string {
 	return b.String()
 }
 
-// Told returns c if it enables any notification, which takes both a channel type and an event class. Otherwise it
-// returns 0.
+// Told returns c if c enables any notification, and 0 otherwise. A notification needs both a channel type (Keyspace or
+// Keyevent) and an event class.
 func (c Classes) Told() Classes {
 	if c&ways == 0 || c&^ways == 0 {
 		return 0

@@ -27,7 +27,8 @@ type Authority struct {
 	CA  *x509.Certificate
 	key *ecdsa.PrivateKey
 
-	endorsement *x509.Certificate   // The previous CA's endorsement of this CA; nil for the first CA.
+	// A certificate in which the previous CA names this CA as its successor; nil for the first CA.
+	endorsement *x509.Certificate
 	trusted     []*x509.Certificate // Other CAs that are trusted during a CA rotation.
 }
 
@@ -35,7 +36,7 @@ type Authority struct {
 type Credential struct {
 	Cert        []byte   // The node's certificate.
 	CA          []byte   // The certificate of the CA that signed Cert.
-	Endorsement []byte   // The previous CA's endorsement of CA; empty for the first CA.
+	Endorsement []byte   // A certificate in which the previous CA names CA as its successor; empty for the first CA.
 	Trusted     [][]byte // Other CAs that are trusted during a CA rotation.
 }
 
@@ -78,7 +79,8 @@ func ReadAuthority(cert, key []byte) (*Authority, error) {
 	return &Authority{CA: ca, key: ec}, nil
 }
 
-// Follow sets the previous CA's endorsement of this CA, and the other CAs that are still trusted, all in DER.
+// Follow stores the certificates of a CA rotation, all in DER. endorsement is the certificate in which the previous CA
+// names this CA as its successor. trusted are the other CAs that are still trusted.
 func (a *Authority) Follow(endorsement []byte, trusted ...[]byte) error {
 	a.endorsement, a.trusted = nil, nil
 	if len(endorsement) > 0 {
@@ -114,7 +116,7 @@ func (a *Authority) Issue(public any, name Name, now time.Time) (Credential, err
 	return c, nil
 }
 
-// Succeeds reports whether this CA has the certificate ca, or is a successor of that CA.
+// Succeeds reports whether ca is the certificate of this CA, or of an earlier CA that this CA replaces.
 func (a *Authority) Succeeds(ca []byte) bool {
 	return bytes.Equal(a.CA.Raw, ca) || slices.Contains(formerOf(a.endorsement), sha256.Sum256(ca))
 }

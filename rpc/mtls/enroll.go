@@ -99,8 +99,9 @@ func (in Invitation) pins(r *atollpb.EnrollResponse, clusterID string, now time.
 	return false
 }
 
-// Enroll gets the process's first certificate by an invitation, and installs it. It tries again until a metadata node
-// answers or the context ends. ErrRefused, ErrForeign, ErrClock and ErrOtherCluster are final.
+// Enroll redeems an invitation to get the process's first certificate, and installs that certificate. It retries until
+// a metadata node answers or the context ends. It doesn't retry after ErrRefused, ErrForeign, ErrClock or
+// ErrOtherCluster.
 func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) error {
 	request, err := i.Request()
 	if err != nil {

@@ -38,7 +38,7 @@ type Identity struct {
 	conns     conns
 	redialers redialers
 
-	mu      sync.Mutex // held to change the files
+	mu      sync.Mutex // Held while the files are being changed.
 	current atomic.Pointer[material]
 	ready   chan struct{} // closed once there is a certificate
 	once    sync.Once
@@ -52,9 +52,9 @@ type material struct {
 	leaf *x509.Certificate
 	ca   *x509.Certificate
 	pool *x509.CertPool
-	peer Peer // this process
+	peer Peer // This process's own identity, as its certificate states it.
 
-	endorsement *x509.Certificate   // The previous CA's endorsement of ca; nil for the first CA.
+	endorsement *x509.Certificate   // A certificate in which the previous CA names ca as its successor; nil for the first CA.
 	trusted     []*x509.Certificate // ca, followed by other CAs that are trusted during a CA rotation.
 }
 
@@ -208,7 +208,8 @@ func (i *Identity) use(m *material) {
 	}
 }
 
-// await returns the certificate, waiting for the first one for as long as the context lasts.
+// await returns the current certificate. If the process has no certificate yet, it waits until one is installed or ctx
+// ends.
 func (i *Identity) await(ctx context.Context) (*material, error) {
 	select {
 	case <-i.ready:
@@ -271,7 +272,7 @@ func parseCerts(data []byte) (certs []*x509.Certificate, err error) {
 	}
 }
 
-// sortCerts separates the endorsement from the CA certificates.
+// sortCerts splits a list into the CA certificates and the endorsement, in which the previous CA names its successor.
 func sortCerts(certs []*x509.Certificate) (endorsement *x509.Certificate, authorities []*x509.Certificate) {
 	for _, c := range certs {
 		if c.IsCA {
@@ -292,7 +293,8 @@ func (i *Identity) Own() (Peer, bool) {
 	return m.peer, true
 }
 
-// Certificates returns this process's certificate and that of the cluster's authority, both nil as long as there is none.
+// Certificates returns this process's certificate and the certificate of the CA that signed it. Both are nil until the
+// process has a certificate.
 func (i *Identity) Certificates() (own, authority *x509.Certificate) {
 	m := i.current.Load()
 	if m == nil {
@@ -301,7 +303,8 @@ func (i *Identity) Certificates() (own, authority *x509.Certificate) {
 	return m.leaf, m.ca
 }
 
-// Authority returns the certificate of the cluster's authority in DER; nil as long as there is none.
+// Authority returns the DER certificate of the CA that signed this process's certificate, or nil if the process has no
+// certificate yet.
 func (i *Identity) Authority() []byte {
 	m := i.current.Load()
 	if m == nil {
@@ -328,7 +331,8 @@ func (i *Identity) Request() ([]byte, error) {
 	return der, nil
 }
 
-// Due reports whether the certificate should be renewed: two thirds of its life are over, or there is none.
+// Due reports whether the process needs a new certificate: it has none yet, or two thirds of the validity period have
+// passed.
 func (i *Identity) Due() bool {
 	m := i.current.Load()
 	if m == nil {

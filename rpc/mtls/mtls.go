@@ -24,11 +24,11 @@ import (
 var (
 	// ErrNoIdentity means that the process has no certificate yet.
 	ErrNoIdentity = errors.New("this process has no certificate of the cluster yet")
-	// ErrForeign means that the peer's certificate is not of this cluster.
+	// ErrForeign means that the peer's certificate was not issued by this cluster.
 	ErrForeign = errors.New("the peer is not of this cluster")
-	// ErrToken means that a text is no join token.
+	// ErrToken means that a string is not a valid join token.
 	ErrToken = errors.New("not a join token")
-	// ErrDamage means that a file of the identity can't be used.
+	// ErrDamage means that the node's key file or certificate file is unusable.
 	ErrDamage = errors.New("the node's certificate is damaged")
 )
 
@@ -71,7 +71,8 @@ func (n Name) uris() []*url.URL {
 	return list
 }
 
-// NameOf reads a certificate's name; it is an error if there is none, or more than one.
+// NameOf returns the node identity that a certificate's URIs state. It fails if they name no node, or more than one
+// node.
 func NameOf(cert *x509.Certificate) (Name, error) {
 	var n Name
 	for _, u := range cert.URIs {

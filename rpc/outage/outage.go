@@ -10,7 +10,7 @@ const (
 	pauseMin = 5 * time.Second
 	pauseMax = 10 * time.Minute
 	kindsMax = 8
-	restful  = time.Minute // A failure after at least this long without one starts a new outage.
+	restful  = time.Minute // A failure starts a new outage if the previous failure is older than this.
 )
 
 // Teller decides which failures of one operation are logged: the first of an outage, then one after 5 s, 10 s and so

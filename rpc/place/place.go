@@ -1,5 +1,5 @@
-// Package place parses backup destinations. The admin API uses it to validate a destination, and data nodes to open
-// one.
+// Package place parses backup destinations. The admin API uses the package to validate a destination, and data nodes
+// use it to open the destination.
 package place
 
 import (

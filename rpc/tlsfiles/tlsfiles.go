@@ -48,8 +48,8 @@ func Open(files Files) (*Certificates, error) {
 	return c, err
 }
 
-// Reload makes a new configuration if the files' content has changed since the last call. After an error
-// the old one stays.
+// Reload builds a new TLS configuration if the files' content has changed since the last call. After an error the old
+// configuration stays in use.
 func (c *Certificates) Reload() (changed bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -60,7 +60,7 @@ func (c *Certificates) Reload() (changed bool, err error) {
 		}
 		b, readErr := os.ReadFile(name)
 		if readErr != nil {
-			// Treat the error as the content, so that it is reported only once.
+			// Use the error's text in place of the file's content, so that the same error is reported only once.
 			b, err = []byte(readErr.Error()), errors.Join(err, readErr)
 		}
 		held[i] = b
@@ -97,7 +97,7 @@ func (c *Certificates) parse(held [3][]byte) (*tls.Config, error) {
 	return config, nil
 }
 
-// Watch looks for changes until ctx ends.
+// Watch periodically reloads the certificate files if they have changed, until ctx ends.
 func (c *Certificates) Watch(ctx context.Context, log *slog.Logger) {
 	tick := time.NewTicker(reloadEvery)
 	defer tick.Stop()

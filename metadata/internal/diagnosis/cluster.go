@@ -10,7 +10,8 @@ import (
 )
 
 const (
-	// A certificate is reported in the last fifth of its life. Nodes renew theirs with a third left, and so do ACME clients.
+	// A certificate counts as a problem in the last fifth of its validity period. Nodes and ACME clients normally renew
+	// earlier, when a third is left.
 	certificateLifeShare = 5
 	authorityNotice      = 180 * 24 * time.Hour
 )

@@ -15,7 +15,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 	subject := fmt.Sprintf("group %d", g.Id)
 	led := f.checkPrimary(subject, g)
 	r, ok := group.RecordOf(g)
-	if !ok { // groups have no record before format version 2; upgradePending reports that
+	if !ok { // Groups have no failover configuration before format version 2. The problem upgradePending covers that case.
 		return
 	}
 	if f.Groups[g.Id] == nil {
@@ -77,8 +77,8 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 			answering++
 		}
 	}
-	// Prefer the primary's own report to this estimate. A member that the metadata leader can't reach may still
-	// acknowledge the primary's writes, and vice versa.
+	// This count is only an estimate, so the primary's own report overrides it below. A member that the metadata leader
+	// can't reach may still acknowledge the primary's writes, and vice versa.
 	refuses := answering < r.MinInSync
 	if h := f.reports[g.Primary].GetHealth(); h != nil {
 		refuses = h.RefusesReplicated
@@ -95,7 +95,8 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 	f.add(writesRefused, subject, "writes to "+replicated+" are refused with NOREPLICAS: "+why, action)
 }
 
-// replicatedNamespaces names the group's replicated and durable namespaces; empty: there are none.
+// replicatedNamespaces lists the names of the group's namespaces with durability `replicated` or `durable`. It returns
+// "" if there are none.
 func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
 	var names []string
 	for n := range f.State.Namespaces("") {

@@ -12,17 +12,19 @@ import (
 )
 
 const (
-	// refusalWindow is how long a namespace is reported after a limit has refused one of its commands. Usage alone
-	// doesn't show that a tenant is blocked: a write is refused before it would exceed the byte limit, and rate limits
-	// have no stored amount to compare.
+	// refusalWindow is how long a namespace counts as a problem after one of its commands was rejected by a quota.
+	// Usage alone doesn't show that a tenant is blocked: a write is rejected before it would exceed the byte limit, and
+	// rate limits have no stored amount to compare.
 	refusalWindow = time.Minute
-	// An import is reported as abandoned after importAbandonedMin without progress if no client is connected to its
-	// namespace. Connected clients may be mere readers, so after importStallMax it is reported in any case.
+	// A data import into a namespace counts as abandoned after importAbandonedMin without progress, if no client is
+	// connected to the namespace. Connected clients may only be reading, so after importStallMax it counts as abandoned
+	// in any case.
 	importAbandonedMin = 3 * time.Second
 	importStallMax     = time.Minute
 )
 
-// Watched returns the ids of the namespaces whose usage Find needs: those with limits, and those locked by an import.
+// Watched returns the ids of the namespaces whose usage statistics Find needs: the namespaces that have quotas, or into
+// which data is being imported.
 func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
 	var ids []uint64
 	for n := range state.Namespaces("") {
@@ -105,7 +107,8 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 	switch ago := f.Now.Sub(use.refusedAt); {
 	case len(reached) > 0:
 		f.add(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
-	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs: // otherwise the limit may have been raised since
+	// A rejection from before the namespace's last change is ignored, because that change may have raised the limit.
+	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs:
 		f.add(namespaceAtLimit, "namespace "+n.Name, "a hard limit refused a command "+rounded(ago)+" ago", action)
 	}
 }

@@ -1,0 +1,238 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"maps"
+	"net"
+	"net/http"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// lookupsMax limits the concurrent checks of unknown tokens with the leader, so that token guessing can't overload it.
+const lookupsMax = 16
+
+// roleLeader is the value of consensus.Status.Role on the Raft leader.
+const roleLeader = "leader"
+
+// caller identifies the sender of a request. state is the result of the linearizable read in which the token was
+// validated, and handlers answer from that state.
+type caller struct {
+	state   *raftfsm.State
+	tokenID string
+	source  string // address that the request came from
+	role    atollpb.Role
+	digest  raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
+	trial   *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
+}
+
+type callerKey struct{}
+
+func callerOf(ctx context.Context) caller {
+	c, ok := ctx.Value(callerKey{}).(caller)
+	if !ok {
+		panic("admin: a handler under /v1 without a caller")
+	}
+	return c
+}
+
+// secured reports whether a path requires a token.
+func secured(path string) bool { return strings.HasPrefix(path, "/v1/") }
+
+// guard wraps every operation, and checks the Host header and the token. A request that matches no operation gets an
+// error in the API's JSON format.
+func (a *api) guard(mux *http.ServeMux) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("X-Content-Type-Options", "nosniff")
+		if !a.knowsHost(r.Host) {
+			writeProblem(w, newProblem(adminapi.CodeWrongHost, "host %q is not one of this node's names: call it by its IP address, or by its --advertise-host", r.Host))
+			return
+		}
+		// Reject paths such as /a/../b. ServeMux would redirect to the cleaned path, and a client that follows the
+		// redirect would apply its write to that other path.
+		if path.Clean(r.URL.Path) != r.URL.Path {
+			writeProblem(w, newProblem(adminapi.CodeNotFound, "there is nothing at %s", r.URL.Path))
+			return
+		}
+		if secured(r.URL.Path) {
+			c, p := a.receive(w, r)
+			if p != nil {
+				writeProblem(w, p)
+				return
+			}
+			r = r.WithContext(context.WithValue(r.Context(), callerKey{}, c))
+		}
+		if _, pattern := mux.Handler(r); pattern == "" {
+			unmatched(mux, w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// receive authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
+// without a token can't make this node read a body.
+func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem) {
+	c, err := a.authenticate(r)
+	if errors.Is(err, errBadToken) {
+		return caller{}, a.badToken(w, r)
+	}
+	if err != nil {
+		return caller{}, a.problem(err)
+	}
+	body, p := takeBody(w, r)
+	if p != nil {
+		return caller{}, p
+	}
+	if p := checkIdempotencyKey(r.Header.Get(adminapi.IdempotencyKey)); p != nil {
+		return caller{}, p
+	}
+	c.digest = digestOf(r, body, c.tokenID)
+	return c, nil
+}
+
+// digestOf returns the digest that distinguishes different requests with the same Idempotency-Key. It leaves out the
+// wait parameters, which a retry may change.
+func digestOf(r *http.Request, body []byte, tokenID string) raftfsm.Digest {
+	parts := []string{r.Method, r.URL.Path, string(body), tokenID}
+	query := r.URL.Query()
+	query.Del("wait")
+	query.Del("wait_ms")
+	if match := r.Header.Get(adminapi.IfMatch); len(query) > 0 || match != "" {
+		parts = append(parts, query.Encode(), match)
+	}
+	return raftfsm.DigestOf(parts...)
+}
+
+// checkIdempotencyKey checks the key's length. Token secrets are derived from the key, so it must not be short.
+func checkIdempotencyKey(key string) *problem {
+	if key == "" || len(key) >= adminapi.IdempotencyKeyBytesMin && len(key) <= adminapi.IdempotencyKeyBytesMax {
+		return nil
+	}
+	p := newProblem(adminapi.CodeMalformed, "%s is %d bytes long: it takes %d to %d bytes that nobody can guess, such as a random UUID",
+		adminapi.IdempotencyKey, len(key), adminapi.IdempotencyKeyBytesMin, adminapi.IdempotencyKeyBytesMax)
+	p.Errors = []adminapi.ProblemField{{Message: p.Detail, Location: "header." + adminapi.IdempotencyKey}}
+	return p
+}
+
+// knowsHost reports whether a Host header is an IP address, localhost or the advertised host. This guards against DNS
+// rebinding, in which a web page points its own domain name at a loopback address.
+func (a *api) knowsHost(hostport string) bool {
+	host, _, err := net.SplitHostPort(hostport)
+	if err != nil {
+		host = strings.Trim(hostport, "[]")
+	}
+	return net.ParseIP(host) != nil || slices.ContainsFunc(a.hosts, func(h string) bool { return strings.EqualFold(h, host) })
+}
+
+// authenticate returns the caller of a request under /v1. It checks the token with a linearizable read, so every
+// metadata node rejects a token as soon as its revocation has been acknowledged.
+func (a *api) authenticate(r *http.Request) (caller, error) {
+	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+	if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > adminapi.SecretBytesMax {
+		return caller{}, newProblem(adminapi.CodeUnauthorized, "a token is needed: Authorization: Bearer <token>")
+	}
+	if findToken(a.Consensus.State(), secret) == nil {
+		// A follower may not have the token yet, so it must check with the leader. A leader that has applied its log
+		// can reject the token at once.
+		if s := a.Consensus.Status(); s.Role == roleLeader && !s.CatchingUp {
+			return caller{}, errBadToken
+		}
+		select {
+		case a.lookups <- struct{}{}:
+			defer func() { <-a.lookups }()
+		default:
+			return caller{}, consensus.ErrTooMuch
+		}
+	}
+	state, err := a.Consensus.Read(r.Context())
+	if err != nil {
+		return caller{}, err
+	}
+	token := findToken(state, secret)
+	if token == nil || token.ExpiresMs != 0 && token.ExpiresMs <= a.Now().UnixMilli() {
+		return caller{}, errBadToken
+	}
+	if rank(token.Role) == 0 || token.NamespaceId != state.Cluster().GetDefaultNamespaceId() {
+		return caller{}, newProblem(adminapi.CodeForbidden,
+			"the token's role, %s, is for Redis clients: this API takes a token of the default namespace with the role viewer, operator or admin", roleWord(token.Role))
+	}
+	a.noteUse(token.Id)
+	return caller{state: state, tokenID: token.Id, role: token.Role, source: r.RemoteAddr}, nil
+}
+
+var errBadToken = errors.New("the token is unknown, revoked or expired")
+
+// badToken builds the response to an invalid token, after a delay that grows with the number of failures from the same
+// address. If too many responses are already being delayed, it closes the connection. Requests with a valid token are
+// never delayed.
+func (a *api) badToken(w http.ResponseWriter, r *http.Request) *problem {
+	wait, cut := a.guesses.Failed(r.RemoteAddr, "", a.Now())
+	if cut {
+		w.Header().Set("Connection", "close")
+	}
+	if wait == 0 && cut {
+		return newProblem(adminapi.CodeTooMuch, "too many wrong tokens from this address")
+	}
+	if wait > 0 {
+		defer a.guesses.Waited(r.RemoteAddr)
+		timer := time.NewTimer(wait)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+		case <-stopping(r.Context()):
+		case <-r.Context().Done():
+		}
+	}
+	return newProblem(adminapi.CodeUnauthorized, "%v", errBadToken)
+}
+
+// findToken returns the token that has this secret. It looks up the secret's hash, so its timing reveals nothing about
+// other secrets.
+func findToken(s *raftfsm.State, secret string) *atollpb.Token {
+	cluster := s.Cluster()
+	if cluster == nil {
+		return nil
+	}
+	return s.TokenByHash(consensus.HashSecret(cluster.TokenKey, secret))
+}
+
+// unmatched writes the error response for a request whose path or method matches no operation.
+func unmatched(mux *http.ServeMux, w http.ResponseWriter, r *http.Request) {
+	probe := &discard{header: http.Header{}}
+	mux.ServeHTTP(probe, r)
+	p := newProblem(adminapi.CodeNotFound, "there is nothing at %s", r.URL.Path)
+	if allow := probe.header.Get("Allow"); allow != "" {
+		w.Header().Set("Allow", allow)
+		p = newProblem(adminapi.CodeMethod, "%s is not possible here: use %s", r.Method, allow)
+	}
+	writeProblem(w, p)
+}
+
+// discard is a ResponseWriter that records only the headers.
+type discard struct{ header http.Header }
+
+func (d *discard) Header() http.Header         { return d.header }
+func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
+func (d *discard) WriteHeader(int)             {}
+
+func writeProblem(w http.ResponseWriter, p *problem) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	maps.Copy(w.Header(), p.GetHeaders())
+	w.WriteHeader(p.Status)
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(p); err != nil {
+		return // the client is gone
+	}
+}

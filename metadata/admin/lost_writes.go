@@ -1,0 +1,141 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// registerLost registers the operations on writes that a failover has lost. They are forwarded to the data node that
+// holds those writes. The writes are tenant data, so the operations require the admin role.
+func (a *api) registerLost(h huma.API) {
+	const path = "/v1/nodes/{id}/lost"
+	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a failover lost and that this data node still has", a.listLost)
+	register(h, http.MethodPost, path+"/restore", "restore-lost-writes", "Restore lost writes to the keys that have not changed since", a.restoreLost)
+	register(h, http.MethodDelete, path, "remove-lost-writes", "Delete a data node's record of lost writes", a.removeLost)
+}
+
+type listLostInput struct {
+	NodeInput
+	PageParams
+	Namespace string `query:"namespace" doc:"return only keys of this namespace"`
+	Values    bool   `query:"values" doc:"include the beginning of each value; requires format version 3"`
+}
+
+func (a *api) listLost(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {
+	return a.askLost(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
+		Op: atollpb.LostOp_LOST_OP_LIST, After: in.After, Limit: uint32(in.Limit), Values: in.Values,
+	})
+}
+
+type restoreLostInput struct {
+	NodeInput
+	Body adminapi.RestoreLost
+}
+
+func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adminapi.LostWrites], error) {
+	r := &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_RESTORE, After: in.Body.After, Overwrite: in.Body.Overwrite}
+	if in.Body.Into != "" {
+		into := callerOf(ctx).state.NamespaceByName(in.Body.Into)
+		switch {
+		case in.Body.Namespace == "":
+			return nil, invalidAt("body.namespace", "name the namespace whose lost writes go into %q", in.Body.Into)
+		case in.Body.Namespace == in.Body.Into:
+			return nil, invalidAt("body.into", "%q is the namespace that lost the writes: name another one, or none", in.Body.Into)
+		case into == nil:
+			return nil, invalidAt("body.into", "namespace %q was not found: create it first", in.Body.Into)
+		}
+		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into.Id
+	}
+	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
+}
+
+// recordWrittenBack adds an audit record after the caller has recovered writes that a failover lost. The record has the
+// number of recovered keys per namespace. The keys are already restored, so a failure is only logged.
+func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atollpb.LostCount) {
+	for some := range slices.Chunk(counts, raftfsm.WrittenBackMax) {
+		c := &raftfsm.RecordWrittenBack{NodeID: node}
+		for _, n := range some {
+			c.Namespaces = append(c.Namespaces, raftfsm.WrittenBack{NamespaceID: n.NamespaceId, Keys: n.Keys})
+		}
+		if _, err := a.Consensus.Propose(ctx, c, a.options(ctx, ChangeParams{})); err != nil {
+			a.Log.Warn("lost writes were written back, and the audit doesn't say so", "token_id", callerOf(ctx).tokenID, "node_id", node, "namespaces", len(counts), "err", err)
+			return
+		}
+	}
+}
+
+func (a *api) removeLost(ctx context.Context, in *NodeInput) (*reply[adminapi.LostWrites], error) {
+	return a.askLost(ctx, in.ID, "", "", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_REMOVE})
+}
+
+// askLost sends a request to a data node about the writes that only this node had when a failover happened.
+func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atollpb.LostRequest) (*reply[adminapi.LostWrites], error) {
+	state := callerOf(ctx).state
+	n := state.Node(id)
+	if n == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "node %q was not found", id)
+	}
+	if (r.Values || r.IntoNamespaceId != 0) && state.Format() < 3 {
+		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can be shown or copied once every node is upgraded")
+	}
+	if namespace != "" {
+		ns := state.NamespaceByName(namespace)
+		if ns == nil {
+			return nil, invalidAt(field, "namespace %q was not found", namespace)
+		}
+		r.NamespaceId = ns.Id
+	}
+	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId = state.Cluster().GetClusterId(), id, rpc.WireVersion, callerOf(ctx).tokenID
+	conn, err := a.DataConn(n.ClusterAddr)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	got, err := atollpb.NewReplicationClient(conn).Lost(ctx, r)
+	if status.Code(err) == codes.Unimplemented { // an earlier release, which doesn't record lost writes
+		got, err = &atollpb.LostResponse{}, nil
+	}
+	if err != nil {
+		return nil, newProblem(adminapi.CodeUnavailable, "ask node %q for its lost writes: %s", id, status.Convert(err).Message())
+	}
+	a.recordWrittenBack(context.WithoutCancel(ctx), id, got.WrittenBack)
+	return &reply[adminapi.LostWrites]{lostJSON(state, got)}, nil
+}
+
+func lostJSON(s *raftfsm.State, r *atollpb.LostResponse) adminapi.LostWrites {
+	out := adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}, Restored: r.Restored, Next: r.Next}
+	name := func(id uint64) string {
+		if ns := s.Namespace(id); ns != nil {
+			return ns.Name
+		}
+		return fmt.Sprintf("id:%d", id)
+	}
+	for _, l := range r.Lists {
+		list := adminapi.LostList{
+			MadeAt: time.UnixMilli(l.MadeMs).UTC(), Reason: l.Reason, Keys: l.Keys, Bytes: l.Bytes, Unchanged: l.Unchanged, Changed: l.Changed,
+			Unknown: l.Unknown, Restored: l.Restored, Namespaces: []adminapi.LostNamespace{}, Save: l.Save,
+		}
+		for _, c := range l.Namespaces {
+			list.Namespaces = append(list.Namespaces, adminapi.LostNamespace{Name: name(c.NamespaceId), Keys: c.Keys})
+		}
+		out.Lists = append(out.Lists, list)
+	}
+	for _, k := range r.Keys {
+		out.Keys = append(out.Keys, adminapi.LostKey{
+			Namespace: name(k.NamespaceId), DB: k.Db, Key: k.Key, What: k.What, Type: k.Type, Bytes: k.Bytes, At: time.UnixMilli(k.TimeMs).UTC(),
+			State: k.State, Value: k.Value, Refused: k.Refused,
+		})
+	}
+	return out
+}

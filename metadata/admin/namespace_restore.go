@@ -1,0 +1,196 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+func (a *api) registerRestores(h huma.API) {
+	const all = "/v1/restores"
+	register(h, http.MethodPost, "/v1/namespaces/{name}/restore", "restore-namespace", "Restore a namespace to a point in time, or clone it", a.restoreNamespace)
+	register(h, http.MethodGet, all, "list-restores", "Show the restore that is under way, or the last one", a.listRestores)
+	register(h, http.MethodDelete, all+"/{id}", "stop-restore", "Cancel a running restore", a.stopRestore)
+}
+
+type restoreNamespaceInput struct {
+	NamespaceInput
+	ChangeParams
+	Body adminapi.RestoreNamespace
+}
+
+func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (*reply[adminapi.BegunRestore], error) {
+	state := callerOf(ctx).state
+	command := &raftfsm.RestoreNamespace{Source: in.Name, Only: in.Body.Only}
+	source := lookUp(state, in.Name)
+	if source != nil {
+		command.Source = source.Name
+	}
+	target := source
+	switch {
+	case in.Body.Into != "" && in.Body.Into == in.Name:
+		return nil, invalidAt("body.into", "into is the namespace itself: leave it out to replace its data")
+	case fullName(in.Body.Into) == raftfsm.DefaultNamespace: // only admins may change the default namespace
+		return nil, invalidAt("body.into", "into takes no default namespace")
+	case in.Body.Into != "":
+		if target = lookUp(state, in.Body.Into); target == nil {
+			command.Name = in.Body.Into
+		}
+	case source == nil:
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: give into, the name of a new one, to have back the data of one that is gone", in.Name)
+	case in.Body.At == nil:
+		return nil, invalidAt("body.at", "at is missing: it is the moment to go back to")
+	}
+	if target != nil {
+		command.ID = target.Id
+	}
+	if in.Body.At != nil {
+		if command.AtMs = in.Body.At.UnixMilli(); command.AtMs <= 0 { // 0 would mean now
+			return nil, invalidAt("body.at", "at must be after the start of 1970")
+		}
+	}
+	ask := &atollpb.RestoreRequest{
+		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,
+	}
+	again := a.options(ctx, in.ChangeParams)
+	// Skip the check for a retried request, because its restore may already be running or finished.
+	if _, known := state.Recall(again.RequestID, again.Digest); !known {
+		if _, err := a.askRestore(ctx, state.GroupWith(target), ask); err != nil { // check before the command creates a namespace
+			return nil, err
+		}
+	}
+	result, err := a.propose(ctx, command, in.ChangeParams)
+	if err != nil {
+		return nil, err
+	}
+	if state, err = a.stateAt(ctx, result.Revision); err != nil {
+		return nil, err
+	}
+	ask.Op, ask.TargetId, ask.Revision = atollpb.RestoreOp_RESTORE_OP_BEGIN, result.NamespaceID, result.Revision
+	if result.Repeated {
+		ask.Op = atollpb.RestoreOp_RESTORE_OP_SHOW
+	}
+	got, err := a.askRestore(ctx, state.GroupWith(state.Namespace(result.NamespaceID)), ask)
+	if err != nil {
+		return nil, err
+	}
+	if result.Repeated && (got.TargetId != ask.TargetId || got.AtMs != ask.AtMs || got.Only != ask.Only) {
+		return nil, newProblem(adminapi.CodePrecondition, "the restore was asked for at revision %d, and its node knows nothing of it now: look whether the data is there, and else ask with another %s",
+			result.Revision, adminapi.IdempotencyKey)
+	}
+	out := adminapi.BegunRestore{Restore: restoreJSON(state, got)}
+	out.Change = a.change(ctx, result, in.ChangeParams)
+	return &reply[adminapi.BegunRestore]{out}, nil
+}
+
+// askRestore sends a request about point-in-time restores to a group's primary.
+func (a *api) askRestore(ctx context.Context, g *atollpb.Group, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+	state := callerOf(ctx).state
+	primary := state.Node(g.GetPrimary())
+	if primary == nil {
+		return nil, newProblem(adminapi.CodeUnavailable, "group %d has no primary", g.GetId())
+	}
+	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, callerOf(ctx).tokenID
+	conn, err := a.DataConn(primary.ClusterAddr)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	got, err := atollpb.NewReplicationClient(conn).Restore(ctx, r)
+	if err != nil {
+		return nil, restoreProblem(primary.Id, err)
+	}
+	return got, nil
+}
+
+// restoreProblem converts the gRPC error of a primary's restore call to a problem.
+func restoreProblem(node string, err error) error {
+	said := status.Convert(err).Message()
+	switch status.Code(err) {
+	case codes.NotFound:
+		return newProblem(adminapi.CodeNotFound, "%s", said)
+	case codes.AlreadyExists:
+		return newProblem(adminapi.CodeExists, "%s", said)
+	case codes.OutOfRange:
+		return invalidAt("body.at", "%s", said)
+	case codes.Aborted, codes.ResourceExhausted, codes.DataLoss, codes.FailedPrecondition:
+		return newProblem(adminapi.CodePrecondition, "%s", said)
+	case codes.Canceled, codes.DeadlineExceeded:
+		return newProblem(adminapi.CodeIndeterminate, "node %q has not answered in time: ns restores shows whether it has begun", node)
+	case codes.Unimplemented:
+		return newProblem(adminapi.CodeUpgradePending, "node %q runs an earlier release, which restores nothing: upgrade it first", node)
+	}
+	return newProblem(adminapi.CodeUnavailable, "ask node %q to restore: %s", node, said)
+}
+
+func (a *api) listRestores(ctx context.Context, _ *struct{}) (*reply[adminapi.RestoreList], error) {
+	state := callerOf(ctx).state
+	out := adminapi.RestoreList{Restores: []adminapi.Restore{}}
+	for g := range state.Groups() {
+		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+		if isCode(err, adminapi.CodeUpgradePending) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		if got.State != atollpb.RestoreState_RESTORE_STATE_NONE {
+			out.Restores = append(out.Restores, restoreJSON(state, got))
+		}
+	}
+	return &reply[adminapi.RestoreList]{out}, nil
+}
+
+type stopRestoreInput struct {
+	ID string `path:"id" maxLength:"64"`
+}
+
+func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adminapi.Restore], error) {
+	state := callerOf(ctx).state
+	for g := range state.Groups() {
+		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN { // only admins may stop a restore of the default namespace
+			of, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
+			if err == nil && of.Id == in.ID && of.TargetId == state.Cluster().GetDefaultNamespaceId() {
+				return nil, newProblem(adminapi.CodeForbidden, "a restore of the default namespace is stopped by a token of the role admin")
+			}
+		}
+		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_STOP, Id: in.ID})
+		if isCode(err, adminapi.CodeNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		return &reply[adminapi.Restore]{restoreJSON(state, got)}, nil
+	}
+	return nil, newProblem(adminapi.CodeNotFound, "restore %q is not under way", in.ID)
+}
+
+func restoreJSON(s *raftfsm.State, r *atollpb.RestoreResponse) adminapi.Restore {
+	out := adminapi.Restore{
+		ID: r.Id, State: strings.ToLower(strings.TrimPrefix(r.State.String(), "RESTORE_STATE_")), Namespace: r.Source, Into: fmt.Sprintf("id:%d", r.TargetId), Only: r.Only,
+		Step: r.Step, Done: r.Done, Most: r.Most, Keys: r.Keys, Refused: r.Refused, Why: r.Why, BegunAt: time.UnixMilli(r.BeganMs).UTC(),
+	}
+	if n := s.Namespace(r.TargetId); n != nil {
+		out.Into = n.Name
+	}
+	for _, t := range []struct {
+		ms int64
+		to **time.Time
+	}{{r.AtMs, &out.At}, {r.EndedMs, &out.EndedAt}} {
+		if t.ms != 0 {
+			*t.to = new(time.UnixMilli(t.ms).UTC())
+		}
+	}
+	return out
+}

@@ -1,0 +1,148 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// usageJSON combines the usage of a namespace that the live nodes have reported, or returns nil if none has. Every node
+// of the group holds the same data, so keys and bytes are taken from the primary alone.
+func usageJSON(primary string, reports []control.Report, id uint64, limits map[string]adminapi.Limit) *adminapi.NamespaceUsage {
+	var out *adminapi.NamespaceUsage
+	for _, r := range reports {
+		i := slices.IndexFunc(r.GetNamespaceUses(), func(u *atollpb.NamespaceUse) bool { return u.NamespaceId == id })
+		if !r.Live || i < 0 {
+			continue
+		}
+		if out == nil {
+			out = &adminapi.NamespaceUsage{PercentOfHard: map[string]uint64{}}
+		}
+		use := r.NamespaceUses[i]
+		used := map[string]uint64{
+			"connections": uint64(use.Connections), "commands_per_second": use.CommandsPerSecond,
+			"in_bytes_per_second": use.InBytesPerSecond, "out_bytes_per_second": use.OutBytesPerSecond,
+		}
+		if r.NodeId == primary {
+			out.Keys, out.Bytes = &use.Keys, &use.Bytes
+			used["keys"], used["bytes"] = use.Keys, use.Bytes
+		}
+		for name, n := range used {
+			if hard := limits[name].Hard; hard > 0 {
+				out.PercentOfHard[name] = max(out.PercentOfHard[name], uint64(100*float64(n)/float64(hard)))
+			}
+		}
+		out.Connections += uint64(use.Connections)
+		out.CommandsPerSecond += use.CommandsPerSecond
+		out.InBytesPerSecond += use.InBytesPerSecond
+		out.OutBytesPerSecond += use.OutBytesPerSecond
+		out.Limited += use.Limited
+		out.OverSoft = append(out.OverSoft, use.OverSoft...)
+	}
+	if out != nil {
+		slices.Sort(out.OverSoft)
+		out.OverSoft = slices.Compact(out.OverSoft)
+	}
+	return out
+}
+
+// importing reports whether data is being imported into a namespace, which locks the namespace. It uses the primary's
+// last status report.
+func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
+	primary := state.GroupWith(n).GetPrimary()
+	return slices.ContainsFunc(reports, func(r control.Report) bool {
+		_, held := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
+		return held && r.GetNodeId() == primary
+	})
+}
+
+// addUsage adds the usage that the live nodes have reported to a page of namespaces.
+func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
+	var ids []uint64
+	for _, n := range page {
+		ids = append(ids, n.ID)
+	}
+	reports, err := a.Control.UsesOf(ctx, ids)
+	if err != nil {
+		return a.problem(err)
+	}
+	uses := map[uint64][]control.Report{} // indexed by namespace, to avoid quadratic time on long pages
+	for _, r := range reports {
+		for _, use := range r.GetNamespaceUses() {
+			one := r
+			one.NodeReport = &atollpb.NodeReport{NodeId: r.NodeId, NamespaceUses: []*atollpb.NamespaceUse{use}}
+			uses[use.NamespaceId] = append(uses[use.NamespaceId], one)
+		}
+	}
+	state := callerOf(ctx).state
+	for i := range page {
+		primary := state.GroupWith(state.Namespace(page[i].ID)).GetPrimary()
+		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID, page[i].Limits)
+	}
+	return nil
+}
+
+// tokenUses holds the usage of tokens, by token id.
+type tokenUses map[string]*atollpb.TokenUse
+
+func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, error) {
+	reports, err := a.Control.Uses(ctx, namespaceID)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	uses := a.usesHere()
+	for _, r := range reports {
+		if !r.Live {
+			continue
+		}
+		for _, use := range r.TokenUses {
+			sum := uses[use.TokenId]
+			if sum == nil {
+				sum = &atollpb.TokenUse{TokenId: use.TokenId}
+				uses[use.TokenId] = sum
+			}
+			sum.LastUsedMs = max(sum.LastUsedMs, use.LastUsedMs)
+			sum.Connections += use.Connections
+		}
+	}
+	return uses, nil
+}
+
+// usesMax limits the tokens whose last use this node remembers. Few tokens have access to the API.
+const usesMax = 10_000
+
+// noteUse records that a token was used on this API, which the data nodes' reports don't cover.
+func (a *api) noteUse(id string) {
+	a.usesMu.Lock()
+	defer a.usesMu.Unlock()
+	if a.uses == nil || len(a.uses) >= usesMax {
+		a.uses = map[string]int64{}
+	}
+	a.uses[id] = a.Now().UnixMilli()
+}
+
+func (a *api) usesHere() tokenUses {
+	a.usesMu.Lock()
+	defer a.usesMu.Unlock()
+	uses := tokenUses{}
+	for id, at := range a.uses {
+		uses[id] = &atollpb.TokenUse{TokenId: id, LastUsedMs: at}
+	}
+	return uses
+}
+
+func (u tokenUses) describe(t *atollpb.Token, namespace string) adminapi.Token {
+	out := tokenJSON(t, namespace)
+	if use := u[t.Id]; use != nil {
+		out.Connections = uint64(use.Connections)
+		if use.LastUsedMs > 0 {
+			at := timeOf(use.LastUsedMs)
+			out.LastUsedAt = &at
+		}
+	}
+	return out
+}

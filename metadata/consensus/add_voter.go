@@ -1,0 +1,288 @@
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// voterWait bounds the check of a new voter's address, and its addition.
+const voterWait = 5 * time.Second
+
+// HandleAddVoter implements the Consensus.AddVoter RPC on any node.
+//
+// A new node calls it twice. The first request has no cluster id and only returns the cluster's id, which the caller
+// stores before its second request. This is necessary because a voter must answer Raft before its addition can commit,
+// and it answers only its own cluster. A conflicting node id or address is refused in the first request, before the
+// caller can answer Raft.
+//
+// FailedPrecondition means that the caller belongs to another cluster, and AlreadyExists that another node has its id
+// or cluster address. Unimplemented means that it has another wire version or can't read the cluster's format version.
+func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
+	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
+		return nil, status.Error(codes.Unimplemented, err.Error())
+	}
+	own := n.ClusterID()
+	if own == "" || n.fsm.State().Cluster() == nil {
+		return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
+	}
+	if r.ClusterId != "" && r.ClusterId != own {
+		return nil, status.Errorf(codes.FailedPrecondition, "metadata node %q %v (%s), not to this one (%s)", r.NodeId, ErrForeign, r.ClusterId, own)
+	}
+	if refusal := n.fsm.State().Reads(r.NodeId, r.FormatVersion); refusal != nil {
+		return nil, status.Error(codes.Unimplemented, refusal.Message)
+	}
+	var err error
+	switch {
+	case r.ClusterId == "":
+		if err = n.checkVoter(ctx, r); err != nil {
+			err = n.replaceVoter(ctx, r, err)
+		} else {
+			err = n.spend(ctx, invitationFor(n.fsm.State(), r, mtls.PeerOf(ctx)))
+		}
+	case n.raft.State() == raft.Leader:
+		err = n.addVoter(ctx, r)
+	case r.Forwarded: // forward only once, in case two nodes each believe that the other leads
+		err = ErrNoLeader
+	default:
+		return n.forwardVoter(ctx, r)
+	}
+	if err != nil {
+		return nil, voterError(err)
+	}
+	return &atollpb.AddVoterResponse{ClusterId: own}, nil
+}
+
+func (n *Node) forwardVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
+	leader, err := n.leaderClient()
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	r.Forwarded = true
+	return leader.AddVoter(ctx, r)
+}
+
+func voterError(err error) error {
+	refusal, ok := errors.AsType[*raftfsm.Error](err)
+	switch {
+	case ok && refusal.Code == raftfsm.CodePrecondition && refusal.Field == "incarnation":
+		return status.Error(codes.AlreadyExists, refusal.Message+
+			". If that directory is lost, an invitation for the id takes its place: atoll node invite --for ID, with --role meta or server")
+	case ok && refusal.Code == raftfsm.CodePrecondition:
+		return status.Error(codes.AlreadyExists, refusal.Message)
+	case ok && refusal.Code == raftfsm.CodeUpgradePending:
+		return status.Error(codes.Unimplemented, refusal.Message)
+	case ok:
+		return status.Error(codes.InvalidArgument, refusal.Message)
+	}
+	return status.Error(codes.Unavailable, err.Error())
+}
+
+// checkVoter refuses a joining node if its id is registered with another data directory, or if its cluster address
+// belongs to another node. A refusal needs only the local state, so it works even when the cluster has no quorum.
+// Accepting the node requires a linearizable read.
+func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
+	if err := n.checkVoterIn(n.fsm.State(), r); err != nil {
+		return err
+	}
+	state, err := n.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if err := n.checkVoterIn(state, r); err != nil {
+		return err
+	}
+	return nil
+}
+
+// replaceVoter lets a node that has lost its disk rejoin under its old id, if an admin has issued an invitation for
+// that id. Otherwise it returns the error passed as refusal.
+//
+// The old voter is first removed from the Raft configuration, and a majority of the other voters must commit that
+// removal. The voters that have missed the removal are then too few to elect a leader, even together with the wiped
+// node.
+func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, refusal error) error {
+	p := mtls.PeerOf(ctx)
+	if p.NodeID != r.NodeId || !p.Known() {
+		return refusal
+	}
+	i := replacementInvitation(n.fsm.State(), r, p)
+	if i == nil { // the local state may be stale
+		if state, err := n.Read(ctx); err == nil {
+			i = replacementInvitation(state, r, p)
+		}
+	}
+	if i == nil {
+		return refusal
+	}
+	if err := n.RemoveVoter(ctx, r.NodeId, ProposeOptions{Actor: "invite:" + i.Id}); err != nil {
+		return fmt.Errorf("take the place of the lost metadata node %q: %w", r.NodeId, err)
+	}
+	n.log.Info("a metadata node whose disk was lost is replaced", "node_id", r.NodeId)
+	if err := n.spend(ctx, i); err != nil {
+		return err
+	}
+	return n.checkVoter(ctx, r)
+}
+
+// spend deletes the invitation with which a node has joined; i may be nil. An invitation must work only once, because a
+// node that later returns with an empty directory may merely have an unmounted disk.
+func (n *Node) spend(ctx context.Context, i *atollpb.Invite) error {
+	if i == nil {
+		return nil
+	}
+	_, err := n.Propose(ctx, &raftfsm.DeleteInvite{ID: i.Id}, ProposeOptions{Actor: "invite:" + i.Id})
+	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeNotFound}) {
+		return nil
+	}
+	return err
+}
+
+// replacementInvitation returns the invitation that allows the caller to replace a voter. That voter must have the
+// caller's node id but another data directory. It returns nil if there is no such voter or invitation.
+func replacementInvitation(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
+	m := metadataNode(state.Cluster(), r.NodeId)
+	if m == nil || m.Incarnation == r.Incarnation {
+		return nil
+	}
+	return invitationFor(state, r, p)
+}
+
+// invitationFor returns the invitation with which the caller enrolled its key. It returns nil unless that invitation
+// names the caller's node id and has not expired.
+func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
+	for i := range state.Invites() {
+		if i.NodeId == r.NodeId && i.ExpiresMs > time.Now().UnixMilli() &&
+			slices.ContainsFunc(i.UsedBy, func(key []byte) bool { return bytes.Equal(key, p.KeySHA256[:]) }) {
+			return i
+		}
+	}
+	return nil
+}
+
+// checkVoterIn checks the caller against both the cluster record and the Raft configuration, because the two hold
+// different addresses while a voter's address is being changed.
+func (n *Node) checkVoterIn(state *raftfsm.State, r *atollpb.AddVoterRequest) *raftfsm.Error {
+	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
+		return err
+	}
+	for _, server := range n.servers() {
+		if string(server.ID) != r.NodeId && string(server.Address) == r.ClusterAddr {
+			return raftfsm.AddressTaken(r.ClusterAddr, string(server.ID))
+		}
+	}
+	return nil
+}
+
+func recordOf(r *atollpb.AddVoterRequest) *raftfsm.MetadataNode {
+	return &raftfsm.MetadataNode{ID: r.NodeId, Incarnation: r.Incarnation, ClusterAddr: r.ClusterAddr, HTTPAddr: r.HttpAddr}
+}
+
+// addVoter adds a voter or updates its addresses. It runs on the leader. The cluster record is updated first, so that
+// the id is bound to the caller's directory even if the leader dies before the Raft configuration changes.
+func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
+	if r.NodeId == "" || r.ClusterAddr == "" {
+		return &raftfsm.Error{Code: raftfsm.CodeInvalid, Field: "node_id", Message: "node_id and cluster_addr must be given"}
+	}
+	n.voterMu.Lock()
+	defer n.voterMu.Unlock()
+	if _, err := n.ready(); err != nil {
+		return err
+	}
+	if err := n.checkVoter(ctx, r); err != nil {
+		return err
+	}
+	known := slices.ContainsFunc(n.servers(), func(server raft.Server) bool {
+		return string(server.ID) == r.NodeId && string(server.Address) == r.ClusterAddr
+	})
+	if !known {
+		if err := n.probeVoter(ctx, r); err != nil {
+			return err
+		}
+	}
+	err := n.publish(ctx, *recordOf(r), r.FormatVersion)
+	if err != nil || known {
+		return err
+	}
+	if err := n.raft.AddVoter(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr), 0, voterWait).Error(); err != nil {
+		return fmt.Errorf("add voter: %w", err)
+	}
+	n.log.Info("metadata node added", "node_id", r.NodeId, "addr", r.ClusterAddr)
+	if voters := len(n.servers()); voters%2 == 0 {
+		n.log.Warn("an even number of metadata nodes survives no more failures than one node less: add another", "voters", voters)
+	}
+	return nil
+}
+
+// RaiseFormat proposes raising the cluster's format version, if this node is the leader in the given term.
+//
+// Older releases can't decode that command. Even a refused command stays in the Raft log, where it would stop an older
+// metadata node that joins later. So no voter can be added while RaiseFormat runs, and the command is proposed only if
+// a dry run accepts it.
+func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFormat) (raftfsm.Result, error) {
+	n.voterMu.Lock()
+	defer n.voterMu.Unlock()
+	if _, _, refusal := n.fsm.State().Try(c, time.Now().UnixMilli()); refusal != nil {
+		return raftfsm.Result{}, refusal
+	}
+	return n.ProposeInTerm(ctx, term, c)
+}
+
+// probeVoter checks that a new voter's address is reachable. An unreachable voter would raise the quorum size without
+// ever answering.
+func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
+	if r.NodeId == n.config.NodeID {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, voterWait)
+	defer cancel()
+	conn, err := n.stream.dial(ctx, r.ClusterAddr)
+	if err != nil {
+		return fmt.Errorf("reach the new voter: %w", err)
+	}
+	return conn.Close()
+}
+
+// publish writes a metadata node's addresses to the cluster record. It checks the node's format version again, because
+// the cluster's version may have been raised since the request arrived.
+func (n *Node) publish(ctx context.Context, node raftfsm.MetadataNode, format uint64) error {
+	for {
+		state, err := n.Read(ctx)
+		if err != nil {
+			return err
+		}
+		cluster := state.Cluster()
+		if cluster == nil { // this node has just become the leader
+			return errors.New("the cluster is not initialised yet")
+		}
+		if refusal := state.Reads(node.ID, format); refusal != nil {
+			return refusal
+		}
+		if m := metadataNode(cluster, node.ID); m != nil && m.Incarnation == node.Incarnation &&
+			m.ClusterAddr == node.ClusterAddr && m.HttpAddr == node.HTTPAddr {
+			return nil
+		}
+		c := &raftfsm.SetMetadataNodes{ExpectedRevision: cluster.ModifiedRevision, Nodes: []raftfsm.MetadataNode{node}}
+		for _, m := range cluster.MetadataNodes {
+			if m.Id != node.ID {
+				c.Nodes = append(c.Nodes, raftfsm.MetadataNode{ID: m.Id, Incarnation: m.Incarnation, ClusterAddr: m.ClusterAddr, HTTPAddr: m.HttpAddr})
+			}
+		}
+		_, err = n.Propose(ctx, c, ProposeOptions{Actor: "control"})
+		if !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) {
+			return err
+		}
+	}
+}

@@ -1,0 +1,242 @@
+package consensus
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Run initialises or joins the cluster, and keeps this node's addresses in the cluster record up to date. It returns
+// nil when the context ends, and an error when the node fails. ErrForeign means that the node belongs to another
+// cluster, and ErrTaken that another node has its id or cluster address.
+func (n *Node) Run(ctx context.Context) error {
+	reasons := reasons{}
+	for {
+		changed := n.LeaderChanged()
+		err := n.reconcile(ctx)
+		switch {
+		case n.failure.Load() != nil:
+			return n.stopped()
+		case ctx.Err() != nil:
+			return nil
+		case errors.Is(err, ErrForeign), errors.Is(err, ErrTaken):
+			return err
+		}
+		reasons.note(n.log, err)
+		timer := time.NewTimer(reconcileWait)
+		select {
+		case <-ctx.Done():
+		case <-n.failed:
+		case <-changed:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// reasons counts the errors of reconcile by their text. Some errors are normal during startup, so an error is logged as
+// a warning only on its second occurrence, and only once until reconcile succeeds.
+type reasons map[string]int
+
+// reasonsMax bounds the map, because error texts may contain ephemeral port numbers.
+const reasonsMax = 64
+
+// note counts and logs an error. A nil error resets the counts.
+func (r reasons) note(log *slog.Logger, err error) {
+	if err == nil || len(r) == reasonsMax {
+		clear(r)
+	}
+	if err == nil {
+		return
+	}
+	r[err.Error()]++
+	level := slog.LevelDebug
+	if r[err.Error()] == 2 {
+		level = slog.LevelWarn
+	}
+	log.Log(context.Background(), level, "metadata node is not settled yet: it tries again", "err", err)
+}
+
+// reconcile performs the outstanding steps to make this node a voter of an initialised cluster. Run calls it
+// repeatedly.
+func (n *Node) reconcile(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, callWait)
+	defer cancel()
+	if n.ClusterID() == "" {
+		if err := n.learnCluster(ctx); err != nil {
+			return err
+		}
+	}
+	if n.raft.State() == raft.Leader {
+		if _, err := n.ready(); err != nil {
+			return err
+		}
+		if n.fsm.State().Cluster() == nil {
+			return n.initialise(ctx)
+		}
+	}
+	cluster := n.fsm.State().Cluster()
+	if cluster != nil && cluster.ClusterId != n.ClusterID() {
+		return fmt.Errorf("metadata directory %s holds cluster %s, its identity says %s: %w", n.config.Dir, cluster.ClusterId, n.ClusterID(), ErrForeign)
+	}
+	if cluster != nil {
+		if err := n.updateIdentity(func(id *identity) { id.HistoryID = cluster.MetadataHistoryId }); err != nil {
+			return err
+		}
+	}
+	if err := n.noteVoters(); err != nil {
+		return err
+	}
+	if err := n.ensureVoter(ctx, cluster); err != nil {
+		return err
+	}
+	return n.recoverAdmin(ctx, cluster)
+}
+
+// learnCluster asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
+func (n *Node) learnCluster(ctx context.Context) error {
+	var errs []error
+	for _, addr := range n.config.Join {
+		if addr == n.config.ClusterAddr {
+			continue
+		}
+		response, err := n.askVoter(ctx, addr)
+		if err == nil {
+			return n.updateIdentity(func(id *identity) { id.ClusterID = response.ClusterId })
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+// askVoter asks the node at an address to make this node a voter.
+func (n *Node) askVoter(ctx context.Context, addr string) (*atollpb.AddVoterResponse, error) {
+	conn, err := n.peers.Conn(addr)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, voterWait)
+	defer cancel()
+	response, err := atollpb.NewConsensusClient(conn).AddVoter(ctx, &atollpb.AddVoterRequest{
+		ClusterId: n.ClusterID(), NodeId: n.config.NodeID, Incarnation: n.incarnation,
+		ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr, WireVersion: rpc.WireVersion,
+		FormatVersion: rpc.FormatNewest,
+	})
+	message := status.Convert(err).Message()
+	switch status.Code(err) {
+	case codes.OK:
+		return response, nil
+	case codes.FailedPrecondition:
+		return nil, fmt.Errorf("join metadata node %s: %s: %w", addr, message, ErrForeign)
+	case codes.AlreadyExists:
+		return nil, fmt.Errorf("join metadata node %s: %w: %s", addr, ErrTaken, message)
+	}
+	return nil, fmt.Errorf("join metadata node %s: %s", addr, message)
+}
+
+// initialise proposes InitCluster. The admin secret is written to disk first, so that a crash can't lose it.
+func (n *Node) initialise(ctx context.Context) error {
+	secret, err := adminSecret(n.config.AdminTokenFile)
+	if err != nil {
+		n.fail(err)
+		return err
+	}
+	key := make([]byte, raftfsm.HashBytes)
+	_, _ = rand.Read(key) // never fails
+	_, err = n.Propose(ctx, &raftfsm.InitCluster{
+		ClusterID: n.ClusterID(), MetadataHistoryID: newID(), TokenKey: key,
+		AdminToken:    raftfsm.NewToken{ID: newID(), Hash: HashSecret(key, secret), Role: atollpb.Role_ROLE_ADMIN, Label: "admin"},
+		MetadataNode:  raftfsm.MetadataNode{ID: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HTTPAddr: n.config.HTTPAddr},
+		FormatVersion: rpc.FormatNewest,
+	}, ProposeOptions{Actor: "control"})
+	refusal, refused := errors.AsType[*raftfsm.Error](err)
+	switch {
+	case refused && refusal.Code == raftfsm.CodePrecondition:
+		err = nil // an earlier attempt timed out but was committed
+	case refused && refusal.Code == raftfsm.CodeInvalid: // Retrying is pointless: the same values would be refused again.
+		n.fail(fmt.Errorf("initialise the cluster: %w", refusal))
+	}
+	if err == nil {
+		n.log.Info("cluster initialised", "cluster", n.ClusterID(), "admin_token_file", n.config.AdminTokenFile)
+	}
+	return err
+}
+
+// noteVoters adapts Raft's timeouts to the number of voters, and stores that number for the next start.
+func (n *Node) noteVoters() error {
+	voters := len(n.servers())
+	if voters == 0 {
+		return nil
+	}
+	rc, scale := n.raft.ReloadableConfig(), n.config.TimeoutScale
+	if voters > 1 && n.config.Timing == nil && rc.HeartbeatTimeout == fastTiming().scaled(scale).Heartbeat {
+		grown := grownTiming().scaled(scale)
+		rc.HeartbeatTimeout, rc.ElectionTimeout = grown.Heartbeat, grown.Election
+		if err := n.raft.ReloadConfig(rc); err != nil {
+			return fmt.Errorf("change raft timeouts: %w", err)
+		}
+	}
+	return n.updateIdentity(func(id *identity) { id.Voters = voters })
+}
+
+// checkReplaced returns ErrTaken if the cluster has replaced this directory with another one under the same node id.
+// That happens if this directory was presumed lost and then reappears; it lacks the votes and entries that its
+// replacement has acknowledged. The check uses a linearizable read, because the local state may predate this
+// directory's own admission.
+func (n *Node) checkReplaced(ctx context.Context) error {
+	state, err := n.Read(ctx)
+	if err != nil {
+		return err
+	}
+	if m := metadataNode(state.Cluster(), n.config.NodeID); m != nil && m.Incarnation != n.incarnation {
+		return fmt.Errorf("%w: another directory has taken the place of %s: start metadata node %q with that one", ErrTaken, n.config.Dir, m.Id)
+	}
+	return nil
+}
+
+// ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses.
+func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) error {
+	m, settled := metadataNode(cluster, n.config.NodeID), false
+	if m != nil && m.Incarnation != n.incarnation {
+		return n.checkReplaced(ctx)
+	}
+	for _, server := range n.servers() {
+		settled = settled || string(server.ID) == n.config.NodeID && string(server.Address) == n.config.ClusterAddr
+	}
+	if settled && m != nil && m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr {
+		return nil
+	}
+	if n.raft.State() == raft.Leader {
+		return n.addVoter(ctx, &atollpb.AddVoterRequest{
+			NodeId: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr,
+			FormatVersion: rpc.FormatNewest,
+		})
+	}
+	addrs := n.config.Join
+	if _, addr, ok := n.Leader(); ok {
+		addrs = []string{addr}
+	}
+	var errs []error
+	for _, addr := range addrs {
+		if addr == n.config.ClusterAddr {
+			continue
+		}
+		_, err := n.askVoter(ctx, addr)
+		if err == nil {
+			return nil
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}

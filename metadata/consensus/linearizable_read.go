@@ -1,0 +1,156 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Read is a linearizable read: it returns a state that contains every change acknowledged before the call.
+//
+// The leader takes the index of its last committed command as the read index, and then verifies that it still leads.
+// The reading node, leader or follower, returns once it has applied that command. The leader's applied index would be
+// too low, because a follower may have applied more and exposed a change that a later read on the leader would miss.
+// The commit index covers everything that any node exposes, once the leader has applied all entries of earlier terms.
+// Raft's commit index can't be awaited directly, because it also counts entries that never reach the state machine.
+func (n *Node) Read(ctx context.Context) (*raftfsm.State, error) {
+	ctx, cancel := withCallWait(ctx)
+	defer cancel()
+	for {
+		changed := n.LeaderChanged()
+		index, err := n.readIndex(ctx)
+		if err == nil {
+			if err := n.adaptor.wait(ctx, index); err != nil {
+				return nil, fmt.Errorf("%w: %w", ErrNoLeader, err)
+			}
+			return n.fsm.State(), nil
+		}
+		if errors.Is(err, ErrStopped) {
+			return nil, err
+		}
+		if e := n.waitRetry(ctx, changed); e != nil {
+			return nil, fmt.Errorf("%w: %w", ErrNoLeader, errors.Join(e, err))
+		}
+	}
+}
+
+func (n *Node) readIndex(ctx context.Context) (uint64, error) {
+	if err := n.stopped(); err != nil {
+		return 0, err
+	}
+	if n.raft.State() == raft.Leader {
+		return n.readIndexHere()
+	}
+	leader, err := n.leaderClient()
+	if err != nil {
+		return 0, err
+	}
+	response, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: n.ClusterID()})
+	if err != nil {
+		return 0, err
+	}
+	return response.Index, nil
+}
+
+func (n *Node) readIndexHere() (uint64, error) {
+	term, err := n.ready()
+	if err != nil {
+		return 0, err
+	}
+	index, err := n.lastCommand(n.raft.CommitIndex())
+	if err != nil {
+		return 0, err
+	}
+	if err := n.awaitRaft(func() raft.Future { return n.raft.VerifyLeader() }); err != nil {
+		return 0, err
+	}
+	if n.raft.CurrentTerm() != term { // another node may have led in between
+		return 0, errNotHere
+	}
+	return index, nil
+}
+
+// awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
+func (n *Node) awaitRaft(ask func() raft.Future) error {
+	answered := make(chan error, 1)
+	if !n.goes(func() { answered <- ask().Error() }) {
+		return ErrStopped
+	}
+	select {
+	case err := <-answered:
+		return err
+	case <-n.failed: // Raft may never resolve the future
+		return n.stopped()
+	}
+}
+
+// lastCommand returns the index of the last command at or below a committed index.
+func (n *Node) lastCommand(index uint64) (uint64, error) {
+	var entry raft.Log
+	for applied := n.fsm.State().Applied(); index > applied; index-- {
+		if err := n.logs.GetLog(index, &entry); err != nil {
+			return 0, fmt.Errorf("read raft log %d: %w", index, err)
+		}
+		if entry.Type == raft.LogCommand {
+			break
+		}
+	}
+	return index, nil
+}
+
+// ready returns the term of this node's leadership once every entry of earlier terms has been applied.
+func (n *Node) ready() (uint64, error) {
+	if term, ok := n.Leading(); ok {
+		return term, nil
+	}
+	n.readyMu.Lock()
+	defer n.readyMu.Unlock()
+	if term, ok := n.Leading(); ok {
+		return term, nil
+	}
+	term := n.raft.CurrentTerm()
+	if err := n.awaitRaft(func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
+		return 0, err
+	}
+	if n.raft.CurrentTerm() != term || n.raft.State() != raft.Leader {
+		return 0, errNotHere
+	}
+	n.readyTerm.Store(term)
+	return term, nil
+}
+
+// Leading returns the current term, and reports whether this node is the leader and has applied all entries of earlier
+// terms.
+func (n *Node) Leading() (uint64, bool) {
+	term := n.readyTerm.Load()
+	return term, term != 0 && n.raft.State() == raft.Leader && n.raft.CurrentTerm() == term
+}
+
+// HandleReadIndex implements the Consensus.ReadIndex RPC, by which a follower gets the index for a linearizable read.
+func (n *Node) HandleReadIndex(_ context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
+	if r.ClusterId != n.ClusterID() {
+		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
+	}
+	if n.raft.State() != raft.Leader || n.stopped() != nil {
+		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
+	}
+	index, err := n.readIndexHere()
+	if err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	response := &atollpb.ReadIndexResponse{Index: index, Contacts: r.Contacts}
+	if r.Contacts {
+		response.SilentMs = map[string]int64{}
+		for id, silence := range n.silentHere() {
+			response.SilentMs[id] = silence.Milliseconds()
+		}
+	}
+	return response, nil
+}

@@ -1,0 +1,82 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/atolldb/atoll/raftfsm"
+)
+
+// Salvage reads the newest state from the directory of a stopped metadata node, without changing the directory. It
+// loads the newest snapshot and applies all later log entries. The last entries may never have been committed, which
+// can't be determined without a majority.
+func Salvage(dir string) (*raftfsm.State, error) {
+	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
+	if err != nil {
+		return nil, err
+	}
+	path := filepath.Join(dir, boltFile)
+	if _, err := os.Stat(path); err != nil {
+		return nil, fmt.Errorf("read raft log: %w", err)
+	}
+	var broken error
+	has, err := readBolt(path, func(l *raft.Log, err error) bool {
+		if l.Index <= newest.index {
+			return true // The snapshot already includes this entry.
+		}
+		if err == nil && l.Type == raft.LogCommand {
+			_, err = newest.fsm.Apply(l.Index, l.Data)
+		}
+		broken = err
+		return err == nil
+	})
+	if err == nil {
+		err = has.ranges.follows(newest.index)
+	}
+	if err = errors.Join(err, broken); err != nil {
+		return nil, errors.Join(err, newest.broken)
+	}
+	if newest.fsm.State().Cluster() == nil {
+		return nil, fmt.Errorf("%s holds no cluster: the node has never joined one", dir)
+	}
+	return newest.fsm.State(), nil
+}
+
+// restorable is an intact Raft snapshot, loaded into a state machine.
+type restorable struct {
+	fsm    *raftfsm.FSM
+	index  uint64
+	term   uint64
+	broken error // the errors of the snapshots that can't be read
+}
+
+// newestSnapshot returns the newest intact snapshot, or an empty state at index 0 if there is none.
+func newestSnapshot(dir string) (newest restorable, err error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return newest, fmt.Errorf("read raft snapshots: %w", err)
+	}
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".tmp") {
+			continue // an unfinished snapshot, which Raft removes
+		}
+		// Skip a corrupt snapshot: the log may reach back to the previous one.
+		read, err := readSnapshot(filepath.Join(dir, e.Name()))
+		if err != nil {
+			newest.broken = errors.Join(newest.broken, fmt.Errorf("snapshot %s: %w", e.Name(), err))
+		} else if newest.fsm == nil || read.index >= newest.index {
+			read.broken, newest = newest.broken, read
+		}
+	}
+	if newest.fsm == nil {
+		newest.fsm, err = raftfsm.New()
+		return newest, err
+	}
+	return newest, nil
+}

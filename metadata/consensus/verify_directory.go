@@ -1,0 +1,169 @@
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc64"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/atolldb/atoll/raftfsm"
+)
+
+// Finding is a problem that Verify found in a metadata directory.
+type Finding struct {
+	File   string
+	Offset int64 // in the file, in bytes; -1: not known
+	What   string
+}
+
+// Verified counts the log entries and snapshots that Verify has read.
+type Verified struct {
+	Entries   uint64 `json:"entries"` // Raft log entries
+	Snapshots int    `json:"snapshots"`
+}
+
+// Verify checks the directory of a stopped metadata node without changing it: the Raft log is opened read-only, and
+// snapshots are read as plain files. It calls say for each problem. An error means that the check itself failed.
+func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
+	v := &verifier{ctx: ctx, dir: dir, say: say}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return v.sum, fmt.Errorf("read metadata directory: %w", err)
+	}
+	for _, e := range entries {
+		switch strings.TrimSuffix(e.Name(), ".tmp") {
+		case identityFile, boltFile, snapshotsDir, reserveFile:
+		default:
+			v.find(e.Name(), errors.New("unexpected file or directory"))
+		}
+	}
+	v.identity(nodeID)
+	v.snapshots()
+	if err := v.bolt(); err != nil {
+		v.find(boltFile, err)
+	}
+	return v.sum, ctx.Err()
+}
+
+type verifier struct {
+	ctx    context.Context
+	dir    string
+	say    func(Finding)
+	sum    Verified
+	newest uint64 // index of the newest intact snapshot
+}
+
+func (v *verifier) find(name string, err error) {
+	v.say(Finding{File: filepath.Join(v.dir, name), Offset: -1, What: err.Error()})
+}
+
+func (v *verifier) identity(nodeID string) {
+	data, err := os.ReadFile(filepath.Join(v.dir, identityFile))
+	var id identity
+	if err == nil {
+		id, err = parseIdentity(data)
+	}
+	switch {
+	case err != nil:
+		v.find(identityFile, err)
+	case id.NodeID != nodeID:
+		v.find(identityFile, fmt.Errorf("it belongs to node %s, the directory to %s", id.NodeID, nodeID))
+	}
+}
+
+// snapshots reads each snapshot as Raft and the state machine would.
+func (v *verifier) snapshots() {
+	entries, err := os.ReadDir(filepath.Join(v.dir, snapshotsDir, snapshotsDir))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		v.find(snapshotsDir, err)
+	}
+	for _, e := range entries {
+		name := filepath.Join(snapshotsDir, snapshotsDir, e.Name())
+		if strings.HasSuffix(name, ".tmp") || v.ctx.Err() != nil {
+			continue // an unfinished snapshot, which Raft removes
+		}
+		v.sum.Snapshots++
+		read, err := readSnapshot(filepath.Join(v.dir, name))
+		if err != nil {
+			v.find(name, err)
+			continue
+		}
+		v.newest = max(v.newest, read.index)
+	}
+}
+
+func readSnapshot(dir string) (r restorable, err error) {
+	data, err := os.ReadFile(filepath.Join(dir, "meta.json"))
+	if err != nil {
+		return r, err
+	}
+	var meta struct { // mirrors an unexported type of hashicorp/raft
+		raft.SnapshotMeta
+		CRC []byte
+	}
+	if err := json.Unmarshal(data, &meta); err != nil {
+		return r, fmt.Errorf("meta.json: %w", err)
+	}
+	state, err := os.ReadFile(filepath.Join(dir, "state.bin"))
+	if err != nil {
+		return r, err
+	}
+	if want := fmt.Sprintf("%d-%d-", meta.Term, meta.Index); !strings.HasPrefix(filepath.Base(dir), want) {
+		return r, fmt.Errorf("meta.json: it says term %d and index %d", meta.Term, meta.Index)
+	}
+	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
+	_, _ = sum.Write(state) // a hash never fails
+	if !bytes.Equal(sum.Sum(nil), meta.CRC) {
+		return r, errors.New("state.bin: its checksum doesn't match")
+	}
+	fsm, err := raftfsm.New()
+	if err == nil {
+		err = fsm.Restore(bytes.NewReader(state))
+	}
+	if err != nil {
+		return r, fmt.Errorf("state.bin: %w", err)
+	}
+	return restorable{fsm: fsm, index: meta.Index, term: meta.Term}, nil
+}
+
+// bolt checks the bbolt file that holds the Raft log, and the entries in it.
+func (v *verifier) bolt() error {
+	path := filepath.Join(v.dir, boltFile)
+	if _, err := os.Stat(path); err != nil {
+		return err
+	}
+	fsm, err := raftfsm.New()
+	if err != nil {
+		return err
+	}
+	broken := 0
+	has, err := readBolt(path, func(l *raft.Log, err error) bool {
+		if err == nil && l.Type == raft.LogCommand {
+			_, err = fsm.Decode(l.Data)
+		}
+		if err != nil {
+			v.find(boltFile, err)
+			broken++
+			return broken < brokenMax
+		}
+		v.sum.Entries++
+		return true
+	})
+	if has.stale {
+		v.find(boltFile, errors.New("the older meta page is broken; the next transaction mends it"))
+	}
+	if err != nil {
+		return err
+	}
+	return has.ranges.follows(v.newest)
+}
+
+// brokenMax is the number of corrupt log entries after which Verify stops reading the log.
+const brokenMax = 20

@@ -1,0 +1,98 @@
+package control
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/raftfsm"
+)
+
+// runFailover runs the groups' failover controllers whenever this node is the Raft leader, until ctx ends.
+func (c *Controller) runFailover(ctx context.Context) {
+	for ctx.Err() == nil {
+		leader := c.node.LeaderChanged()
+		if id, _, ok := c.node.Leader(); ok && id == c.node.NodeID() {
+			// A linearizable read waits until all entries of earlier terms are applied. After it, any primary that the
+			// previous leader proposed is either in the state or will never be committed.
+			if _, err := c.node.Read(ctx); err == nil {
+				if term, ok := c.lead(); ok {
+					c.runFailoverInTerm(ctx, term)
+					continue
+				}
+			}
+		}
+		timer := time.NewTimer(tick)
+		select {
+		case <-ctx.Done():
+		case <-leader:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// runFailoverInTerm runs a failover controller for each group that supports failover, and returns when the Raft term
+// ends.
+func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
+	defer c.dropFailoverControllers()
+	for ctx.Err() == nil {
+		leader, changed := c.node.LeaderChanged(), c.node.Feed().Changed()
+		if now, ok := c.lead(); !ok || now != term {
+			return
+		}
+		for g := range c.node.State().Groups() {
+			if g.Record != nil && c.failoverOf(term, g.Id) == nil {
+				fc := c.newFailoverController(term, g.Id)
+				wg.Go(func() { fc.run(ctx) })
+			}
+		}
+		timer := time.NewTimer(tick)
+		select {
+		case <-ctx.Done():
+		case <-leader:
+		case <-changed:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+}
+
+// newFailoverController creates a group's controller, and registers it so that requests in this term can find it.
+func (c *Controller) newFailoverController(term uint64, id uint32) *failoverController {
+	fc := &failoverController{
+		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
+		scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
+		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
+			return c.node.ProposeInTerm(ctx, term, command)
+		},
+	}
+	fc.setup()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failovers == nil {
+		c.failovers = map[uint32]*failoverController{}
+	}
+	c.failovers[id], c.failoverTerm = fc, term
+	return fc
+}
+
+// failoverOf returns a group's failover controller for a Raft term, or nil if it has not been started.
+func (c *Controller) failoverOf(term uint64, id uint32) *failoverController {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.failoverTerm != term {
+		return nil
+	}
+	return c.failovers[id]
+}
+
+func (c *Controller) dropFailoverControllers() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failovers = nil
+}

@@ -1,0 +1,150 @@
+package raftfsm
+
+import (
+	"errors"
+	"fmt"
+	"iter"
+
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// ErrView means that the frames don't form a complete view of the metadata.
+var ErrView = errors.New("not a whole view of the metadata")
+
+// FromView builds a state from a view: the part of the metadata that data nodes receive and store in their saved
+// snapshots. The state has the view's namespaces, tokens and cluster settings. Nodes and groups belong to the original
+// cluster and are left out. The caller must apply BeginFromSave next, which creates the new cluster's group.
+func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
+	f, err := New()
+	if err != nil {
+		return nil, err
+	}
+	t := &txn{reader: reader{txn: f.db.Txn(true)}}
+	defer t.txn.Abort() // without effect after Commit
+	state, last := &State{}, false
+	for frame := range frames {
+		if last || state.revision != 0 && frame.Revision != state.revision {
+			return nil, fmt.Errorf("%w: it has parts of revision %d and %d", ErrView, state.revision, frame.Revision)
+		}
+		state.revision, state.applied, last = frame.Revision, frame.Revision, frame.Last
+		if frame.Cluster != nil {
+			t.insert(tableCluster, frame.Cluster)
+		}
+		for _, n := range frame.Namespaces {
+			t.insert(tableNamespaces, n)
+		}
+		for _, k := range frame.Tokens {
+			t.insert(tableTokens, k)
+		}
+	}
+	c := t.Cluster()
+	if c.GetFormatVersion() > rpc.FormatNewest {
+		return nil, fmt.Errorf("%w: %w", ErrView, beyond(c.FormatVersion))
+	}
+	if !last || state.revision == 0 || c == nil || len(c.TokenKey) != HashBytes || t.Namespace(c.DefaultNamespaceId) == nil {
+		return nil, ErrView
+	}
+	t.txn.Commit()
+	state.reader = newReader(f.db)
+	f.state.Store(state)
+	f.feed.reset(state.revision)
+	return f, nil
+}
+
+// BeginFromSave turns a state that FromView built from a data node's saved snapshot into a new cluster of one node. The
+// cluster, its Raft log and its replication log get new ids. Namespaces, tokens and the key for token hashes are
+// unchanged. The command is applied at an index above every revision in the snapshot.
+type BeginFromSave struct {
+	ClusterID         string
+	MetadataHistoryID string
+	MetadataNode      MetadataNode
+	AdminToken        NewToken
+	NodeID            string // the data node that holds the saved data; it becomes the primary
+	Incarnation       string
+	DataHistoryID     string // Identifies the lineage of the saved replication log.
+	NewHistoryID      string // Id under which the replication log continues after the saved data.
+	// Deleted namespaces can be undeleted at least until this time, in Unix milliseconds. Added in version 2 of the
+	// command.
+	GraceUntilMs int64
+	// The new cluster's format version, unless the saved metadata has a higher version. Added in version 3 of the
+	// command.
+	FormatVersion uint64
+}
+
+func (*BeginFromSave) begins() {}
+
+func (c *BeginFromSave) fields(f *fields) {
+	f.str(&c.ClusterID)
+	f.str(&c.MetadataHistoryID)
+	c.MetadataNode.fields(f)
+	c.AdminToken.fields(f)
+	f.str(&c.NodeID)
+	f.str(&c.Incarnation)
+	f.str(&c.DataHistoryID)
+	f.str(&c.NewHistoryID)
+	if f.version >= 2 {
+		f.i64(&c.GraceUntilMs)
+	}
+	if f.version >= 3 {
+		f.u64(&c.FormatVersion)
+	}
+}
+
+func (c *BeginFromSave) validate() *Error {
+	for _, id := range [...]struct{ field, value string }{
+		{"cluster_id", c.ClusterID}, {"metadata_history_id", c.MetadataHistoryID}, {"node_id", c.NodeID},
+		{"incarnation", c.Incarnation}, {"data_history_id", c.DataHistoryID}, {"new_history_id", c.NewHistoryID},
+	} {
+		if err := validateID(id.field, id.value); err != nil {
+			return err
+		}
+	}
+	if c.NewHistoryID == c.DataHistoryID {
+		return refuse(CodeInvalid, "new_history_id", "new_history_id is that of the rows already")
+	}
+	if c.AdminToken.Role != atollpb.Role_ROLE_ADMIN {
+		return refuse(CodeInvalid, "role", "the token of a restore takes the role admin")
+	}
+	return c.MetadataNode.validate()
+}
+
+func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
+	cluster := t.Cluster()
+	switch {
+	case cluster == nil:
+		return Result{}, notInitialised()
+	case t.Group(firstGroup) != nil: // only a state from FromView lacks the first group
+		return Result{}, refuse(CodePrecondition, "", "the state is a cluster's, not that of a save")
+	}
+	if err := c.validate(); err != nil {
+		return Result{}, err
+	}
+	if c.ClusterID == cluster.ClusterId || c.MetadataHistoryID == cluster.MetadataHistoryId {
+		return Result{}, refuse(CodeInvalid, "cluster_id", "cluster_id or metadata_history_id is that of the cluster that was saved")
+	}
+	// Create the admin token, unless the saved metadata already has it as an admin token without expiry.
+	if old := t.TokenByHash(c.AdminToken.Hash); old.GetRole() != atollpb.Role_ROLE_ADMIN || old.GetExpiresMs() != 0 {
+		if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
+			return Result{}, err
+		}
+	}
+	cluster = clone(cluster)
+	cluster.ClusterId, cluster.MetadataHistoryId, cluster.CreatedMs = c.ClusterID, c.MetadataHistoryID, t.timeMs
+	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
+	cluster.FormatVersion = formatField(max(c.FormatVersion, t.Format()))
+	// Drop the backup schedule. The original cluster may still write to that destination, and the logs of two clusters
+	// must not be mixed.
+	cluster.Backups = nil
+	cluster.Authorities = nil // the new cluster creates its own authority
+	t.putCluster(cluster)
+	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named
+	// here so that no other node can become primary by registering first.
+	t.putGroup(&atollpb.Group{
+		Id: firstGroup, Primary: c.NodeID, PrimaryIncarnation: c.Incarnation, InSync: []string{c.NodeID},
+		HistoryId: c.NewHistoryID, Epoch: t.index, Epochs: []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}},
+		PastHistories: []string{c.DataHistoryID},
+	})
+	t.extendGraces(c.GraceUntilMs)
+	return t.done(), nil
+}

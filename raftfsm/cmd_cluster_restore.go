@@ -1,0 +1,79 @@
+package raftfsm
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// RestoreCluster is the first command applied to a state that was loaded from a backup after a disaster. The restored
+// node becomes the only metadata node, and a new MetadataHistoryID locks out the former nodes. The command is applied
+// at an index above every revision that the cluster issued before.
+type RestoreCluster struct {
+	MetadataHistoryID string
+	MetadataNode      MetadataNode // the rebuilt node
+	AdminToken        NewToken     // A new admin token, generated for the restore.
+	// Deleted namespaces can be undeleted at least until this time, in Unix milliseconds. Added in version 2 of the
+	// command.
+	GraceUntilMs int64
+}
+
+func (c *RestoreCluster) fields(f *fields) {
+	f.str(&c.MetadataHistoryID)
+	c.MetadataNode.fields(f)
+	c.AdminToken.fields(f)
+	if f.version >= 2 {
+		f.i64(&c.GraceUntilMs)
+	}
+}
+
+func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
+	cluster := t.Cluster()
+	if cluster == nil {
+		return Result{}, notInitialised()
+	}
+	if err := validateID("metadata_history_id", c.MetadataHistoryID); err != nil {
+		return Result{}, err
+	}
+	if c.MetadataHistoryID == cluster.MetadataHistoryId {
+		return Result{}, refuse(CodeInvalid, "metadata_history_id", "metadata_history_id is that of the cluster already")
+	}
+	if err := c.MetadataNode.validate(); err != nil {
+		return Result{}, err
+	}
+	if c.AdminToken.Role != atollpb.Role_ROLE_ADMIN {
+		return Result{}, refuse(CodeInvalid, "role", "the token of a restore takes the role admin")
+	}
+	if err := t.createToken(t.Namespace(cluster.DefaultNamespaceId), c.AdminToken); err != nil {
+		return Result{}, err
+	}
+	// Delete all invitations, because they may have been used or revoked since the backup was made.
+	for _, i := range slices.Collect(t.Invites()) {
+		t.note("invite", i.Id, i, nil)
+		t.delete(tableInvites, i)
+	}
+	cluster = clone(cluster)
+	cluster.MetadataHistoryId = c.MetadataHistoryID
+	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
+	t.putCluster(cluster)
+	t.extendGraces(c.GraceUntilMs)
+	t.forgetRecords()
+	return t.done(), nil
+}
+
+// Backup loads a metadata backup, which is a snapshot such as the admin API serves, into a new FSM.
+func Backup(r io.Reader) (*FSM, error) {
+	f, err := New()
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Restore(r); err != nil {
+		return nil, err
+	}
+	if f.State().Cluster() == nil {
+		return nil, fmt.Errorf("%w: it is of a cluster that was never initialised", ErrSnapshotCorrupt)
+	}
+	return f, nil
+}

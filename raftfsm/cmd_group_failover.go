@@ -1,0 +1,269 @@
+package raftfsm
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	grouprules "github.com/atolldb/atoll/rpc/group"
+)
+
+const (
+	// recordFormat is the first cluster format version in which groups have a GroupRecord (the state for automatic
+	// failover) and nodes register with a boot id.
+	recordFormat = 2
+	// FailoverAfter is how long a new group's primary may be silent before another node replaces it.
+	FailoverAfter = 3 * time.Second
+	// FailoverAfterMax and MinInSyncMax are the upper limits of a group's failover_after and min_insync settings.
+	// min_insync is the number of members that must have a replicated write before it is acknowledged.
+	FailoverAfterMax = time.Hour
+	MinInSyncMax     = 9
+)
+
+// ChangeGroup changes a group's in-sync set or its primary, by the rules of package rpc/group.
+type ChangeGroup struct {
+	GroupID uint32
+	Change  grouprules.Change
+}
+
+func (c *ChangeGroup) fields(f *fields) {
+	enum(f, &c.GroupID)
+	kind := uint32(c.Change.Kind)
+	if enum(f, &kind); kind > uint32(grouprules.Arm) {
+		f.fail()
+	}
+	if f.reading { // encoding must not write to c, which other goroutines may be reading
+		c.Change.Kind = grouprules.Kind(kind)
+	}
+	f.u64(&c.Change.Revision)
+	f.str(&c.Change.Member.Node)
+	f.str(&c.Change.Member.Incarnation)
+	f.str(&c.Change.Member.Boot)
+	f.boolean(&c.Change.Operator)
+	f.boolean(&c.Change.Ended)
+	f.boolean(&c.Change.Opened)
+	f.str(&c.Change.Log.History)
+	f.u64(&c.Change.Log.Last)
+	list(f, &c.Change.Log.Epochs, func(e *grouprules.EpochStart) {
+		f.u64(&e.Epoch)
+		f.u64(&e.Index)
+	})
+}
+
+// action returns the name of the change in the audit log.
+func (c *ChangeGroup) action() string {
+	switch c.Change.Kind {
+	case grouprules.Add:
+		return "add-in-sync"
+	case grouprules.Remove:
+		return "remove-in-sync"
+	case grouprules.Lead:
+		return "change-primary"
+	}
+	return "begin-failover"
+}
+
+func (c *ChangeGroup) apply(t *txn) (Result, *Error) {
+	group, r, err := t.recordOf(c.GroupID)
+	if err != nil {
+		return Result{}, err
+	}
+	if c.Change.Kind == 0 {
+		return Result{}, refuse(CodeInvalid, "kind", "kind 0 is no change")
+	}
+	next, why := r.Apply(c.Change, t.index)
+	if why != nil {
+		return Result{}, refuseChange(group, c.Change.Member.Node, why)
+	}
+	if next.Revision == r.Revision {
+		return t.done(), nil
+	}
+	group = clone(group)
+	if c.Change.Kind == grouprules.Lead {
+		group.Promotion = nil
+		next.Epochs = newest(next.Epochs, epochsMax)
+	}
+	next.Put(group)
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// refuseChange converts an error of package rpc/group to a command error, which includes the group's current revision.
+func refuseChange(group *atollpb.Group, node string, why error) *Error {
+	code := CodePrecondition
+	if errors.Is(why, grouprules.ErrRevision) {
+		code = CodeConflict
+	}
+	return refuse(code, "group", "group %d at revision %d, node %q: %s", group.Id, group.Record.Revision, node, why.Error())
+}
+
+// recordOf returns a group and its failover configuration (GroupRecord), or an error if the group has no such
+// configuration yet.
+func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
+	if t.Cluster() == nil {
+		return nil, grouprules.Record{}, notInitialised()
+	}
+	group := t.Group(id)
+	if group == nil {
+		return nil, grouprules.Record{}, refuse(CodeNotFound, "group", "group %d was not found", id)
+	}
+	r, ok := grouprules.RecordOf(group)
+	if !ok {
+		return nil, r, refuse(CodePrecondition, "group", "the primary of group %d has not registered since the cluster has format version %d", id, recordFormat)
+	}
+	return group, r, nil
+}
+
+// ConfigureGroup changes the settings of a group. Zero fields leave their setting unchanged.
+type ConfigureGroup struct {
+	GroupID          uint32
+	MinInSync        uint64
+	FailoverAfterMs  int64
+	Failover         Switch
+	ExpectedRevision uint64 // compare-and-set on Group.ModifiedRevision; 0 skips the check
+}
+
+func (c *ConfigureGroup) fields(f *fields) {
+	enum(f, &c.GroupID)
+	f.u64(&c.MinInSync)
+	f.i64(&c.FailoverAfterMs)
+	enum(f, &c.Failover)
+	f.u64(&c.ExpectedRevision)
+}
+
+func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
+	group, r, err := t.recordOf(c.GroupID)
+	if err != nil {
+		return Result{}, err
+	}
+	if c.ExpectedRevision != 0 && c.ExpectedRevision != group.ModifiedRevision {
+		return Result{}, refuse(CodeConflict, fieldRevision, "group %d changed at revision %d", group.Id, group.ModifiedRevision)
+	}
+	next, err := c.configure(r, t.index)
+	if err != nil {
+		return Result{}, err
+	}
+	if next.Revision == r.Revision {
+		return t.done(), nil
+	}
+	group = clone(group)
+	next.Put(group)
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+func (c *ConfigureGroup) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
+	members, after := r.MinInSync, r.FailoverAfter
+	if c.MinInSync != 0 {
+		if most := min(len(r.Nodes), MinInSyncMax); c.MinInSync > uint64(most) {
+			return r, refuse(CodeInvalid, "min_insync", "min_insync takes 1 to %d: the group has %d nodes, and min_insync is %d", most, len(r.Nodes), r.MinInSync)
+		}
+		members = int(c.MinInSync)
+	}
+	if c.FailoverAfterMs != 0 {
+		if c.FailoverAfterMs < r.FailoverAfter.Milliseconds() || c.FailoverAfterMs > FailoverAfterMax.Milliseconds() {
+			return r, refuse(CodeInvalid, "failover_after", "failover_after takes %s to %s: it can't become shorter", r.FailoverAfter, FailoverAfterMax)
+		}
+		after = time.Duration(c.FailoverAfterMs) * time.Millisecond
+	}
+	next := r
+	if members != r.MinInSync || c.MinInSync != 0 && !r.MinSet || after != r.FailoverAfter {
+		var err error
+		if next, err = r.Configure(members, after, revision); err != nil {
+			return r, refuse(CodeInvalid, "failover_after", "%s", err.Error())
+		}
+		next.MinSet = next.MinSet || c.MinInSync != 0
+	}
+	if err := validateSwitch("failover", c.Failover); err != nil {
+		return r, err
+	}
+	if c.Failover != Unchanged {
+		next = next.Switch(c.Failover == On, revision)
+	}
+	return next, nil
+}
+
+// elects returns the error for a legacy promotion command on a group that has a failover configuration (GroupRecord).
+// Such a group elects its own primary.
+func elects(group *atollpb.Group) *Error {
+	return refuse(CodePrecondition, "group", "the members of group %d elect its primary", group.Id)
+}
+
+// othersLead reports whether the in-sync set has a member other than the primary, which could take over.
+func othersLead(group *atollpb.Group) bool {
+	return slices.ContainsFunc(group.Record.GetInSync(), func(m *atollpb.Member) bool { return m.Node != group.Primary })
+}
+
+// memberIn returns a node's current identity in the group: its id, the id of its data directory, and its boot id.
+func memberIn(r grouprules.Record, node string) grouprules.Member {
+	for _, n := range r.Nodes {
+		if n.Node == node {
+			return n.Member
+		}
+	}
+	return grouprules.Member{Node: node}
+}
+
+// enlist stores a registering node's data directory id and boot id in its group's failover configuration (GroupRecord).
+// It creates that configuration when the primary first registers with a boot id, because by then every node runs a
+// release that supports failover.
+func (t *txn) enlist(c *RegisterNode) {
+	group := t.GroupOf(c.NodeID)
+	node := grouprules.Node{Member: grouprules.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: c.Boot}}
+	r, ok := grouprules.RecordOf(group)
+	switch {
+	case ok:
+		if i := slices.IndexFunc(r.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID }); i >= 0 {
+			// Keep Follows, but reset Draining, so that a restarted node rejoins the in-sync set.
+			node.Follows = r.Nodes[i].Follows
+		}
+		next := r.Register(node, t.index)
+		if next.Revision == r.Revision {
+			return
+		}
+		r = next
+	case c.Boot != "" && group.Primary == c.NodeID && c.DataEpoch <= group.Epoch:
+		r = t.beginRecord(group, node)
+	default:
+		return
+	}
+	group = clone(group)
+	r.Put(group)
+	t.putGroup(group)
+}
+
+// beginRecord returns a group's initial failover configuration. The primary starts as the only member of the in-sync
+// set. It can add the replicas once they have registered with a boot id.
+func (t *txn) beginRecord(group *atollpb.Group, primary grouprules.Node) grouprules.Record {
+	r := grouprules.Record{
+		Revision: t.index, History: group.HistoryId, Epoch: group.Epoch, Epochs: grouprules.StartsOf(group.Epochs),
+		Primary: primary.Member, InSync: []grouprules.Member{primary.Member}, MinInSync: 1, FailoverAfter: FailoverAfter, Failover: grouprules.Arming,
+	}
+	r = r.Register(primary, t.index)
+	for _, id := range group.Replicas {
+		r = r.Register(grouprules.Node{Member: grouprules.Member{Node: id, Incarnation: t.Node(id).GetIncarnation()}}, t.index)
+	}
+	return r
+}
+
+// delist removes a replica from a group's failover configuration. The caller must store the group with putGroup.
+func (t *txn) delist(group *atollpb.Group, node string) {
+	if r, ok := grouprules.RecordOf(group); ok {
+		if next, err := r.Forget(node, t.index); err == nil {
+			next.Put(group)
+		}
+	}
+}
+
+// forgetRecords deletes every group's failover configuration (GroupRecord) after a restore, because it lacks all
+// changes since the backup. A group gets a new configuration when its primary registers.
+func (t *txn) forgetRecords() {
+	for _, group := range slices.Collect(t.Groups()) {
+		if group.Record != nil {
+			group = clone(group)
+			group.Record = nil
+			t.putGroup(group)
+		}
+	}
+}

@@ -1,0 +1,236 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	grouprules "github.com/atolldb/atoll/rpc/group"
+)
+
+// BeginEpoch starts a new epoch for a restarted primary. The epoch begins after the primary's last log entry, because a
+// power cut may have lost the tail of its log. The command also cancels a promotion in progress, since the process that
+// had paused writes for the promotion is gone.
+type BeginEpoch struct {
+	NodeID      string
+	Incarnation string
+	HistoryID   string
+	Epoch       uint64 // compare-and-set: the group's epoch as the caller knows it
+	LastIndex   uint64 // index of the last entry in the caller's log
+	DataEpoch   uint64 // epoch of that entry
+}
+
+func (c *BeginEpoch) fields(f *fields) {
+	f.str(&c.NodeID)
+	f.str(&c.Incarnation)
+	f.str(&c.HistoryID)
+	f.u64(&c.Epoch)
+	f.u64(&c.LastIndex)
+	if f.version >= 2 {
+		f.u64(&c.DataEpoch)
+	}
+}
+
+func (c *BeginEpoch) apply(t *txn) (Result, *Error) {
+	group := t.GroupOf(c.NodeID)
+	if group == nil {
+		return Result{}, notInitialised()
+	}
+	switch {
+	case group.Record != nil:
+		return Result{}, elects(group)
+	case group.Primary != c.NodeID:
+		return Result{}, refuse(CodeConflict, "node_id", "node %q is not the primary: %q is", c.NodeID, group.Primary)
+	case group.PrimaryIncarnation != c.Incarnation:
+		return Result{}, refuse(CodeConflict, "incarnation", "node %q became primary with another disk", c.NodeID)
+	case group.HistoryId != c.HistoryID:
+		return Result{}, refuse(CodeConflict, "history_id", "the group's history is %q", group.HistoryId)
+	case group.Epoch != c.Epoch:
+		return Result{}, refuse(CodeConflict, "epoch", "the group's epoch is %d", group.Epoch)
+	case c.DataEpoch >= t.index:
+		return Result{}, refuse(CodePrecondition, "data_epoch", "the data is of epoch %d, above every revision: the floor of the restore was too low", c.DataEpoch)
+	}
+	if err := t.goesWithout(group, c.NodeID, c.DataEpoch); err != nil {
+		return Result{}, err
+	}
+	group = clone(group)
+	group.Promotion = nil
+	// The metadata was restored from a backup that is older than the data, so the start indexes of the epochs in
+	// between are unknown.
+	if c.DataEpoch > group.Epoch {
+		group.Epochs = []*atollpb.EpochStart{{Epoch: c.DataEpoch, StartIndex: 1}}
+	}
+	startEpoch(group, t.index, c.LastIndex+1)
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// startEpoch records that an epoch begins at log index start. It drops the epochs that began at or after start, because
+// none of their entries survive. The table therefore ascends in both epoch and start index.
+func startEpoch(group *atollpb.Group, epoch, start uint64) {
+	group.Epoch = epoch
+	kept := slices.DeleteFunc(group.Epochs, func(e *atollpb.EpochStart) bool { return e.StartIndex >= start })
+	group.Epochs = newest(append(kept, &atollpb.EpochStart{Epoch: epoch, StartIndex: start}), epochsMax)
+}
+
+// BeginPromotion starts a planned change of primary. The primary stops acknowledging writes when it sees the promotion
+// in its view of the metadata. CompletePromotion follows once the target has applied the primary's whole log.
+type BeginPromotion struct {
+	Target string // node id of a replica
+}
+
+func (c *BeginPromotion) fields(f *fields) { f.str(&c.Target) }
+
+func (c *BeginPromotion) apply(t *txn) (Result, *Error) {
+	group, err := t.promotable(c.Target)
+	if err != nil {
+		return Result{}, err
+	}
+	if group.Promotion != nil {
+		return Result{}, refuse(CodePrecondition, "", "a promotion of node %q is under way", group.Promotion.Target)
+	}
+	if err := t.goesWithout(group, group.Primary, 0); err != nil {
+		return Result{}, err
+	}
+	group = clone(group)
+	group.Promotion = &atollpb.Promotion{Target: c.Target, Revision: t.index, BegunMs: t.timeMs}
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// promotable returns target's group if target is a replica that may be promoted, and an error otherwise.
+func (t *txn) promotable(target string) (*atollpb.Group, *Error) {
+	group := t.GroupOf(target)
+	if group == nil {
+		return nil, notInitialised()
+	}
+	if t.Node(target) == nil {
+		return nil, refuse(CodeNotFound, "node", "node %q was not found", target)
+	}
+	if group.Primary == target {
+		return nil, refuse(CodePrecondition, "node", "node %q is the primary already", target)
+	}
+	if !slices.Contains(group.Replicas, target) {
+		return nil, refuse(CodePrecondition, "node", "node %q is not a replica of group %d", target, group.Id)
+	}
+	return group, nil
+}
+
+// CompletePromotion makes the target of the promotion under way the primary.
+type CompletePromotion struct {
+	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
+	TargetIncarnation string // Id of the target's data directory, from the report that showed FinalIndex as applied.
+	FinalIndex        uint64 // the last index of the old primary's log
+}
+
+func (c *CompletePromotion) fields(f *fields) {
+	f.u64(&c.PromotionRevision)
+	f.str(&c.TargetIncarnation)
+	f.u64(&c.FinalIndex)
+}
+
+func (c *CompletePromotion) apply(t *txn) (Result, *Error) {
+	group, err := t.promotion(c.PromotionRevision)
+	if err != nil {
+		return Result{}, err
+	}
+	if group.Record != nil {
+		return Result{}, elects(group)
+	}
+	target := t.Node(group.Promotion.Target)
+	if target == nil || target.Incarnation != c.TargetIncarnation {
+		return Result{}, refuse(CodeConflict, "incarnation", "node %q is registered with another incarnation", group.Promotion.Target)
+	}
+	group = clone(group)
+	group.Promotion = nil
+	setPrimary(group, target)
+	startEpoch(group, t.index, c.FinalIndex+1)
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// promotion returns the group whose pending promotion began at the given revision.
+func (t *txn) promotion(revision uint64) (*atollpb.Group, *Error) {
+	if t.Cluster() == nil {
+		return nil, notInitialised()
+	}
+	for group := range t.Groups() {
+		if group.Promotion != nil && group.Promotion.Revision == revision {
+			return group, nil
+		}
+	}
+	return nil, refuse(CodeConflict, "promotion_revision", "no promotion of revision %d is under way", revision)
+}
+
+// setPrimary makes a replica the primary and the old primary a replica.
+func setPrimary(group *atollpb.Group, target *atollpb.Node) {
+	group.Replicas = slices.DeleteFunc(group.Replicas, func(id string) bool { return id == target.Id })
+	group.Replicas = append(group.Replicas, group.Primary)
+	slices.Sort(group.Replicas)
+	group.Primary, group.PrimaryIncarnation = target.Id, target.Incarnation
+	group.InSync = []string{target.Id}
+}
+
+// AbortPromotion cancels a pending planned promotion. The primary stays the same.
+type AbortPromotion struct {
+	PromotionRevision uint64 // compare-and-set: the revision of the BeginPromotion
+}
+
+func (c *AbortPromotion) fields(f *fields) { f.u64(&c.PromotionRevision) }
+
+func (c *AbortPromotion) apply(t *txn) (Result, *Error) {
+	group, err := t.promotion(c.PromotionRevision)
+	if err != nil {
+		return Result{}, err
+	}
+	group = clone(group)
+	group.Promotion = nil
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// ForcePromotion makes a replica the primary without the old primary's cooperation. Writes that the replica has not
+// applied are lost. The group's log gets a new history id (like a replication id in Redis), so that no node confuses a
+// new entry with an old entry at the same index. Under the new id, every index belongs to the new epoch.
+type ForcePromotion struct {
+	Target       string
+	NewHistoryID string // Random id for the log's new lineage, generated by the proposer.
+	// DataHistoryID identifies the lineage of the target's log. Metadata that was restored from a backup may not know
+	// that id. Added in version 2 of the command.
+	DataHistoryID string
+}
+
+func (c *ForcePromotion) fields(f *fields) {
+	f.str(&c.Target)
+	f.str(&c.NewHistoryID)
+	if f.version >= 2 {
+		f.str(&c.DataHistoryID)
+	}
+}
+
+func (c *ForcePromotion) apply(t *txn) (Result, *Error) {
+	if err := validateID("new_history_id", c.NewHistoryID); err != nil {
+		return Result{}, err
+	}
+	if c.DataHistoryID != "" {
+		if err := validateID("data_history_id", c.DataHistoryID); err != nil {
+			return Result{}, err
+		}
+	}
+	group, err := t.promotable(c.Target)
+	if err != nil {
+		return Result{}, err
+	}
+	group = clone(t.learnHistory(group, c.DataHistoryID))
+	group.Promotion = nil
+	endHistory(group)
+	if r, ok := grouprules.RecordOf(group); ok {
+		r.Force(memberIn(r, c.Target), c.NewHistoryID, t.index).Put(group)
+		t.putGroup(group)
+		return t.done(), nil
+	}
+	setPrimary(group, t.Node(c.Target))
+	group.HistoryId, group.Epoch = c.NewHistoryID, t.index
+	group.Epochs = []*atollpb.EpochStart{{Epoch: t.index, StartIndex: 1}}
+	t.putGroup(group)
+	return t.done(), nil
+}

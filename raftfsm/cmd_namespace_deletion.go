@@ -1,0 +1,158 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// DeleteNamespace takes a namespace out of use at once: its tokens are revoked and its name becomes free. If PurgeAtMs
+// is in the future, the namespace can be undeleted until then (the grace period). Otherwise only a tombstone remains in
+// the metadata, until every registered node has erased the namespace's rows.
+type DeleteNamespace struct {
+	ID               uint64
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+	// Until when the namespace can be undeleted, in Unix milliseconds; 0 for never. Added in version 2 of the command.
+	PurgeAtMs int64
+}
+
+func (c *DeleteNamespace) fields(f *fields) {
+	f.u64(&c.ID)
+	f.u64(&c.ExpectedRevision)
+	if f.version >= 2 {
+		f.i64(&c.PurgeAtMs)
+	}
+}
+
+func (c *DeleteNamespace) apply(t *txn) (Result, *Error) {
+	namespace, err := t.activeNamespace(c.ID, c.ExpectedRevision)
+	if err != nil {
+		return Result{}, err
+	}
+	if namespace.Id == t.Cluster().DefaultNamespaceId {
+		return Result{}, refuse(CodeForbidden, "", "the default namespace can't be deleted")
+	}
+	if c.PurgeAtMs <= t.timeMs {
+		t.bury(namespace)
+	} else {
+		namespace = clone(namespace)
+		namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE
+		namespace.PurgeAtMs = c.PurgeAtMs
+		t.putNamespace(namespace)
+	}
+	// Remove the tokens last. An audit record lists only the first AuditChangesMax changes, and the change to the
+	// namespace itself must be among them.
+	t.removeTokens(namespace.Id)
+	return Result{Revision: t.index, NamespaceID: c.ID}, nil
+}
+
+// bury turns a namespace into a tombstone, which tells the data nodes to erase its rows. The caller must remove the
+// namespace's tokens.
+func (t *txn) bury(namespace *atollpb.Namespace) {
+	namespace = clone(namespace)
+	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED
+	namespace.DeletedRevision = t.index
+	namespace.PurgeAtMs = 0
+	t.putNamespace(namespace)
+}
+
+// extendGraces makes sure that every deleted namespace in its grace period can be undeleted at least until untilMs. A
+// restore from a backup needs this, because the period may have expired since the backup. The namespace may have been
+// undeleted after the backup, or the operator may be restoring in order to get it back.
+func (t *txn) extendGraces(untilMs int64) {
+	for _, namespace := range slices.Collect(t.Due()) { // collect first, because the updates reorder the index
+		if namespace.PurgeAtMs >= untilMs {
+			return
+		}
+		namespace = clone(namespace)
+		namespace.PurgeAtMs = untilMs
+		t.putNamespace(namespace)
+	}
+}
+
+// graceNamespace returns a deleted namespace that can still be undeleted, after checking its revision.
+func (t *txn) graceNamespace(id, expectedRevision uint64) (*atollpb.Namespace, *Error) {
+	namespace := t.Namespace(id)
+	switch {
+	case namespace == nil || isActive(namespace):
+		return nil, refuse(CodeNotFound, "namespace", "there is no deleted namespace %d", id)
+	case isTombstone(namespace):
+		return nil, refuse(CodePrecondition, "namespace", "namespace %d is deleted for good: its data is being purged", id)
+	}
+	return namespace, sameRevision(namespace, expectedRevision)
+}
+
+// UndeleteNamespace reactivates a deleted namespace during its grace period. The namespace keeps its settings, but its
+// former tokens stay revoked.
+type UndeleteNamespace struct {
+	ID               uint64
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+	Name             string // empty keeps the former name
+	Tokens           []NewToken
+}
+
+func (c *UndeleteNamespace) fields(f *fields) {
+	f.u64(&c.ID)
+	f.u64(&c.ExpectedRevision)
+	f.str(&c.Name)
+	list(f, &c.Tokens, func(t *NewToken) { t.fields(f) })
+}
+
+func (c *UndeleteNamespace) apply(t *txn) (Result, *Error) {
+	namespace, err := t.graceNamespace(c.ID, c.ExpectedRevision)
+	if err != nil {
+		return Result{}, err
+	}
+	namespace = clone(namespace)
+	if c.Name != "" {
+		namespace.Name = c.Name
+	}
+	if err := ValidateName(namespace.Name); err != nil {
+		return Result{}, err
+	}
+	if err := t.nameFree(namespace.Name); err != nil {
+		return Result{}, err
+	}
+	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
+	namespace.PurgeAtMs = 0
+	t.putNamespace(namespace)
+	return t.firstTokens(namespace, c.Tokens)
+}
+
+// PurgeNamespace makes the deletion of a namespace final at once. The namespace can no longer be undeleted, and the
+// data nodes erase its rows.
+type PurgeNamespace struct {
+	ID               uint64
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+}
+
+func (c *PurgeNamespace) fields(f *fields) {
+	f.u64(&c.ID)
+	f.u64(&c.ExpectedRevision)
+}
+
+func (c *PurgeNamespace) apply(t *txn) (Result, *Error) {
+	namespace, err := t.graceNamespace(c.ID, c.ExpectedRevision)
+	if err != nil {
+		return Result{}, err
+	}
+	t.bury(namespace)
+	return Result{Revision: t.index, NamespaceID: c.ID}, nil
+}
+
+// EndGrace makes the deletion of the listed namespaces final, if their time for undeletion has expired by the
+// proposer's clock. It skips the other namespaces, which may have been undeleted in the meantime.
+type EndGrace struct {
+	IDs []uint64
+}
+
+func (c *EndGrace) fields(f *fields) { list(f, &c.IDs, f.u64) }
+
+func (c *EndGrace) apply(t *txn) (Result, *Error) {
+	for _, id := range c.IDs {
+		if namespace := t.Namespace(id); namespace != nil && inGrace(namespace) && namespace.PurgeAtMs <= t.timeMs {
+			t.bury(namespace)
+		}
+	}
+	return t.done(), nil
+}

@@ -1,0 +1,72 @@
+package raftfsm
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// RestoreNamespace records a point-in-time restore in the audit log and, if ID is 0, creates the target namespace. A
+// new namespace copies the settings of the source if that still exists. It has no tokens, so that no client can connect
+// before the data is restored.
+type RestoreNamespace struct {
+	Source string // name that the source namespace had at the target time
+	ID     uint64 // id of the target namespace; 0 creates a new one
+	Name   string // name of the new namespace
+	AtMs   int64  // Unix milliseconds; 0: now
+	Only   string // Pattern of the keys to restore; empty means all keys.
+}
+
+func (c *RestoreNamespace) fields(f *fields) {
+	f.str(&c.Source)
+	f.u64(&c.ID)
+	f.str(&c.Name)
+	f.i64(&c.AtMs)
+	f.str(&c.Only)
+}
+
+// restoreOnlyMax limits the length of the key pattern in RestoreNamespace.Only, in bytes.
+const restoreOnlyMax = 1024
+
+func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
+	if t.Cluster() == nil {
+		return Result{}, notInitialised()
+	}
+	if err := validateText("only", c.Only, restoreOnlyMax); err != nil {
+		return Result{}, err
+	}
+	if err := validateText("source", c.Source, NameBytesMax); err != nil {
+		return Result{}, err
+	}
+	id := c.ID
+	if id == 0 {
+		if err := ValidateName(c.Name); err != nil {
+			return Result{}, err
+		}
+		if err := t.nameFree(c.Name); err != nil {
+			return Result{}, err
+		}
+		id = t.index
+		t.putNamespace(t.copyOf(t.NamespaceByName(c.Source), c.Name))
+	} else if n := t.Namespace(id); n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+		return Result{}, refuse(CodeNotFound, "id", "namespace %d was not found", id)
+	}
+	t.note("restore", number(id), nil, &atollpb.Restored{Source: c.Source, AtMs: c.AtMs, Only: c.Only})
+	return Result{Revision: t.index, NamespaceID: id}, nil
+}
+
+// copyOf returns a new namespace with the settings of n, which may be nil. Labels are not copied, because they describe
+// the purpose of the original.
+func (t *txn) copyOf(n *atollpb.Namespace, name string) *atollpb.Namespace {
+	made := &atollpb.Namespace{
+		Id: t.index, Name: name, CreatedMs: t.timeMs, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
+		Durability: t.durabilityOfNew(atollpb.Durability_DURABILITY_UNSPECIFIED),
+	}
+	if n != nil {
+		made.Durability, made.NotifyEvents, made.IgnoreSelect = n.Durability, n.NotifyEvents, n.IgnoreSelect
+		if n.Limits != nil {
+			made.Limits = proto.CloneOf(n.Limits)
+		}
+	}
+	return made
+}

@@ -1,0 +1,41 @@
+package raftfsm
+
+import "github.com/atolldb/atoll/rpc/atollpb"
+
+// guaranteed reports whether a durability level requires a write to be replicated before it is acknowledged.
+func guaranteed(d atollpb.Durability) bool { return d >= atollpb.Durability_DURABILITY_REPLICATED }
+
+// durabilityDemands returns the cluster format version that a durability level requires.
+func durabilityDemands(d atollpb.Durability) uint64 {
+	if guaranteed(d) {
+		return recordFormat
+	}
+	return 1
+}
+
+// offers returns an error if a durability level is unknown or not available yet. The levels `replicated` and `durable`
+// need a group with an in-sync set, which tells the primary which nodes a write must wait for. The unspecified level is
+// always accepted.
+func (t *txn) offers(field string, d atollpb.Durability) *Error {
+	switch {
+	case d < 0 || d > atollpb.Durability_DURABILITY_DURABLE:
+		return refuse(CodeInvalid, field, "%s %d is unknown: use async, local, replicated or durable", field, d)
+	case !guaranteed(d):
+		return nil
+	case t.Format() < recordFormat: // Older releases apply the same log, so this error must be identical to theirs.
+		return refuse(CodeInvalid, field, "durability replicated and durable are not available in this version: use async or local")
+	}
+	if _, _, err := t.recordOf(firstGroup); err != nil {
+		err.Field, err.Message = field, "replicated and durable can't be promised yet: "+err.Message
+		return err
+	}
+	return nil
+}
+
+// durabilityOfNew returns the durability of a new namespace: d if specified, else the cluster's default, else async.
+func (r reader) durabilityOfNew(d atollpb.Durability) atollpb.Durability {
+	if d == atollpb.Durability_DURABILITY_UNSPECIFIED {
+		d = r.Cluster().GetDefaultDurability()
+	}
+	return max(d, atollpb.Durability_DURABILITY_ASYNC)
+}

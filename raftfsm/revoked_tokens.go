@@ -1,0 +1,73 @@
+package raftfsm
+
+import "github.com/atolldb/atoll/rpc/atollpb"
+
+// RevokedMax is the number of revoked token hashes that are remembered. Beyond it, the oldest is dropped.
+const RevokedMax = 30_000
+
+// revoked remembers the hash of a removed token. It prevents another namespace from reusing the secret, which would
+// give the secret's former holders access to that namespace.
+type revoked struct {
+	hash      []byte
+	revision  uint64 // when the token was removed
+	namespace uint64
+	name      string // the namespace's name
+	deleted   bool   // removed by the deletion of its namespace, not revoked individually
+}
+
+func (r *revoked) fields(f *fields) {
+	f.bytes(&r.hash)
+	f.u64(&r.revision)
+	f.u64(&r.namespace)
+	f.str(&r.name)
+	if r.deleted || f.reading && len(f.buf) > 0 { // optional last field, written only when true
+		f.boolean(&r.deleted)
+	}
+}
+
+// rememberRevoked stores the hash of a removed token, and drops the oldest hash if the table is full. Clusters of
+// format version 1 don't have this table.
+func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
+	if t.Format() < 2 {
+		return
+	}
+	t.insert(tableRevoked, &revoked{token.Hash, t.index, token.NamespaceId, t.Namespace(token.NamespaceId).GetName(), deleted})
+	if t.revoked < RevokedMax {
+		t.revoked++
+		return
+	}
+	for oldest := range all[*revoked](t.reader, tableRevoked, indexRevision) {
+		t.delete(tableRevoked, oldest)
+		break
+	}
+}
+
+// mayReturn checks that a token may be restored from its hash. It refuses a token that is remembered as individually
+// revoked, and a token that still exists, even if it has expired.
+func (t *txn) mayReturn(n NewToken) *Error {
+	if r := first[*revoked](t.reader, tableRevoked, indexID, n.Hash); r != nil && !r.deleted {
+		return refuse(CodePrecondition, "hash", "token %q was revoked, and doesn't come back by its hash", n.ID)
+	}
+	if old := t.TokenByHash(n.Hash); old != nil { // createToken would replace an expired token
+		return refuse(CodeTokenExists, "hash", "the token already exists as %q", old.Id)
+	}
+	return nil
+}
+
+// takeBack reports whether the namespace may use a secret with this hash, and if so removes the hash from the table of
+// revoked tokens. A revoked secret may be reused by the namespace that had it. If that namespace was deleted, a new
+// namespace of the same name may reuse the secret, because it counts as a deliberate re-creation.
+func (t *txn) takeBack(hash []byte, namespace *atollpb.Namespace) bool {
+	r := first[*revoked](t.reader, tableRevoked, indexID, hash)
+	if r == nil {
+		return true
+	}
+	before := t.Namespace(r.namespace)
+	gone := before == nil || !isActive(before)
+	if r.namespace != namespace.Id && !(gone && r.name == namespace.Name) {
+		return false
+	}
+	t.delete(tableRevoked, r)
+	t.revoked--
+	return true
+}

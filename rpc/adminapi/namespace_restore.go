@@ -1,0 +1,67 @@
+package adminapi
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// RestoreNamespace is a request for a point-in-time restore of a namespace.
+type RestoreNamespace struct {
+	At   *time.Time `json:"at,omitempty" doc:"the point in time to restore; if absent, the current data is copied, which requires into"`
+	Into string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
+	Only string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
+}
+
+// The states of a restore.
+const (
+	RestoreRunning = "running"
+	RestoreDone    = "done"
+	RestoreFailed  = "failed"
+)
+
+// Restore describes the running restore of a group's primary, or else its most recent restore since the process
+// started.
+type Restore struct {
+	ID        string     `json:"id"`
+	State     string     `json:"state" enum:"running,done,failed" doc:"if failed, the namespace is unchanged, except for keys matching only that were already written"`
+	Namespace string     `json:"namespace" doc:"the source namespace, by the name that it had"`
+	Into      string     `json:"into" doc:"the namespace that receives the data"`
+	At        *time.Time `json:"at,omitempty" doc:"the point in time that is restored; if absent, the time at which the restore began"`
+	Only      string     `json:"only,omitempty"`
+	Step      string     `json:"step" doc:"the current step, or the last one if the restore has ended"`
+	Done      uint64     `json:"done" doc:"progress of the step, in milliseconds of log, keys or bytes"`
+	Most      uint64     `json:"most" doc:"the approximate final value of done; 0 if unknown"`
+	Keys      uint64     `json:"keys" doc:"number of keys being restored"`
+	Refused   uint64     `json:"refused" doc:"number of keys matching only that were refused"`
+	Why       string     `json:"why,omitempty" doc:"why the restore failed, or why the first refused key was refused"`
+	BegunAt   time.Time  `json:"begun_at"`
+	EndedAt   *time.Time `json:"ended_at,omitempty"`
+}
+
+// BegunRestore is the response to RestoreNamespace.
+type BegunRestore struct {
+	Change
+	Restore Restore `json:"restore"`
+}
+
+// RestoreList holds the running or most recent point-in-time restore of each group.
+type RestoreList struct {
+	Restores []Restore `json:"restores" doc:"at most one restore per group: the one in progress, or else the last one"`
+}
+
+// RestoreNamespace starts a restore, which continues in the background. Restores reports its progress.
+func (c *Client) RestoreNamespace(ctx context.Context, name string, in RestoreNamespace, opts ...Option) (BegunRestore, error) {
+	return call[BegunRestore](ctx, c, http.MethodPost, namespace(name).then("/restore"), in, opts...)
+}
+
+// Restores returns the running or most recent restore of each group.
+func (c *Client) Restores(ctx context.Context) (RestoreList, error) {
+	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores"), nil)
+}
+
+// StopRestore cancels a running restore, which leaves the namespace as it was. It has no effect on a restore that has
+// ended.
+func (c *Client) StopRestore(ctx context.Context, id string) (Restore, error) {
+	return call[Restore](ctx, c, http.MethodDelete, at("/v1/restores").id("restore id", id), nil)
+}

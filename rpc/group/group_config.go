@@ -1,0 +1,322 @@
+package group
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"time"
+)
+
+// The errors for a rejected change of the group's configuration (Record). A rejected change has no effect.
+var (
+	ErrRevision = errors.New("the group has changed since")
+	ErrMember   = errors.New("the node is registered with another disk or after another boot, or is not registered")
+	ErrDraining = errors.New("the node is draining")
+	ErrPrimary  = errors.New("the primary stays in the in-sync set")
+	ErrFew      = errors.New("the in-sync set would be smaller than min_insync")
+	ErrShorter  = errors.New("failover_after can't become shorter")
+	ErrNotLast  = errors.New("the node may lack entries that the group has promised to keep")
+)
+
+// Member identifies a node together with its disk and its boot. A new disk or a reboot may have lost data, so what a
+// Member has acknowledged or promised doesn't carry over to the same node with another incarnation or boot.
+type Member struct {
+	Node        string
+	Incarnation string // Identifies the data directory. A new or wiped disk gets a new incarnation.
+	Boot        string // Changes at each reboot, and whenever the disk may have lost unsynced writes without one.
+}
+
+// Node is the latest registration of one of the group's nodes.
+type Node struct {
+	Member
+	Draining bool
+	Follows  bool // The node is not chosen as the primary automatically, unless the whole in-sync set has rebooted.
+}
+
+// Failover says whether the primary is replaced automatically. If it is, the primary needs a lease to serve.
+type Failover uint8
+
+// The states of failover. Arming lies between Off and On, and lasts until the primary has learned that it needs a
+// lease. If a silent primary were replaced before that, it would keep serving alongside its successor.
+const (
+	Off Failover = iota
+	Arming
+	On
+)
+
+// Term describes a past epoch and how it ended.
+type Term struct {
+	Epoch   uint64
+	Primary Member
+	// Ended means that the primary had stopped serving before the next epoch began: its process was gone, or it had
+	// promised to stop. Otherwise it was only unreachable, and may have served until its lease expired.
+	Ended bool
+	// Opened means that the primary had started serving, so the leases of all earlier primaries had expired.
+	Opened bool
+}
+
+// Record is a group's configuration, which the metadata service stores in Raft. Only its methods may change it, and
+// they return the new record.
+type Record struct {
+	Revision  uint64 // Metadata revision of the record's last change.
+	History   string
+	Epoch     uint64 // Metadata revision at which the current primary was appointed.
+	Epochs    []EpochStart
+	Primary   Member
+	Before    Term     // The previous epoch.
+	InSync    []Member // Sorted by node id. Only these members may become the primary.
+	MinInSync int
+	// MinSet means that an operator has set MinInSync. Otherwise MinInSync rises to 2 when the set gets its second
+	// member, and falls when fewer nodes remain in the group.
+	MinSet        bool
+	FailoverAfter time.Duration
+	Failover      Failover
+	Nodes         []Node // Sorted by node id.
+}
+
+// Kind is the type of a Change.
+type Kind uint8
+
+// The kinds of a Change.
+const (
+	Add    Kind = iota + 1 // Add the member to the in-sync set.
+	Remove                 // Remove the member from the in-sync set.
+	Lead                   // Make the member the primary of a new epoch.
+	Arm                    // Move failover from Arming to On, once the primary knows that it needs a lease.
+)
+
+// Change is a request to change the in-sync set, the primary or the state of failover. It may arrive late, twice, or
+// never.
+type Change struct {
+	Kind     Kind
+	Revision uint64 // The change is refused unless the record still has this revision.
+	Member   Member
+	Operator bool // For Remove: allow fewer than min_insync members to remain.
+	Log      Log  // For Lead: the member's log, as reported when it stopped accepting the old primary's entries.
+	Ended    bool // For Lead: the previous primary had stopped serving. See Term.
+	Opened   bool // For Lead: the previous primary had started serving. See Term.
+}
+
+// Apply returns the record that results from committing c at a metadata revision.
+func (r Record) Apply(c Change, revision uint64) (Record, error) {
+	if c.Revision != r.Revision {
+		return r, ErrRevision
+	}
+	var err error
+	next := r
+	switch c.Kind {
+	case Add:
+		err = r.Admits(c.Member)
+		next.InSync = with(r.InSync, c.Member)
+		if !r.MinSet {
+			next.MinInSync = max(r.MinInSync, min(2, len(next.InSync)))
+		}
+	case Remove:
+		next.InSync, err = r.without(c.Member, c.Operator)
+	case Lead:
+		next, err = r.lead(c, revision)
+	case Arm:
+		if r.Failover != Arming {
+			return r, nil
+		}
+		next.Failover = On
+	}
+	if err != nil {
+		return r, err
+	}
+	next.Revision = revision
+	return next, nil
+}
+
+// Admits returns nil if the member may join the in-sync set, and otherwise the reason why not.
+func (r Record) Admits(m Member) error {
+	for _, n := range r.Nodes {
+		if n.Member == m {
+			if n.Draining {
+				return ErrDraining
+			}
+			return nil
+		}
+	}
+	return ErrMember
+}
+
+// without returns the in-sync set with m removed, or the reason why m must stay. Removing a member that is not in the
+// set succeeds: that still raises the revision, which invalidates any delayed request to add the member.
+func (r Record) without(m Member, operator bool) ([]Member, error) {
+	switch {
+	case !slices.Contains(r.InSync, m):
+		return r.InSync, nil
+	case m.Node == r.Primary.Node:
+		return nil, ErrPrimary
+	case operator:
+	case len(r.InSync) <= r.MinInSync, !r.Marked(m) && r.unmarkedCount(m.Node) < r.MinInSync:
+		return nil, ErrFew
+	}
+	return drop(r.InSync, m.Node), nil
+}
+
+// lead makes a member the primary of a new epoch. The previous primary leaves the in-sync set, unless too few members
+// would remain.
+func (r Record) lead(c Change, revision uint64) (Record, error) {
+	if !r.MayLead(c.Member) {
+		return r, ErrNotLast
+	}
+	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
+	r.InSync = with(r.InSync, c.Member) // If the whole set has rebooted, this replaces the member's old boot id.
+	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.Marked(r.Before.Primary) || r.unmarkedCount(old) >= r.MinInSync) {
+		r.InSync = drop(r.InSync, old)
+	}
+	r.Primary, r.Epoch = c.Member, revision
+	if c.Log.History != r.History { // After a forced promotion, the primary's log may still have the old history id.
+		r.Epochs = []EpochStart{{revision, 1}}
+		return r, nil
+	}
+	// Take the list of epochs from the new primary's log. The group's old list may contain epochs in which nothing was
+	// written, and may lack old epochs that the log still contains.
+	r.Epochs = c.Log.withEpoch(revision)
+	return r, nil
+}
+
+// Force makes a node the primary at an operator's request, even if it lacks entries. Entries that only other nodes have
+// are lost. The group's log therefore gets a new history id, so that no node mistakes its own log for a prefix of the
+// new primary's log.
+func (r Record) Force(m Member, history string, revision uint64) Record {
+	r.Before, r.Primary, r.InSync = Term{Epoch: r.Epoch, Primary: r.Primary}, m, []Member{m}
+	r.History, r.Epoch, r.Epochs, r.Revision = history, revision, []EpochStart{{revision, 1}}, revision
+	return r
+}
+
+// forced reports whether m is the primary, and its epoch is the first under the group's current history id, as after a
+// forced promotion. m's log may then still have the previous history id.
+func (r Record) forced(m Member) bool {
+	return m.Node == r.Primary.Node && len(r.Epochs) == 1 && r.Epochs[0] == EpochStart{r.Epoch, 1}
+}
+
+// Register records a node's current disk and boot id. A rebooted node stays in the in-sync set under its old boot id,
+// which shows that it may have lost unsynced entries. A node with a new disk has none of the data, and leaves the set.
+func (r Record) Register(n Node, revision uint64) Record {
+	i, known := slices.BinarySearchFunc(r.Nodes, n.Node, func(a Node, id string) int { return cmp.Compare(a.Node, id) })
+	if known && r.Nodes[i] == n {
+		return r
+	}
+	r.Nodes = slices.Clone(r.Nodes)
+	if known {
+		r.Nodes[i] = n
+	} else {
+		r.Nodes = slices.Insert(r.Nodes, i, n)
+	}
+	if slices.ContainsFunc(r.InSync, func(m Member) bool { return m.Node == n.Node && m.Incarnation != n.Incarnation }) {
+		r.InSync = drop(r.InSync, n.Node)
+	}
+	r.Revision = revision
+	return r
+}
+
+// Forget removes a node from the group. The primary can't be removed.
+func (r Record) Forget(node string, revision uint64) (Record, error) {
+	if node == r.Primary.Node {
+		return r, ErrPrimary
+	}
+	r.Nodes = slices.DeleteFunc(slices.Clone(r.Nodes), func(n Node) bool { return n.Node == node })
+	r.InSync, r.Revision = drop(r.InSync, node), revision
+	if !r.MinSet {
+		r.MinInSync = min(r.MinInSync, max(1, len(r.Nodes)))
+	}
+	return r, nil
+}
+
+// Configure changes min_insync and failover_after. failover_after may only grow: a successor could learn of a shorter
+// value before the primary does, and start serving while the primary still relies on the longer lease.
+func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision uint64) (Record, error) {
+	if failoverAfter < r.FailoverAfter {
+		return r, ErrShorter
+	}
+	r.MinSet = r.MinSet || minInSync != r.MinInSync
+	r.MinInSync, r.FailoverAfter, r.Revision = minInSync, failoverAfter, revision
+	return r, nil
+}
+
+// Switch turns automatic failover on or off. Turning it on first sets the state Arming, which lasts until the primary
+// has learned that it needs a lease.
+func (r Record) Switch(on bool, revision uint64) Record {
+	if on == (r.Failover != Off) {
+		return r
+	}
+	if r.Failover = Off; on {
+		r.Failover = Arming
+	}
+	r.Revision = revision
+	return r
+}
+
+// Marked reports whether m is not the current registration of its node, typically because the machine has rebooted. A
+// marked member of the in-sync set may have lost unsynced entries, so it is not trusted until the primary adds it
+// again.
+func (r Record) Marked(m Member) bool {
+	return !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m })
+}
+
+// rebooted reports whether the primary's node has registered with a new boot id, which proves that the process that was
+// leading has ended.
+func (r Record) rebooted() bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool {
+		return n.Node == r.Primary.Node && n.Incarnation == r.Primary.Incarnation && n.Boot != r.Primary.Boot
+	})
+}
+
+func (r Record) follows(m Member) bool {
+	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
+}
+
+// unmarkedCount returns the number of in-sync members that have not rebooted since they joined the set, and so are sure
+// to have every acknowledged entry. The node named by the argument without is not counted.
+func (r Record) unmarkedCount(without string) (n int) {
+	for _, m := range r.InSync {
+		if m.Node != without && !r.Marked(m) {
+			n++
+		}
+	}
+	return n
+}
+
+// Alone reports whether the primary is the only member of the in-sync set, so that no other node may replace it.
+func (r Record) Alone() bool { return len(r.InSync) == 1 && r.InSync[0] == r.Primary }
+
+// AllMarked reports whether every member of the in-sync set has rebooted or changed its disk since it joined the set,
+// as after a power cut of the whole group.
+func (r Record) AllMarked() bool {
+	return !slices.ContainsFunc(r.InSync, func(m Member) bool { return !r.Marked(m) })
+}
+
+// MayLead reports whether a member may become the primary. If the whole in-sync set has rebooted, any of its nodes may,
+// and Watch.Choose picks the node with the most up-to-date log.
+func (r Record) MayLead(m Member) bool {
+	if r.Marked(m) {
+		return false
+	}
+	return slices.Contains(r.InSync, m) || r.AllMarked() && r.inSync(m.Node)
+}
+
+// inSync reports whether a node is in the in-sync set, regardless of its boot id.
+func (r Record) inSync(node string) bool {
+	return slices.ContainsFunc(r.InSync, func(m Member) bool { return m.Node == node })
+}
+
+// with returns a copy of a sorted set that contains m, replacing any other entry of the same node.
+func with(set []Member, m Member) []Member {
+	set = drop(set, m.Node)
+	i, _ := slices.BinarySearchFunc(set, m.Node, func(a Member, id string) int { return cmp.Compare(a.Node, id) })
+	return slices.Insert(set, i, m)
+}
+
+// drop returns a copy of a set without a node.
+func drop(set []Member, node string) []Member {
+	kept := make([]Member, 0, len(set)+1)
+	for _, m := range set {
+		if m.Node != node {
+			kept = append(kept, m)
+		}
+	}
+	return kept
+}
