@@ -10,8 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrNoSync matches errors that did not come from an fsync, so the operation can be retried. After any other error the
-// content of the disk is unknown.
+// ErrNoSync matches the errors of steps other than an fsync, such as a write or a rename. The operation can then be
+// retried. After a failed fsync, the content of the disk is unknown.
 var ErrNoSync = errors.New("nothing was fsynced")
 
 // before wraps an error that occurred before any fsync.
@@ -20,7 +20,7 @@ type before struct{ error }
 func (e before) Unwrap() error        { return e.error }
 func (e before) Is(target error) bool { return target == ErrNoSync }
 
-// Before wraps err so that it matches ErrNoSync.
+// Before marks err as having occurred before any fsync: the result matches ErrNoSync.
 func Before(err error) error { return before{err} }
 
 // Replace writes a file so that a crash at any step leaves either the old or the new content: temporary file, fsync,
@@ -46,7 +46,7 @@ func Replace(fs vfs.FS, path string, write func(io.Writer) error) (vfs.File, err
 	return f, nil
 }
 
-// Write is Replace for a small file.
+// Write atomically replaces the file at path with data, as Replace does, and closes the file.
 func Write(fs vfs.FS, path string, data []byte) error {
 	f, err := Replace(fs, path, func(w io.Writer) error {
 		_, err := w.Write(data)
@@ -58,7 +58,7 @@ func Write(fs vfs.FS, path string, data []byte) error {
 	return f.Close()
 }
 
-// SyncDir makes the names in a directory durable.
+// SyncDir fsyncs a directory, which makes the creation, renaming and removal of its files durable.
 func SyncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {

@@ -18,23 +18,23 @@ var ErrVersion = errors.New("another version")
 //
 // A slot is: magic (8) | version (4) | numbers (8 each) | CRC-32C of the preceding bytes (4), in little endian.
 type Slots struct {
-	Name    string // of the file
-	Magic   string // 8 bytes
+	Name    string // The file's name.
+	Magic   string // The 8 bytes that begin each slot.
 	Numbers int
-	At      int // where the first slot begins
+	At      int // The file offset of the first slot.
 }
 
 const (
 	slotVersion = 1
 	slotHeader  = 12
 	slotSum     = 4
-	SlotSector  = 512 // from the first slot to the second
+	SlotSector  = 512 // The distance from the first slot to the second, in bytes.
 )
 
 // Bytes is the size of a slot.
 func (s Slots) Bytes() int { return slotHeader + 8*s.Numbers + slotSum }
 
-// Encode returns a slot.
+// Encode returns the bytes of a slot that holds the given numbers.
 func (s Slots) Encode(numbers ...uint64) []byte {
 	b := append(make([]byte, 0, s.Bytes()), s.Magic...)
 	b = binary.LittleEndian.AppendUint32(b, slotVersion)
@@ -50,7 +50,7 @@ func (s Slots) Decode(b []byte) ([]uint64, error) {
 	if len(b) < s.Bytes() || string(b[:len(s.Magic)]) != s.Magic {
 		return nil, nil
 	}
-	if v := le.Uint32(b[8:]); v != slotVersion && v != 0 { // zero is a torn write
+	if v := le.Uint32(b[8:]); v != slotVersion && v != 0 { // Version 0 comes from a torn write.
 		return nil, fmt.Errorf("%w: %s has version %d, this program reads version %d", ErrVersion, s.Name, v, slotVersion)
 	}
 	b = b[:s.Bytes()]
@@ -88,7 +88,8 @@ func (s Slots) Create(fs vfs.FS, dir string, numbers ...uint64) error {
 	return Write(fs, fs.PathJoin(dir, s.Name), s.Both(nil, numbers...))
 }
 
-// Both returns the content of a file that starts with before and has the same numbers in both slots.
+// Both returns the content of a whole file: the bytes in the parameter before, and then two slots that hold the same
+// numbers.
 func (s Slots) Both(before []byte, numbers ...uint64) []byte {
 	b := make([]byte, s.At+2*SlotSector)
 	copy(b, before)

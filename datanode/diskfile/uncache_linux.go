@@ -5,9 +5,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Uncache tells the kernel that the first bytes of a file needn't stay in memory. It is a hint: nothing that is read or written changes by it.
+// Uncache asks the kernel to evict the given number of bytes at the start of a file from the page cache. The file's
+// content is not affected.
 func Uncache(f vfs.File, bytes int64) {
-	if fd := f.Fd(); fd != vfs.InvalidFd && bytes > 0 { // 0 would mean all
+	if fd := f.Fd(); fd != vfs.InvalidFd && bytes > 0 { // To fadvise, a length of 0 would mean the whole file.
 		_ = unix.Fadvise(int(fd), 0, bytes, unix.FADV_DONTNEED)
 	}
 }

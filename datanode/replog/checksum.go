@@ -5,10 +5,12 @@ import (
 	"errors"
 )
 
-// Sum returns the checksum of an entry's body. It doesn't include the salt, so it is the same in every log that holds
-// the entry. Epoch and index alone don't identify an entry, because a primary whose disk lost writes reuses them. Sum
-// returns nil for an index beyond the end of the log, or more than one before its start. Its errors are those of
-// Reader.Next.
+// Sum returns the checksum of the body of the entry at index. The checksum is the same on every node that has the
+// entry, so nodes use it to compare their logs. Comparing epoch and index isn't enough, because a primary whose disk
+// lost writes reuses both.
+//
+// Sum returns nil if index is beyond the end of the log, or more than one entry before its start. It can fail with the
+// same errors as Reader.Next.
 func (l *Log) Sum(index uint64) (*uint32, error) {
 	l.mu.Lock()
 	for _, s := range l.segs {
@@ -34,7 +36,8 @@ func (l *Log) Sum(index uint64) (*uint32, error) {
 	return &sum, nil
 }
 
-// unlessGone ignores the errors that a concurrent retention or truncation causes.
+// unlessGone returns nil if err only says that the entry was removed meanwhile, by retention or a truncation. Otherwise
+// it returns err.
 func unlessGone(err error) error {
 	if errors.Is(err, ErrGone) || errors.Is(err, ErrOrder) {
 		return nil
@@ -42,7 +45,7 @@ func unlessGone(err error) error {
 	return err
 }
 
-// Sum is Log.Sum for segments that aren't open as a log.
+// Sum returns the checksum of the body of the entry at index, or nil if the files don't have that entry.
 func (l *Files) Sum(ctx context.Context, index uint64) (sum *uint32, err error) {
 	for _, s := range l.segs {
 		if s.firstIndex == index+1 && s.prevSum != nil {

@@ -40,26 +40,27 @@ var commitSlots = diskfile.Slots{Name: watermarkSlots.Name, Magic: "ATOLCOMM", N
 // wholeLog is a commit index that means that every entry is committed, wherever the log ends.
 const wholeLog = math.MaxUint64
 
-// committed is a log's commit index, in memory and on disk.
+// committed holds a log's commit index, both the value in memory and the value stored on disk.
 type committed struct {
 	known       atomic.Uint64 // The commit index, or wholeLog. On a replica it may be beyond the end of the log.
 	fromEntries uint64        // The highest commit index that Open found in an entry.
 
 	mu     sync.Mutex    // Guards the remaining fields. Taken after watermarkMu.
-	stored watermark     // The last slot written: its sequence number, and the commit index as its offset.
-	synced uint64        // The sequence number of the last slot that was fsynced.
-	file   vfs.File      // It is nil until this process has created the watermark file.
+	stored watermark     // The last record written to disk. Its field offset holds the commit index.
+	synced uint64        // The sequence number of the last record that was fsynced.
+	file   vfs.File      // The file that stores the commit index. It is nil until this process has created the file.
 	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
 }
 
-// last returns the sequence number of the last slot written. Any fsync that starts later covers that slot.
+// last returns the sequence number of the commit index record that was last written to disk. Any fsync that starts
+// later makes that record durable.
 func (c *committed) last() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.stored.seq
 }
 
-// covered records that an fsync has covered the slot with that sequence number.
+// covered notes that an fsync has made the commit index record with sequence number seq durable.
 func (c *committed) covered(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -99,18 +100,21 @@ func (l *Log) Commit(index uint64) {
 	}
 }
 
-// Opened is called after the replay at open, which applies everything that the previous process had applied. A primary
-// may have applied more than its group had committed. So the commit index falls back to the highest one recorded in an
-// entry, until Commit advances it.
+// Opened resets the commit index in memory to the highest commit index that is recorded in a log entry. The store calls
+// it during its log replay at startup. The replay restores everything that the previous process had applied, but a
+// primary may have applied entries that its group never committed. Those entries must not count as committed until
+// Commit says so.
 func (l *Log) Opened() {
 	if l.committed.known.Load() != wholeLog {
 		l.committed.known.Store(l.committed.fromEntries)
 	}
 }
 
-// Reign prepares the log for a primary whose group has an in-sync set. From then on only Commit advances the commit
-// index: an entry that only this log has is not committed, and is not applied after a restart if the primary was
-// replaced meanwhile. All existing entries count as applied. The errors are those of Lead.
+// Reign prepares the log for a primary that needs acknowledgements from replicas to commit an entry. From then on, only
+// Commit advances the commit index. An entry that no replica has is therefore not committed, and won't be applied after
+// a restart if another node has become primary. The existing entries count as applied.
+//
+// After ErrFull nothing has changed. Any other error is a failed fsync, and the process must exit.
 func (l *Log) Reign() error {
 	last := l.State().Last
 	if known := l.committed.known.Load(); known != wholeLog {
@@ -126,9 +130,9 @@ func (l *Log) Reign() error {
 	return nil
 }
 
-// Lead prepares the log for a primary that commits alone. All existing entries count as committed, because their writer
-// was the only in-sync member. After ErrFull nothing has changed. Any other error is a failed fsync, and the process
-// must exit.
+// Lead prepares the log for a primary that commits entries without waiting for any replica. All existing entries count
+// as committed, because the node that wrote them didn't need acknowledgements either. After ErrFull nothing has
+// changed. Any other error is a failed fsync, and the process must exit.
 func (l *Log) Lead() error {
 	if l.committed.known.Load() == wholeLog || l.needsAcks.Load() {
 		return nil
@@ -140,9 +144,9 @@ func (l *Log) Lead() error {
 	return nil
 }
 
-// Follow prepares the log for a replica, whose commit index is advanced by Commit. It must be called before the first
-// entry of each stream, because a commit index from an earlier epoch doesn't apply to entries that arrive later. An
-// error is a failed fsync, and the process must exit.
+// Follow prepares the log for use on a replica, where only Commit advances the commit index. Call Follow before the
+// first entry of each replication stream, because a commit index from an earlier epoch doesn't apply to entries that
+// arrive later. An error is a failed fsync, and the process must exit.
 func (l *Log) Follow() error {
 	l.needsAcks.Store(false)
 	last := l.State().Last
@@ -164,7 +168,9 @@ func (l *Log) lower(index uint64) error {
 	if err := l.storeCommitIndex(index); !errors.Is(err, diskfile.ErrNoSync) {
 		return err
 	}
-	return nil // The write failed, as on a full disk. This is tolerated: after a restart the replica applies more than it had to.
+	// The write failed, for example on a full disk. The only harm is that the replica may apply too many entries after
+	// a restart.
+	return nil
 }
 
 // fullIfUnwritten wraps an error in ErrFull unless it is a failed fsync.
@@ -175,14 +181,14 @@ func fullIfUnwritten(err error) error {
 	return err
 }
 
-// NoteShown records on a replica's disk that the entries up to index are committed and are about to be applied. After
-// ErrFull they must not be applied: the store's files could receive some rows of an entry, and after a restart the rest
-// would be missing. Any other error is a failed fsync, and the process must exit.
+// NoteShown records on a replica's disk that the entries up to index are committed. Call it before applying these
+// entries. If it returns ErrFull, don't apply them: Pebble could receive some rows of an entry, and a restart wouldn't
+// replay the rest. Any other error is a failed fsync, and the process must exit.
 func (l *Log) NoteShown(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
-	if index <= noted { // This always holds on a primary that commits alone.
+	if index <= noted { // This is always true on a primary that commits without replicas.
 		return nil
 	}
 	return fullIfUnwritten(l.storeCommitIndex(index))
@@ -196,7 +202,7 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	c.mu.Lock()
 	begun := c.file != nil
 	c.mu.Unlock()
-	if !begun { // NoteSynced creates the file, with the last stored index in it.
+	if !begun { // NoteSynced creates the file that stores the commit index.
 		if err := l.NoteSynced(); err != nil {
 			return err
 		}
@@ -209,7 +215,7 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	next := watermark{c.stored.seq + 1, index}
 	at := commitSlots.At + int(next.seq%2)*diskfile.SlotSector
 	if _, err := c.file.WriteAt(commitSlots.Encode(uint64(l.salt), next.seq, next.offset), int64(at)); err != nil {
-		return diskfile.Before(err) // The other slot still has the previous index.
+		return diskfile.Before(err) // The file's other slot still has the previous commit index.
 	}
 	lasting := index < c.stored.offset || index == wholeLog
 	c.stored = next
@@ -223,8 +229,8 @@ func (l *Log) storeCommitIndex(index uint64) error {
 	return nil
 }
 
-// SyncShown fsyncs the index that NoteShown last wrote. It must not run concurrently with Close. After an error the
-// process must exit.
+// SyncShown fsyncs the commit index that was last written to disk. It must not run concurrently with Close. After an
+// error the process must exit.
 func (l *Log) SyncShown() error {
 	c := &l.committed
 	c.mu.Lock()
@@ -247,8 +253,9 @@ func (l *Log) syncCommitIndex(file vfs.File) error {
 	return nil
 }
 
-// CommitGrown returns a channel that is closed once the commit index exceeds told. It returns nil unless Reign was
-// called, because a primary that commits alone commits each entry as it is appended.
+// CommitGrown returns a channel that is closed once the commit index exceeds the parameter told. It returns nil if this
+// node isn't a primary that waits for replicas (see Reign). A primary without replicas commits each entry when it
+// appends the entry.
 func (l *Log) CommitGrown(told uint64) <-chan struct{} {
 	if !l.needsAcks.Load() {
 		return nil

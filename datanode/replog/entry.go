@@ -14,13 +14,14 @@ type Kind uint8
 const (
 	// KindData carries the effects of commands.
 	KindData Kind = 1
-	// KindEpoch is the first entry of an epoch; Note holds the history id.
+	// KindEpoch is the first entry of an epoch. Its Note holds the history ID, which identifies the lineage of the log.
 	KindEpoch Kind = 2
 	// KindPurge deletes the rows of the namespace named by Subject.
 	KindPurge Kind = 3
 )
 
-// Delta is what an entry changes in the counters of one keyspace.
+// Delta is the change that an entry makes to the statistics of one keyspace, which is the key range of one Redis
+// database.
 type Delta struct {
 	Namespace uint64
 	Keyspace  uint64
@@ -36,17 +37,17 @@ type Entry struct {
 	Kind        Kind
 	Epoch       uint64
 	Index       uint64
-	MinRevision uint64 // A node must have this revision of the view before it exposes the entry's data.
-	CommitIndex uint64 // the group's commit index when the entry was made
+	MinRevision uint64 // The entry's data may be served only by a node whose view has reached this revision.
+	CommitIndex uint64 // The group's commit index when the entry was written.
 	TimeMS      int64  // Unix milliseconds on the primary. Replication doesn't depend on it.
-	Versions    uint64 // The highest collection version allocated so far.
+	Versions    uint64 // The highest version number that the store has allocated for a collection's rows.
 	Subject     uint64
 	Note        []byte
 	Deltas      []Delta
 	Payload     []byte
 }
 
-// ErrCorrupt is returned for a body that can't be decoded although its checksum held.
+// ErrCorrupt is returned for an entry body that has a valid checksum but can't be decoded.
 var ErrCorrupt = errors.New("log entry is malformed")
 
 const (
@@ -56,7 +57,8 @@ const (
 	// RecordHeader is the number of bytes that AppendHeader reserves in front of a body.
 	RecordHeader = 20
 
-	// kindTimed is the stored kind of a KindData entry whose deltas include Timed. Few entries do.
+	// kindTimed is stored in place of KindData if the entry's deltas include the field Timed. Most entries leave that
+	// field out.
 	kindTimed = 0x81
 )
 
@@ -146,7 +148,8 @@ func (e *Entry) Decode(body []byte) error {
 	return nil
 }
 
-// epochHistory returns the history id that an epoch's first entry names; ok is false for other entries.
+// epochHistory returns the history ID, which identifies the log's lineage, from the first entry of an epoch. For any
+// other entry, ok is false.
 func epochHistory(body []byte) (history string, ok bool, err error) {
 	if Kind(body[0]) != KindEpoch {
 		return "", false, nil

@@ -56,7 +56,7 @@ func (l *Log) findEpochs() {
 		l.mu.Unlock()
 		err := l.readEpochs(s)
 		l.mu.Lock()
-		if err != nil { // A reader will report the damage. Only the epochs after it are known.
+		if err != nil { // The segment is damaged, which a later read will report. Keep only the epochs after the damage.
 			l.epochs = nil
 			l.recordEpochLocked(s.epoch, s.last)
 		}
@@ -86,13 +86,15 @@ type EpochStart struct {
 	TimeMS int64  // The time of that entry in Unix milliseconds, or 0 if the epoch started before the available entries.
 }
 
-// Turns returns the start of each epoch in ascending order, beginning with the epoch of the entry before the first. It
-// only reads segments whose headers show that the epoch changes in them.
+// Turns lists the epochs in the files, in ascending order, with the entry at which each epoch starts. The list begins
+// with the epoch of the entry that precedes the files. A segment is read only if the headers show that a new epoch
+// starts in it.
 func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
 	var list []EpochStart
 	var e Entry
 	for i, s := range l.segs {
-		if i == 0 || s.prevEpoch != list[len(list)-1].Epoch { // after a gap only the header tells
+		// At the start or after missing entries, only the header gives the epoch.
+		if i == 0 || s.prevEpoch != list[len(list)-1].Epoch {
 			list = append(list, EpochStart{Epoch: s.prevEpoch, Index: s.firstIndex - 1})
 		}
 		if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == list[len(list)-1].Epoch {

@@ -11,12 +11,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// links maintains hard links to the log's segments in another directory, where they outlive retention. A link shares
-// the file, so it also sees later appends.
+// links maintains hard links to the log's segment files in another directory, so that the data survives when retention
+// deletes a segment. A hard link also shows the entries that are appended later.
 type links struct {
 	mu   sync.Mutex
 	dir  string          // Empty if linking is off.
-	made map[uint64]bool // numbers of the segments that this process has linked
+	made map[uint64]bool // The sequence numbers of the segments that this process has linked.
 }
 
 // Link hard-links the log's segments into dir, which must exist. From then on, retention links each segment before it
@@ -44,8 +44,8 @@ func (k *links) add(fs vfs.FS, s *segment) error {
 	return k.link(fs, []*segment{s})
 }
 
-// link links the segments that this process hasn't linked yet. It replaces the links of earlier processes, because a
-// power failure or a torn tail can make a segment number refer to a different file. k.mu must be held.
+// link creates hard links to the segments that this process hasn't linked yet. A link left by an earlier process is
+// replaced, because a segment's file name can be reused after a crash. k.mu must be held.
 func (k *links) link(f vfs.FS, segs []*segment) error {
 	if k.dir == "" {
 		return nil

@@ -22,7 +22,7 @@ type Options struct {
 	Dir          string
 	SegmentBytes int64         // A new segment is started once the current one has this size.
 	RetainBytes  int64         // Segments beyond this total size are removed, oldest first, once nothing needs them.
-	RetainAge    time.Duration // Segments older than this are removed in the same way.
+	RetainAge    time.Duration // Segments older than this are removed too, once nothing needs them.
 	Now          func() time.Time
 	Logger       *slog.Logger
 }
@@ -53,12 +53,12 @@ type Log struct {
 
 	retireMu sync.Mutex // Held by Retire, which may be slow, and by Cut and Close. Taken before writeMu.
 	writeMu  sync.Mutex // held by Append and Cut
-	syncMu   sync.Mutex // held during fsyncs, so that they queue instead of racing
+	syncMu   sync.Mutex // Serializes fsyncs.
 	current  *segment   // The segment being written. It is nil until this process appends.
 	trash    []*segment // Segments that Retire has dropped but whose files still exist, oldest first.
 
 	watermarkMu   sync.Mutex // Guards the next three fields.
-	watermarkFile vfs.File   // The watermark file. It is nil until this process writes a watermark.
+	watermarkFile vfs.File   // Records how far the log is fsynced. It is nil until this process first writes it.
 	watermarkSlot int
 	watermark     watermark
 
@@ -68,7 +68,7 @@ type Log struct {
 	needsAcks atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
 
 	free   atomic.Uint64 // Free bytes on the disk.
-	scarce atomic.Bool   // The disk is nearly full, so only pins retain segments.
+	scarce atomic.Bool   // The disk is nearly full, so old segments are kept only if a reader has pinned them.
 
 	mu      sync.Mutex // Guards the remaining fields.
 	segs    []*segment
@@ -78,7 +78,7 @@ type Log struct {
 	salt    salt
 	grown   chan struct{} // Closed by the next append. It is nil while there is no waiter.
 	pins    map[*Pin]struct{}
-	cuts    []uint64 // The index of every Cut, so that readers can tell that their position was truncated.
+	cuts    []uint64 // The index of every truncation, so that a Reader can detect that it has lost its position.
 	closed  bool
 	failed  error // Set once the content of the disk is unknown. Every later write fails with it.
 }
@@ -95,9 +95,9 @@ type State struct {
 	Syncs        uint64        // The number of fsyncs by this process.
 	SyncTime     time.Duration // Their total duration.
 	History      string
-	// Torn reports that Open discarded a torn tail and that nothing was appended since. Either a process was killed
-	// during a write, or the disk lost data from the page cache. A follower may have read entries whose indexes will
-	// now be reused.
+	// Torn is true if Open discarded an incomplete record at the end of the log, and nothing was appended since. Either
+	// the previous process was killed during a write, or unsynced data was lost. A replica may have read the discarded
+	// entries, whose indexes will now be reused.
 	Torn bool
 }
 
@@ -172,8 +172,8 @@ func (l *Log) usableLocked() error {
 	return l.failed
 }
 
-// fail makes every later append and fsync fail too: after a failed fsync the kernel may call the pages
-// clean, and a second fsync would succeed for bytes that never reached the disk.
+// fail makes every later append and fsync fail with err. Retrying would be unsafe: after a failed fsync the kernel may
+// mark the pages as clean, so a second fsync would succeed without writing them.
 func (l *Log) fail(err error) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -211,8 +211,9 @@ func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
 	}
 }
 
-// roll starts a new segment. The previous one stays dirty until the next Sync. A crash before that may leave valid
-// records after a torn one, and Open discards them together.
+// roll starts a new segment. The previous segment isn't fsynced until the next Sync. A crash before that may tear a
+// record in the previous segment but leave valid records in the new segment. Open then discards everything from the
+// torn record on.
 func (l *Log) roll(st State) (*segment, error) {
 	l.mu.Lock()
 	h := segmentHeader{
@@ -225,7 +226,7 @@ func (l *Log) roll(st State) (*segment, error) {
 	l.mu.Unlock()
 	if l.current != nil {
 		h.prevSum = l.current.lastSum
-	} else if sum, err := l.Sum(st.Last); err == nil { // A later reader reports any damage.
+	} else if sum, err := l.Sum(st.Last); err == nil { // Ignore an error here. A later read reports any damage.
 		h.prevSum = sum
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(h.seq))
@@ -270,7 +271,7 @@ func (l *Log) SyncTo(index uint64) error {
 	fresh := false
 	for _, s := range l.segs {
 		if s.dirty {
-			s.dirty = false // an append during the fsync sets it again
+			s.dirty = false // An append during the fsync sets the flag again.
 			fresh = fresh || s.fresh
 			dirty = append(dirty, s)
 		}
@@ -301,7 +302,8 @@ func (l *Log) SyncTo(index uint64) error {
 	return nil
 }
 
-// Wait returns once the log holds the entry index. Errors are ErrClosed and the context's.
+// Wait blocks until the log has the entry with the given index. It returns ErrClosed if the log is closed first, or the
+// context's error.
 func (l *Log) Wait(ctx context.Context, index uint64) error {
 	for {
 		l.mu.Lock()

@@ -17,12 +17,12 @@ const (
 	uncacheMax = 32 << 20
 )
 
-// Uncache evicts entries from the page cache once they are fsynced, at or below floor, and not pinned. Later reads of
-// them go to the disk.
+// Uncache evicts old entries from the kernel's page cache. An entry is evicted if it is fsynced, its index is at most
+// floor, and no Pin retains it. Uncache calls yield after each step, and reports whether there may be more to evict.
 //
-// Most of a log is never read. In the cache it would displace sstables, and each append would need memory that has been
-// idle for long, which is slow on a virtual machine that returns free memory to its host. With eviction the same few
-// megabytes are reused. Uncache calls yield after each step, and reports whether another call may find more to evict.
+// Most of a log is never read, and would only displace sstables from the page cache. Without eviction, each append
+// would also need fresh memory, which is slow on a virtual machine that returns free memory to its host. With eviction
+// the same few megabytes are reused.
 func (l *Log) Uncache(floor uint64, yield func()) (more bool) {
 	done := uint64(0)
 	for _, p := range l.uncachable(floor) {
@@ -41,7 +41,8 @@ type segmentPart struct {
 	from, to uint64
 }
 
-// uncachable returns the ranges that can be evicted, and marks them so that it doesn't return them again.
+// uncachable returns the parts of the log that can be evicted from the page cache. It marks these parts as evicted, so
+// that a later call skips them.
 func (l *Log) uncachable(floor uint64) (parts []segmentPart) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,9 +12,9 @@ import (
 type Reader struct {
 	log  *Log
 	next uint64 // index of the entry that Next returns
-	off  uint64 // its offset, valid if seg is set
+	off  uint64 // The log offset of that entry. It is valid only if seg is set.
 	seg  *segment
-	buf  []byte // bytes [from, from+len(buf)) of the record stream of seg
+	buf  []byte // Bytes read ahead from seg, starting at the log offset in the field from.
 	from uint64
 	cuts int // The number of truncations that the reader has checked.
 }
@@ -163,8 +163,8 @@ func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	return r.buf[at : at+n], nil
 }
 
-// overtakenLocked returns ErrGone if retention has removed the next entry, or a truncation has removed the previous
-// one. The log's mutex must be held.
+// overtakenLocked returns ErrGone if the reader has lost its position. That happens if retention has removed the next
+// entry to read, or if a truncation has removed the last entry that was read. The log's mutex must be held.
 func (r *Reader) overtakenLocked() error {
 	l := r.log
 	for _, index := range l.cuts[r.cuts:] {

@@ -53,7 +53,7 @@ func newLog(opts Options) *Log {
 	return l
 }
 
-// writeSegment makes a segment durably.
+// writeSegment creates and fsyncs a segment file that holds only the header h.
 func writeSegment(opts Options, h segmentHeader) (*segment, error) {
 	path := opts.FS.PathJoin(opts.Dir, segmentName(h.seq))
 	if err := diskfile.Write(opts.FS, path, h.encode()); err != nil {
@@ -140,9 +140,9 @@ type recovery struct {
 	opts        Options
 	log         *Log
 	segs        []*segment
-	dropped     []*segment        // Segments whose files finish removes.
+	dropped     []*segment        // Segments to discard. The method finish deletes their files.
 	broken      map[*segment]bool // Segments with an unreadable header.
-	synced      uint64            // The highest synced offset in any valid record, header or watermark.
+	synced      uint64            // The highest offset up to which the log is known to have been fsynced.
 	commitIndex uint64            // the highest commit index in an entry that was read
 	torn        *segment          // The segment with the first invalid record, if any.
 	stop        uint64            // The offset of that record.
@@ -181,8 +181,8 @@ func (r *recovery) load(names []string) error {
 	return nil
 }
 
-// supersede drops the segments that a later one replaces completely. These are empty segments, and the leftovers of a
-// truncation that was interrupted before it removed them.
+// supersede drops each segment whose entries are all replaced by a later segment. Such a segment is either empty, or
+// was left behind by an interrupted truncation.
 func (r *recovery) supersede() {
 	var kept []*segment
 	for _, s := range r.segs {
@@ -193,7 +193,7 @@ func (r *recovery) supersede() {
 		kept = append(kept, s)
 	}
 	for _, s := range kept {
-		r.synced = max(r.synced, s.synced) // Dropped segments don't count, because their offsets were reused.
+		r.synced = max(r.synced, s.synced) // Ignore the dropped segments, because later segments have reused their offsets.
 	}
 	r.segs = kept
 }
@@ -301,7 +301,8 @@ func (r *recovery) walk(s, next *segment) error {
 	}
 }
 
-// searchLater searches a segment after the first invalid record for records that carry a higher synced offset.
+// searchLater scans a segment that lies beyond the first invalid record. Each valid record there says how far the log
+// had been fsynced, which tells corruption apart from a torn tail.
 func (r *recovery) searchLater(s *segment) error {
 	b, err := readAll(s.file)
 	if err != nil {
@@ -377,7 +378,7 @@ func (r *recovery) finish() error {
 // writeAgain rewrites the bytes that no fsync is known to have covered. If an fsync failed in the previous process, the
 // kernel considers those pages clean, and the next fsync would succeed without writing them.
 func (r *recovery) writeAgain(s *segment) error {
-	from, to := int64(0), s.fileOffset(s.end) // with the header
+	from, to := int64(0), s.fileOffset(s.end) // Offset 0 includes the segment's header.
 	if r.synced > s.baseOffset {
 		from = s.fileOffset(min(r.synced, s.end))
 	}
@@ -393,7 +394,8 @@ func (r *recovery) writeAgain(s *segment) error {
 	return nil
 }
 
-// unlessFull ignores a full disk. Some filesystems can't overwrite data then, and a node must still be able to start.
+// unlessFull returns nil if err means that the disk is full, and otherwise err. Some filesystems can't even overwrite
+// data on a full disk, but a node must still be able to start.
 func unlessFull(err error) error {
 	if diskfile.IsNoSpace(err) {
 		return nil

@@ -8,9 +8,10 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
-// A pin retains up to pinFactor times RetainBytes, or 1/freeShare of the free disk space if that is more. A full sync
-// of a large store is slow, and needs the entries that are written meanwhile. Beyond that limit pins are ignored, so
-// that a stuck follower can't fill the disk. Its reader then gets ErrGone, and it needs a new snapshot.
+// These constants limit how much of the log a Pin can retain: pinFactor times Options.RetainBytes, or 1/freeShare of
+// the free disk space if that is more. The limit is generous because the full sync of a large store is slow, and needs
+// all entries written in the meantime. Beyond the limit pins are ignored, so that a stuck replica can't fill the disk.
+// That replica then needs a new full sync.
 const (
 	pinFactor = 4
 	freeShare = 4
@@ -49,7 +50,8 @@ func (p *Pin) Release() {
 	delete(p.log.pins, p)
 }
 
-// SetFree sets the number of free bytes on the disk. If scarce is set, only pins retain segments.
+// SetFree tells the log how many bytes are free on the disk. If scarce is true, Retire ignores the retention limits and
+// removes every old segment that it safely can.
 func (l *Log) SetFree(bytes uint64, scarce bool) {
 	l.free.Store(bytes)
 	l.scarce.Store(scarce)
@@ -62,12 +64,12 @@ func (l *Log) firstLocked() uint64 {
 	return l.state.Last + 1
 }
 
-// Retire removes the segments that exceed the retention limits, or as many as possible if disk space is scarce. A
-// segment is only removed if it isn't pinned and all its entries are at or below floor, the highest index that the
-// store holds durably. The newest segment with an fsynced header always stays.
+// Retire removes the segments that exceed the retention limits, or as many as possible if disk space is low. floor is
+// the index of the last entry that is durable in Pebble. A segment stays if it has an entry above floor, or if a Pin
+// retains it. The newest segment with an fsynced header always stays.
 //
-// Segments are removed oldest first, with an fsync of the directory after each, so that a crash leaves no gap. A failed
-// fsync is fatal, as in Sync: a retry would succeed, and the next removal could reach the disk before this one.
+// Segments are removed oldest first, and the directory is fsynced after each removal, so that a crash leaves no gap. A
+// failed fsync is fatal, because a later removal could then reach the disk before an earlier removal.
 func (l *Log) Retire(floor uint64) error {
 	_, err := l.drop(func() bool { return l.droppableLocked(0, floor) })
 	return err
@@ -110,9 +112,9 @@ func (l *Log) drop(removable func() bool) (n int, err error) {
 	return n, nil
 }
 
-// Forget removes all segments up to and including the one that holds the unreadable entry index, even if they are
-// pinned, so that the rest of the log is readable. It reports whether it removed any. As in Retire, their entries must
-// be at or below floor.
+// Forget removes the segment that holds the unreadable entry at index, and all earlier segments, so that the rest of
+// the log is readable. It ignores pins. It removes nothing if that segment has entries above floor, the last index that
+// is durable in Pebble. It reports whether it removed any segment.
 func (l *Log) Forget(index, floor uint64) (bool, error) {
 	l.mu.Lock()
 	floor = min(floor, l.state.SyncedIndex)
@@ -134,7 +136,7 @@ func (l *Log) Droppable(floor uint64) bool {
 	return len(l.trash) > 0 || l.droppableLocked(0, floor)
 }
 
-// DroppableBytes is how much Retire would drop.
+// DroppableBytes returns the total size of the segments that Retire would remove.
 func (l *Log) DroppableBytes(floor uint64) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

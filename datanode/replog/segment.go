@@ -26,7 +26,7 @@ import (
 // ones from its first index on, which lets one rename truncate the log.
 const (
 	segmentMagic   = "ATOLLLOG"
-	segmentVersion = 3 // It changes with the version of the store's position row, because entries hold rows.
+	segmentVersion = 3 // Raised together with the store's row format version, because entries hold rows.
 	segmentOldest  = 2
 	headerSize     = 128
 	historyMax     = 40
@@ -37,14 +37,15 @@ type segmentHeader struct {
 	seq        uint64
 	firstIndex uint64
 	baseOffset uint64
-	synced     uint64 // offset known to be fsynced when the segment was made
+	synced     uint64 // The offset up to which the log was fsynced when the segment was created.
 	prevEpoch  uint64 // epoch of the entry before the first
-	salt       salt   // The same in all segments of a log.
+	salt       salt   // A random number that is the same in all segments of a log.
 	history    string
 	prevSum    *uint32 // The Checksum of the entry before the first, or nil if it is unknown.
 }
 
-// salt makes a log's record framing differ from that of other logs, and unpredictable for tenants.
+// salt is a random number, chosen once for each log, that determines the magic number and the checksum seed of its
+// records. A tenant therefore can't store a value that recovery would mistake for a record.
 type salt uint64
 
 func (s salt) magic() uint32            { return uint32(s) | 1 } // Never zero, which a hole in a file would match.
@@ -82,7 +83,8 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	if len(b) < 12 || string(b[:8]) != segmentMagic {
 		return h, errHeader
 	}
-	// The version comes before the checksum, which another version may keep elsewhere. Zero is a torn write.
+	// Check the version before the checksum, because another version may store the checksum elsewhere. Version 0 comes
+	// from a torn write.
 	if v := le.Uint32(b[8:]); (v < segmentOldest || v > segmentVersion) && v != 0 {
 		return h, fmt.Errorf("%w: version %d, this program reads versions %d to %d", ErrFormat, v, segmentOldest, segmentVersion)
 	}
@@ -108,7 +110,8 @@ func sealRecord(rec []byte, s salt, synced uint64) {
 	le.PutUint32(rec[8:], s.checksum(rec[12:]))
 }
 
-// recordAt verifies the record at the start of b, and returns its length and the synced offset that it carries.
+// recordAt verifies the record at the start of b. It returns the record's length, and the offset up to which the log
+// had been fsynced when the record was written.
 func recordAt(b []byte, s salt) (length int, synced uint64, ok bool) {
 	le := binary.LittleEndian
 	if len(b) < RecordHeader+bodyFixed || le.Uint32(b) != s.magic() {
@@ -134,15 +137,15 @@ type segment struct {
 	path      string
 	end       uint64 // offset after the last valid record
 	last      uint64 // index of the last record; firstIndex-1 if there is none
-	epoch     uint64 // of the last record, or prevEpoch
-	marks     []mark // sparse index; nil until it is needed for a segment of an earlier process
+	epoch     uint64 // The epoch of the last record, or prevEpoch if there is none.
+	marks     []mark // A sparse index of the records. For a segment of an earlier process, it is built on demand.
 	dirty     bool   // holds bytes that no fsync has covered
-	fresh     bool   // its directory entry has not been fsynced
+	fresh     bool   // The segment's directory entry isn't fsynced yet.
 	writtenMS int64  // Unix milliseconds of the last write, for retention by age
 
 	uncached uint64 // The offset up to which the file was evicted from the page cache.
 
-	lastSum *uint32 // Checksum of the last body, once this process has filled the segment; writeMu guards it
+	lastSum *uint32 // The checksum of the last entry, set once the segment is full. Guarded by Log.writeMu.
 }
 
 // mark is an entry of a segment's sparse index. There is one about every markEvery bytes.

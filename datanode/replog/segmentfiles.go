@@ -27,7 +27,7 @@ type segmentFile struct {
 
 // Span is a contiguous range of entries.
 type Span struct {
-	History     string // The history ID of the entry before First.
+	History     string // The history ID, which identifies the log's lineage, as of the entry before First.
 	First, Last uint64 // Entry indexes, inclusive.
 	FromMS      int64  // The time of the first entry, in Unix milliseconds on its primary.
 	ToMS        int64  // The time of the last entry.
@@ -100,7 +100,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 			if span.Last < span.First {
 				span.FromMS = e.TimeMS
 			}
-			// The last segment may be empty, so the one before it is read completely.
+			// The last two segments are always read to the end, because the very last segment may be empty.
 			if span.Last, span.ToMS = e.Index, e.TimeMS; whole && i+2 < len(l.segs) {
 				return errStopReading
 			}
@@ -121,7 +121,8 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 // errStopReading is returned by a callback to end a read early.
 var errStopReading = errors.New("stop reading")
 
-// end returns the highest valid index of segment i. The next segment supersedes any later entries.
+// end returns the highest entry index that is valid in segment i. Any later entries in its file were truncated, and the
+// next segment replaces them.
 func (l *Files) end(i int) uint64 {
 	if i+1 < len(l.segs) {
 		return l.segs[i+1].firstIndex - 1

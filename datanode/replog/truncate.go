@@ -15,7 +15,7 @@ func (l *Log) Cut(index uint64) error {
 	if err := l.cut(index); err != nil {
 		return err
 	}
-	return l.NoteSynced() // Without the watermark, losing the new segment would bring the truncated entries back.
+	return l.NoteSynced() // Record that the new segment exists. If it were lost unnoticed, the truncated entries would return.
 }
 
 func (l *Log) cut(index uint64) error {
@@ -38,7 +38,7 @@ func (l *Log) cut(index uint64) error {
 	defer l.mu.Unlock()
 	i := slices.Index(l.segs, at.seg)
 	for _, s := range l.segs[i+1:] {
-		err = errors.Join(err, s.close(), l.opts.FS.Remove(s.path)) // Open ignores files that remain.
+		err = errors.Join(err, s.close(), l.opts.FS.Remove(s.path)) // If a removal fails, the next Open discards the file.
 	}
 	at.seg.end, at.seg.last, at.seg.epoch = at.baseOffset, index, at.prevEpoch
 	at.seg.marks = slices.DeleteFunc(at.seg.marks, func(m mark) bool { return m.index > index })
@@ -57,7 +57,8 @@ type truncationPoint struct {
 	seg *segment
 }
 
-// cutPoint scans the segment that holds the entry after index, to find the epoch, the history ID and the offset there.
+// cutPoint prepares a truncation after index. It scans the affected segment up to index, to compute the header of the
+// new segment that will continue the log.
 func (l *Log) cutPoint(index uint64) (truncationPoint, error) {
 	l.mu.Lock()
 	var at truncationPoint
@@ -96,7 +97,7 @@ func (l *Log) cutPoint(index uint64) (truncationPoint, error) {
 	return at, nil
 }
 
-// setHistory sets the history ID for the headers of new segments.
+// setHistory sets the history ID, which identifies the log's lineage, for the headers of new segments.
 func (l *Log) setHistory(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

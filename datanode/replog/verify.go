@@ -13,7 +13,7 @@ import (
 // Damage describes where the log is corrupt. It wraps ErrDamaged.
 type Damage struct {
 	File   string
-	Offset int64 // in the file, in bytes; -1: not known
+	Offset int64 // The byte offset in the file, or -1 if it is unknown.
 	What   string
 }
 
@@ -30,13 +30,14 @@ func (d *Damage) Unwrap() error { return ErrDamaged }
 // Finding is one problem that the verification of files has found.
 type Finding struct {
 	File       string
-	Offset     int64 // in the file, in bytes; -1: not known
+	Offset     int64 // The byte offset in the file, or -1 if it is unknown.
 	What       string
 	Namespaces []uint64 // The IDs of the affected namespaces.
 	All        bool     // Every namespace is affected.
 }
 
-// FindingOf converts an error to a Finding. It uses file unless the error names its own location.
+// FindingOf converts an error to a Finding. If err is a *Damage, the Finding has the file and offset of that damage.
+// Otherwise it refers to the given file.
 func FindingOf(file string, err error) Finding {
 	if d, ok := errors.AsType[*Damage](err); ok {
 		return Finding{File: d.File, Offset: d.Offset, What: d.What}
@@ -119,7 +120,7 @@ func (l *Log) reportUnknownFiles(say func(Finding)) error {
 	return nil
 }
 
-// Missing returns an error if the newest segment is no longer in the log's directory, though the log has it open.
+// Missing returns an error if the file of the newest segment was deleted while the log is open.
 func (l *Log) Missing() error {
 	newest := func() *segment {
 		l.mu.Lock()
@@ -131,7 +132,7 @@ func (l *Log) Missing() error {
 		if _, err := l.opts.FS.Stat(s.path); !errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if newest() == s { // Otherwise a truncation has replaced it.
+		if newest() == s { // If the newest segment has changed, a truncation removed s, which is no error.
 			return fmt.Errorf("%s was removed", s.path)
 		}
 	}

@@ -9,15 +9,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The sync watermark is a durable record of how far the log has been fsynced.
+// watermarkSlots is the file format of the sync watermark, a durable record of how far the log has been fsynced.
 //
-// Each record also carries the synced offset, but nothing in the log vouches for its last records. The store's own
-// files may depend on those records. If they were damaged and Open discarded them as a torn tail, the store would hold
-// rows of entries that the log no longer has. So the store has the log write the watermark before each of its own
-// fsyncs.
+// Each log record also says how far the log was fsynced when that record was written. But no later record covers the
+// last few records, and Pebble's files may already depend on them. If these records were damaged, Open would discard
+// them as a torn tail, and Pebble would hold rows of entries that the log no longer has. So the watermark is written
+// before every fsync of a Pebble file.
 //
-// The three numbers of a slot are the log's salt, the number of the newest fsynced segment, and the offset. The same
-// file also holds the commit index: see commitindex.go.
+// A slot holds three numbers: the log's random salt, the number of the newest fsynced segment, and the fsynced offset.
+// The same file also holds the commit index.
 var watermarkSlots = diskfile.Slots{Name: "synced", Magic: "ATOLSYNC", Numbers: 3}
 
 // watermark records that the log was fsynced up to offset, and that seq was the newest segment with an fsynced header.
@@ -26,8 +26,8 @@ type watermark struct {
 	seq, offset uint64
 }
 
-// higher returns the newer of two watermarks. The newer one may have the lower offset, because a truncation reuses
-// offsets in a new segment.
+// higher returns the newer of two watermarks. It compares the segment numbers first, because after a truncation the
+// newer watermark may have the lower offset.
 func (n watermark) higher(other watermark) watermark {
 	if other.seq > n.seq || other.seq == n.seq && other.offset > n.offset {
 		return other
@@ -35,8 +35,8 @@ func (n watermark) higher(other watermark) watermark {
 	return n
 }
 
-// readWatermark returns the sync watermark, or the zero value if there is no file. It also loads the stored commit
-// index.
+// readWatermark reads the file that records how far the log was fsynced. It returns the zero value if there is no such
+// file. It also loads the commit index, which is stored in the same file.
 func (r *recovery) readWatermark() (n watermark, err error) {
 	info, err := r.opts.FS.Stat(r.opts.FS.PathJoin(r.opts.Dir, watermarkSlots.Name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -53,7 +53,7 @@ func (r *recovery) readWatermark() (n watermark, err error) {
 	return r.newestSlot(watermarkSlots)
 }
 
-// newestSlot returns the newer of the two slots.
+// newestSlot reads both copies of a record from the watermark file, and returns the newer valid copy.
 func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 	slots, err := of.Read(r.opts.FS, r.opts.Dir)
 	if errors.Is(err, diskfile.ErrVersion) {
@@ -75,9 +75,9 @@ func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 	return n, nil
 }
 
-// applyWatermark raises the known synced offset to the watermark. It fails if the watermark's segment is missing: that
-// segment may have come from a truncation, and the truncated entries would reappear. If a newer segment starts below
-// the watermark, the log was truncated after the watermark was written, and its offset is ignored.
+// applyWatermark raises r.synced to the offset in n, the stored record of how far the log was fsynced. It fails if the
+// segment that n names is missing, because a truncation may have created that segment, and the truncated entries would
+// reappear. The offset is ignored if the log was truncated below it after n was written.
 func (r *recovery) applyWatermark(n watermark) error {
 	newest, cut := uint64(0), false
 	for _, s := range append(r.segs, r.dropped...) {
@@ -98,8 +98,9 @@ func (r *recovery) applyWatermark(n watermark) error {
 	return nil
 }
 
-// NoteSynced durably records the sync watermark, so that damage below it is never mistaken for a torn tail. It also
-// fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the process must exit.
+// NoteSynced durably records how far the log is fsynced, so that recovery never mistakes damage below that offset for a
+// torn tail. It also fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the
+// process must exit.
 func (l *Log) NoteSynced() error {
 	l.watermarkMu.Lock()
 	defer l.watermarkMu.Unlock()
@@ -134,7 +135,7 @@ func (l *Log) NoteSynced() error {
 	return nil
 }
 
-// writeWatermark overwrites the older slot.
+// writeWatermark records n, the fsynced end of the log, by overwriting the older of the file's two copies.
 func (l *Log) writeWatermark(n watermark) error {
 	l.watermarkSlot = 1 - l.watermarkSlot
 	shown := l.committed.last()
@@ -148,7 +149,8 @@ func (l *Log) writeWatermark(n watermark) error {
 	return err
 }
 
-// createWatermarkFile replaces the file of the previous process with one that has the watermark in both slots.
+// createWatermarkFile creates the file that records how far the log is fsynced, with n in both of its slots. It
+// replaces the file that the previous process left.
 func (l *Log) createWatermarkFile(n watermark) (err error) {
 	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, watermarkSlots.Name), &l.committed
 	c.mu.Lock()

@@ -25,7 +25,7 @@ type Applied struct {
 // applyState belongs to the goroutine that is applying an entry.
 type applyState struct {
 	mu    sync.Mutex  // Held while an entry is applied, and while the list of write buffers is replaced.
-	dirty []*keyspace // Keyspaces whose counters changed since a write buffer was last sealed.
+	dirty []*keyspace // Keyspaces whose counters changed since the active write buffer was started.
 
 	// Scratch space for updating the caches.
 	rows    [cachedAtOnce]cachedRow
@@ -34,23 +34,23 @@ type applyState struct {
 }
 
 // apply applies one log entry to the active write buffer, the caches and the counters. Entries must arrive in log
-// order, from one goroutine at a time. The locks of the entry's keys must be held: by the writing transactions on the
-// primary, and by the applier on a replica (apply_replica.go).
+// order, from one goroutine at a time. The locks of the entry's keys must be held. On the primary the writing
+// transactions hold these locks, and on a replica applyNext takes them.
 //
-// The entry's payload is the tail of rec. The caller has allocated rec from the write buffer named by the parameter in,
-// and keeps that buffer pinned.
+// rec is the encoded entry, and ends with the payload. The parameter "in" is the write buffer from which the caller
+// allocated rec. The caller keeps that buffer pinned.
 func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
 	for i := range e.Deltas {
-		// Update the counters before the rows schedule a sweep. Otherwise a sweep that starts in between would find
-		// zero counters and do nothing.
+		// Update the counters before applying the rows. A new row can wake the background deletion of expired keys,
+		// which does nothing if the counters are still zero.
 		s.applyDelta(&e.Deltas[i])
 	}
 	buffer := s.buffers.load()[0]
 	if len(e.Payload) > batchHeader {
-		// The buffer that holds rec was sealed in the meantime. Its memory will be reused while the active buffer still
-		// needs the rows, so copy them.
+		// The write buffer that holds rec has been closed for flushing in the meantime. Its memory will be reused while
+		// the active buffer still needs the rows, so copy them.
 		if in != buffer {
 			rec = bytes.Clone(rec)
 		}
@@ -137,9 +137,9 @@ func (ks *keyspace) decodeCounters(b []byte) bool {
 	return n == len(b)
 }
 
-// positionVersion is the format version of all rows in the store, and is stored in the position row. positionOldest is
-// the oldest version that this program reads. Since version 2, the names of member rows begin with a 4-byte hash. Since
-// version 3, a long string may be split into several rows.
+// positionVersion is the format version of all rows in the store. It is stored together with the position of the last
+// flushed log entry. positionOldest is the oldest version that this program reads. Since version 2, the row key of a
+// hash field or set member includes a 4-byte hash. Since version 3, a long string may be split into several rows.
 const positionVersion, positionOldest = 3, 2
 
 func encodePosition(a *Applied) []byte {
@@ -161,9 +161,9 @@ func decodePosition(b []byte) (Applied, error) {
 	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil
 }
 
-// positionBatch returns a Pebble batch that stores st as the flushed position, along with the counters that changed
-// since the previous call. It must be called between two entries, so that the position and the counters in Pebble agree
-// after a crash.
+// positionBatch returns a Pebble batch that records st as the last flushed log entry. The batch also stores the
+// counters that changed since the previous call. No entry may be half applied during the call, so that the log position
+// and the counters in Pebble agree after a crash.
 func (a *applyState) positionBatch(st *Applied) []byte {
 	b := make([]byte, batchHeader)
 	count := uint32(1)

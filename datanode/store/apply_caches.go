@@ -11,23 +11,24 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// cachedAtOnce is the number of rows that are written to the row cache and the key filter as one batch. Their memory is
-// prefetched together, so that the CPU cache misses overlap.
+// cachedAtOnce is the number of rows that are added to the row cache and the in-memory Bloom filter in one step. Their
+// memory is prefetched together, so that the CPU cache misses overlap.
 const cachedAtOnce = 32
 
-// cachedRow is a key row or member row that a log entry has changed and that has yet to be written to the row cache.
+// cachedRow is a changed row that has yet to be written to the row cache. It is either the main row of a Redis key (a
+// key row) or the row of one member of a collection (a member row).
 type cachedRow struct {
 	key, value []byte
 	hash       uint64
 	userKey    int  // For a key row, the length of the Redis key in bytes.
-	element    bool // The row is a member row that looks like a list element: see isElement.
+	element    bool // The row's key has the form of a list element's key.
 	member     bool
 	set        bool
 	added      bool // The entry sets the row, and the row cache didn't know that it existed.
 }
 
-// observe updates all in-memory state that is derived from rows, such as the caches, the key filter and the database
-// mappings, for the rows in an entry's payload.
+// observe updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
+// caches, the Bloom filter and the mapping of databases to key ranges.
 func (s *Store) observe(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
 	for r := batchrepr.Read(payload); ; {
@@ -55,8 +56,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			s.applier.ids[len(rows)] = s.rowCache.ID(hash, key)
 			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
-			// A function changed, so the value cached by Tx.Derive is stale. The writer has locked the whole namespace,
-			// so no transaction can store a stale value afterwards.
+			// A Redis function has changed, so drop the namespace's cached compiled functions. The writer has locked
+			// the whole namespace, so no other transaction can cache the old functions again.
 			if k.kind == kindKey && k.ks == functionsDB {
 				s.Namespace(k.ns).derived.Store(nil)
 			}
@@ -66,8 +67,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 	}
 }
 
-// updateCaches writes rows to the row cache. It also reports the rows that may be new to the key filter and to the
-// caches of tombstone spans.
+// updateCaches writes rows to the row cache. Each row that may be new is also added to the Bloom filter, and is cut out
+// of the cached key ranges that are known to hold only tombstones.
 func (s *Store) updateCaches(rows []cachedRow) {
 	ids := s.applier.ids[:len(rows)]
 	s.rowCache.PrefetchSlots(ids)
@@ -120,8 +121,8 @@ func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	return s.rowCache.Update(n, r.key, r.value, m, kind)
 }
 
-// observeOther updates the in-memory state for a tenant's row that is neither a key row nor a member row. The row cache
-// doesn't hold such rows.
+// observeOther updates the in-memory state for a tenant's row that the row cache doesn't hold, such as a sorted set's
+// score, a stream entry or a row of the expiry index.
 func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 	switch {
 	case isSub(k.kind):

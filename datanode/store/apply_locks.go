@@ -10,17 +10,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// entryLocks is the set of locks that a replica takes while it applies a log entry. The set is derived from the entry's
-// rows, and approximates the locks that the transactions held on the primary: the lock stripes of their keys, or a
-// whole namespace. Readers on the replica therefore see all of a transaction or none of it, and block no more than they
-// would on the primary.
+// entryLocks is the set of locks that a replica takes while it applies a log entry. The set is computed from the
+// entry's rows. It approximates the locks that the transactions held on the primary: locks on keys, or on a whole
+// namespace. Readers on the replica therefore see all of a transaction or none of it, and block no more than they would
+// on the primary.
 type entryLocks struct {
 	entry replog.Entry
 	list  []*namespaceLocks
 	free  []*namespaceLocks
-	// invisible holds the versions that currently have a garbage marker. Such a version belongs either to a large value
-	// whose sub rows are committed before its key row, or to a deleted value that the sweeper is removing. No reader
-	// can see these sub rows, and they span many entries, so they are applied without locking their key.
+	// invisible holds the version numbers of the values that no reader can see. Such a value is either large and still
+	// being written, or already deleted and being cleaned up in the background. Its rows arrive in many entries, and
+	// are applied without locking its key.
 	invisible map[uint64]struct{}
 }
 
@@ -28,16 +28,17 @@ type namespaceLocks struct {
 	ns      *Namespace
 	opts    TxOptions
 	hashes  []uint64
-	stripes [manyStripes / 64]uint64 // Bitmap of the stripes that are already in hashes.
+	stripes [manyStripes / 64]uint64 // Bitmap of the key locks that are already listed in hashes.
 }
 
 const (
-	// lockWaitInitial is how long the applier at first keeps its locks in other namespaces while it waits for the
-	// readers of one namespace. The time doubles with every retry, so that the applier makes progress even if some long
-	// read is always running.
+	// lockWaitInitial is how long a replica that applies an entry waits for the readers of one namespace, before it
+	// releases its locks in the other namespaces and retries. The time doubles with every retry, so that the entry is
+	// eventually applied even if some long read is always running.
 	lockWaitInitial = 50 * time.Microsecond
-	// invisibleMax limits the size of entryLocks.invisible. A version is normally removed when its garbage marker is
-	// deleted, but that doesn't happen for the versions in a database that FLUSHDB has emptied.
+	// invisibleMax limits the size of the set entryLocks.invisible. An element normally leaves the set when its value
+	// has been completely written or cleaned up. But the elements that belong to a database emptied by FLUSHDB would
+	// stay forever.
 	invisibleMax = 1 << 12
 )
 
@@ -55,8 +56,9 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			return nil
 		}
 		k, good := parseRowKey(key)
-		// Setting a system row, other than import progress, changes which keyspaces a namespace uses, so it locks the
-		// whole namespace. Deleting a system row affects no reader.
+		// Namespace 0 holds the store's own metadata. Except for import progress, a write there changes which key
+		// ranges a tenant's databases use, so it locks that tenant's whole namespace. A deletion there affects no
+		// reader.
 		if k.ns == 0 {
 			if id, _, ok := decodeNumber(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
 				in, space = c.forNamespace(s.Namespace(id)), 0
@@ -74,7 +76,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 		if k.kind == kindGarbage && len(k.rest) == 8 {
 			c.setInvisible(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
 		}
-		// Any transaction may call a function without locking it, so a change locks the whole namespace.
+		// Transactions read Redis functions without a key lock, so changing a function locks the whole namespace.
 		if k.ks == functionsDB && k.kind == kindKey {
 			in.opts.Exclusive = true
 		}
@@ -85,7 +87,8 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 	}
 }
 
-// setInvisible adds a version to the set of versions that no reader can see, or removes it from that set.
+// setInvisible records whether the value with the given version number is hidden from readers, in which case its rows
+// are applied without a lock.
 func (c *entryLocks) setInvisible(version uint64, invisible bool) {
 	if !invisible {
 		delete(c.invisible, version)
@@ -129,8 +132,8 @@ func (c *namespaceLocks) lock() {
 	c.ns.lock(&c.opts)
 }
 
-// lock takes all collected locks. If it has to wait long in one namespace, it releases its locks in the other
-// namespaces and takes them again afterwards, so that one tenant's long read doesn't block other tenants.
+// lock takes all collected locks. If a wait in one namespace is long, lock releases the locks that it holds in other
+// namespaces, and takes them again afterwards. This way one tenant's long read doesn't block other tenants.
 func (c *entryLocks) lock() {
 	timeout := lockWaitInitial
 	for held := 0; held < len(c.list); held++ {
@@ -175,9 +178,9 @@ func (c *entryLocks) reset() {
 	c.list = c.list[:0]
 }
 
-// userKey returns the Redis key that a key row or sub row belongs to. For a sub row it also returns the version, and
-// for a key row the version is 0. The key is nil for malformed rows and for all other kinds of rows, such as expiry
-// index rows and garbage markers.
+// userKey returns the Redis key that a row belongs to. If the row holds a part of a large value, such as a hash field,
+// userKey also returns that value's version number. For a key's main row, the version is 0. The key is nil for
+// malformed rows and for bookkeeping rows, such as those of the expiry index.
 func (k *rowKey) userKey() (key []byte, version uint64) {
 	if k.kind == kindKey {
 		return k.rest, 0

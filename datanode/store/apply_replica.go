@@ -9,9 +9,9 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// replicaState serializes the appliers of a replica.
+// replicaState ensures that only one goroutine at a time applies log entries on a replica.
 type replicaState struct {
-	mu    sync.Mutex // Also held by role changes and Close. It is taken before the gate.
+	mu    sync.Mutex // Also held by role changes and Close. Lock it before lifecycle.gate.
 	locks entryLocks // Locks of the entry that is being applied.
 }
 
@@ -77,8 +77,8 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
 	if err := s.log.NoteShown(index); errors.Is(err, replog.ErrFull) {
-		// During Open (ctx is nil) a full disk is harmless here: index came from the log's own files, so the next Open
-		// will find it again.
+		// While Open replays the log (s.life.ctx is nil), failing to record index is harmless. It was read from the
+		// log's own files, so the next Open will find it again.
 		if s.life.ctx != nil {
 			return fmt.Errorf("%w: %w", ErrDiskFull, err)
 		}
@@ -133,7 +133,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		in = nil
 		s.life.gate.Lock()
 		defer s.life.gate.Unlock()
-		clear(s.replica.locks.invisible) // This entry skips collect, and may make some of these versions visible.
+		clear(s.replica.locks.invisible) // This entry's rows aren't examined, and may reveal values that were hidden.
 		if s.life.closed {
 			return ErrClosed
 		}

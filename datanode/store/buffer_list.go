@@ -39,11 +39,12 @@ import (
 //     memory.
 type writeBuffers []*writeBuffer
 
-// writeBuffer is an in-memory table of recently applied rows. Its fields position and at are set when it is sealed.
+// writeBuffer is an in-memory table of recently applied rows, like a memtable. Its fields position and at are set when
+// the buffer is closed to new entries, before its flush.
 type writeBuffer struct {
 	*writebuffer.Buffer
-	// A Pebble batch with the position row and the changed counters. It is nil again once flushBuffer has added it to
-	// the buffer.
+	// A Pebble batch that stores the buffer's log position and the changed counters. flushBuffer adds this batch to the
+	// buffer's rows, and then sets the field to nil.
 	position []byte
 	at       *Applied // The last log entry that the buffer holds.
 }

@@ -14,7 +14,7 @@ import (
 type Checkpoint struct {
 	From    Applied // The files contain the writes of all entries up to this one.
 	To      uint64  // Index of the last entry whose writes the files may contain.
-	History string  // The history that entry To belongs to.
+	History string  // The history ID, which identifies the log's lineage, as of entry To.
 	Pin     *replog.Pin
 }
 
@@ -27,7 +27,8 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err e
 	}
 	defer s.life.users.Done()
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
-		// As in flushAll, finish the pending flush before sealing another buffer, so that writers don't block.
+		// Finish the pending flush before queuing the active buffer for a flush. Two queued buffers would block
+		// writers.
 		if err := s.flushSealed(ctx); err != nil {
 			return err
 		}
@@ -90,8 +91,8 @@ func (s *Store) Freeze() (*FreezePoint, error) {
 		s.life.users.Done()
 		return nil, ErrFrozen
 	}
-	// Seal only if no flush is pending, because two sealed buffers would block writers. If the active buffer stays
-	// unsealed, the copy gets its entries from the log.
+	// Queue the active buffer for a flush only if no other flush is pending, because two queued buffers would block
+	// writers. Otherwise the checkpoint gets the active buffer's entries from the log.
 	if len(s.buffers.load()) == 1 {
 		s.sealLocked()
 	}
@@ -107,8 +108,8 @@ func (m *FreezePoint) Release() {
 	})
 }
 
-// Checkpoint is like Store.Checkpoint, but copies the store as of the freeze point, and then releases the freeze point.
-// The files plus the log entries after c.From up to c.To reproduce that state.
+// Checkpoint writes a checkpoint of the store into dir, and then releases m. The checkpoint's files, plus the log
+// entries after c.From up to c.To, reproduce the store as it was at the entry m.At.
 func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
 	defer m.Release()
 	s := m.store

@@ -15,7 +15,7 @@ import (
 
 const (
 	groupBytes = 1 << 20  // Size limit of a commit group. A single transaction may exceed it.
-	largeBytes = 64 << 10 // Transactions of at least this size go through admission control: see admit.
+	largeBytes = 64 << 10 // Transactions of at least this size commit one at a time, and wait while the disk is behind.
 	// MaxTxBytes is the limit on the encoded size of one transaction's writes.
 	MaxTxBytes = 768 << 20
 	// MaxRanges is the limit on range deletions in one transaction. It is small because each read in the transaction
@@ -67,7 +67,7 @@ type committer struct {
 	busy        bool
 	closed      bool
 
-	admission chan struct{} // Held by the large transaction that is being committed: see admit.
+	admission chan struct{} // A semaphore that lets only one large transaction commit at a time.
 
 	// Only the current leader accesses the fields below.
 	entry         replog.Entry
@@ -80,7 +80,8 @@ type commitRequest struct {
 	wake   chan bool // Receives true to lead the next group, or false when another leader has committed.
 	err    error     // The result of the group's commit.
 	queued bool      // Guarded by committer.mu.
-	// Set only when part of a large value is committed early (tx_spill.go): the time at which admit stops waiting.
+	// deadline limits how long admission control may delay this commit. It is set only for a commit that writes part of
+	// a large value ahead of the rest of its transaction.
 	deadline      time.Time
 	blockedOthers time.Duration // How long a large transaction kept other namespaces waiting.
 }
@@ -242,8 +243,8 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 	c.mu.Unlock()
 }
 
-// takeGroup removes the next group from the queue. A transaction whose entry isn't a data entry, such as a purge, forms
-// a group of its own. The caller holds c.mu.
+// takeGroup removes from the queue the transactions that will share the next log entry. A transaction that needs a
+// special kind of entry, such as the deletion of a namespace, is returned alone. The caller holds c.mu.
 func (c *committer) takeGroup() []*Tx {
 	size, n := 0, 0
 	for _, tx := range c.queue {

@@ -67,9 +67,9 @@ func (s *Store) releaseAdmission(tx *Tx) {
 	tx.yield()
 }
 
-// yield lets other goroutines run before and after the commit of a large transaction. It does nothing for a transaction
-// that is large only because it batches the commands of many connections: the next batch of those connections would
-// start in the meantime and block on this transaction's locks.
+// yield lets other goroutines run before and after the commit of a large transaction. It does nothing if the
+// transaction is large only because it batches the commands of many connections. Yielding would let the next batch of
+// these connections start, and that batch would block on this transaction's locks.
 func (tx *Tx) yield() {
 	if !tx.opts.Gathered || len(tx.entry.records) >= heavyBytes {
 		tx.opts.beforeWait()
@@ -77,8 +77,8 @@ func (tx *Tx) yield() {
 	}
 }
 
-// isLarge reports whether the transaction needs admission control, because it writes at least largeBytes or commits
-// part of a large value (tx_spill.go).
+// isLarge reports whether the transaction needs admission control. That is the case if it writes at least largeBytes,
+// or if it commits part of a large value ahead of the rest.
 func (tx *Tx) isLarge() bool {
 	return len(tx.entry.records) >= largeBytes || !tx.queue.deadline.IsZero()
 }

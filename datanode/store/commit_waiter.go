@@ -10,10 +10,11 @@ import "sync/atomic"
 // at once, and only replies wait: the reply to the write, and the replies to all reads that saw it. For this purpose
 // each lock stripe records the last such entry that changed one of its keys.
 type CommitWaiter interface {
-	// Kept reports whether Keep would return without blocking.
+	// Kept reports whether the entry is already committed at durability level d and the primary may reply, so that Keep
+	// wouldn't block.
 	Kept(index uint64, d Durability) bool
-	// Takes reports whether a write that needs replication can be committed. now means that enough members of the group
-	// are reachable. soon means that the primary is new and still expects to hear from them.
+	// Takes reports whether a write that needs replication can be committed. The result now is true if enough replicas
+	// are reachable. The result soon is true if the primary is new and still expects enough replicas to connect.
 	Takes() (now, soon bool)
 	// Appending is called just before an entry with a Durable write is appended to the log.
 	Appending(index uint64)
@@ -34,14 +35,14 @@ type commitWaiters struct {
 // KeptBy sets the CommitWaiter that replies wait for, with immediate effect.
 func (s *Store) KeptBy(k CommitWaiter) { s.waiter.current.Store(&k) }
 
-// KeptNextBy sets the CommitWaiter that takes effect at the next BeginEpoch or Resume. Setting it earlier could
-// deadlock: those methods wait for the transactions that began while the store was a replica, and these transactions
-// would in turn wait for the node to become primary.
+// KeptNextBy sets the CommitWaiter that takes effect when the store next becomes a primary, in BeginEpoch or Resume.
+// Installing the waiter earlier could deadlock. Both methods wait for the running transactions, and the new waiter
+// would make these transactions wait for the node to become primary.
 func (s *Store) KeptNextBy(k CommitWaiter) { s.waiter.next.Store(&k) }
 
-// beginLeading installs the CommitWaiter of a new primary whose log ends at the index inherited. No transaction may be
-// running. The lock stripes don't record which keys the inherited entries changed, so all reads in namespaces with
-// replicated durability wait until the group has committed these entries.
+// beginLeading installs the CommitWaiter of a new primary. inherited is the index of the last entry that the log had
+// before the promotion. The store doesn't know which keys the earlier entries changed, so every read at the level
+// Replicated or above waits until the group has committed all of them. No transaction may be running.
 func (s *Store) beginLeading(inherited uint64) {
 	if k := s.waiter.next.Swap(nil); k != nil {
 		s.waiter.current.Store(k)
@@ -52,7 +53,8 @@ func (s *Store) beginLeading(inherited uint64) {
 	s.waiter.inherited.Store(inherited)
 }
 
-// IsSettled reports whether Settled would return without blocking.
+// IsSettled reports whether the log entry at index has reached durability level d and the node may reply, so that
+// Settled wouldn't block.
 func (s *Store) IsSettled(index uint64, d Durability) bool {
 	level := d &^ Seen
 	if index != 0 && (level == Local || level == Durable) && s.log.State().SyncedIndex < index {
@@ -93,12 +95,12 @@ func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 	return (*k).Takes()
 }
 
-// Promise sets the namespace's durability level. revision is the revision of the cluster metadata that d comes from,
-// and calls with an older revision are ignored.
+// Promise sets the durability level of the namespace's writes to d. revision is the revision of the cluster metadata
+// that d comes from. A call with an older revision than before is ignored.
 //
-// Writes below the level Replicated aren't tracked per key. So when the level rises to Replicated or above, all later
-// reads depend on the last entry applied at that time. A concurrent write is covered either way: it is already applied,
-// or recordReplicatedWrite sees the new level.
+// At levels below Replicated, the store doesn't track which entry last wrote each key. So when the level rises to
+// Replicated or above, all later reads wait for the replication of the last entry applied at that time. A concurrent
+// write isn't missed: either it is already applied, or recordReplicatedWrite sees the new level.
 func (n *Namespace) Promise(d Durability, revision uint64) {
 	if Durability(n.durabilityPublished.Load()) == d {
 		return
@@ -182,12 +184,12 @@ func (tx *Tx) Await(d Durability) error {
 	return tx.store.Settled(index, d)
 }
 
-// RestsOn returns the index of the log entry that must be durable (see Settled) before the result of a committed
-// transaction is sent to the client, or 0 if there is none.
+// RestsOn returns the index of the log entry that must be durable before the client gets the result of this committed
+// transaction, or 0 if there is no such entry. It is:
 //
-// If the transaction wrote an entry, the result is that entry. Otherwise, at the level Replicated or above, it is the
-// last write that the transaction may have read. At lower levels, a write transaction that changed nothing depends on
-// the last applied entry, which may have produced the state that it found.
+//   - the entry that the transaction wrote, if any;
+//   - otherwise, at the level Replicated or above, the last write that the transaction may have read;
+//   - otherwise, for a write transaction that changed nothing, the last applied entry.
 func (tx *Tx) RestsOn() uint64 {
 	switch {
 	case tx.index != 0:

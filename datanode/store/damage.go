@@ -54,9 +54,9 @@ func isDamage(err error) bool {
 		oserror.IsNotExist(err) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// NoteDamage makes the store reject writes until it is reopened, if err means that stored data is corrupt. Writing on
-// would be unsafe because a write may depend on a read of corrupt data. Reads of intact data continue, since this store
-// may hold the only copy, and a replica keeps applying entries.
+// NoteDamage checks whether err means that stored data is corrupt. If so, the store rejects writes until it is
+// reopened, because a write could depend on a read of corrupt data. Reads of intact data continue, since this store may
+// hold the only copy. A replica also keeps applying entries.
 func (s *Store) NoteDamage(err error) {
 	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
@@ -64,10 +64,10 @@ func (s *Store) NoteDamage(err error) {
 	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` tells what is hit", "err", err.Error())
 }
 
-// LogUnreadable must be called when the log entry at index can't be read. It flushes the write buffers and, if Pebble
-// then covers the unreadable part of the log, drops that part. Replicas that still need it will do a full sync.
-// Otherwise it marks the store as damaged. If a step fails, the work is retried when the next reader reaches the same
-// entry.
+// LogUnreadable must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
+// then has all entries of the damaged log segment, the log is dropped up to the end of that segment, and replicas that
+// still need it will do a full sync. If not, the store is marked as damaged. After a failed step, the next reader that
+// reaches the entry tries again.
 func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.addUser() {
 		return
@@ -85,7 +85,7 @@ func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 	case dropped:
 		s.opts.Logger.Error("dropped an unreadable part of the log; its entries are already flushed, and replicas that need them will do a full sync",
 			"up_to_index", index, "err", errors.Join(why, err))
-	// If the log now starts after index, another reader has already had the entry dropped.
+	// Report damage only if the entry is still in the log. A concurrent call may have dropped it already.
 	case err == nil && index >= s.log.State().First:
 		s.NoteDamage(why)
 	}

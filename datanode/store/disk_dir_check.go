@@ -14,7 +14,7 @@ import (
 type dirCheck struct {
 	list  []openDir
 	ready atomic.Bool           // Set once list is complete.
-	lost  atomic.Pointer[error] // Why the open files are no longer those in Options.Dir, or nil.
+	lost  atomic.Pointer[error] // The error that says which directory or file has disappeared, or nil.
 }
 
 // openDir records the identity of a directory at the time the store was opened. The directory is kept open, so that the

@@ -53,8 +53,8 @@ func (s *Store) trimLogBeforeReplay() error {
 		return nil
 	}
 	s.log.SetFree(u.AvailBytes, true)
-	// The MANIFEST's fsync couldn't be recorded. Keep the segments, which recovery would need if the MANIFEST's tail
-	// were lost.
+	// Without a record of how far Pebble's MANIFEST is fsynced, keep the segments. Recovery would need them if the end
+	// of the MANIFEST were lost.
 	if s.recordManifestSync() != nil {
 		return nil
 	}

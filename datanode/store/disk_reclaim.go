@@ -11,14 +11,15 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// reclaimQueue tracks deleted rows that still take disk space, and the namespaces whose purge is complete.
+// reclaimQueue tracks the deleted rows that still take disk space. It also lists the deleted namespaces whose space has
+// been freed.
 type reclaimQueue struct {
-	bytes atomic.Int64 // Estimated size of the rows deleted since a write buffer was last sealed.
+	bytes atomic.Int64 // Estimated size of the rows deleted since the active write buffer was started.
 	wake  signal
 
 	mu     sync.Mutex
 	ranges []*removal
-	purged []uint64 // Sorted ids of the namespaces whose purge is flushed and compacted.
+	purged []uint64 // Sorted ids of the deleted namespaces whose disk space has been freed.
 }
 
 // removal is a key range that a log entry has deleted.
@@ -26,7 +27,7 @@ type removal struct {
 	span
 	index  uint64 // Index of the log entry.
 	sized  bool   // The range's size on disk has been added to reclaimQueue.bytes.
-	purged uint64 // The namespace's id if the range is a whole purged namespace, or else 0.
+	purged uint64 // If the range is a whole deleted namespace, the id of that namespace. Otherwise 0.
 }
 
 const (
@@ -40,8 +41,8 @@ const (
 	garbageShare = 8
 )
 
-// add queues a range whose deletion is being applied. If the queue is full, it drops the oldest range that isn't a
-// purge.
+// add queues a range whose deletion is being applied. If the queue is full, add drops the oldest range, but never the
+// range of a deleted namespace.
 func (d *reclaimQueue) add(r *removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -53,8 +54,8 @@ func (d *reclaimQueue) add(r *removal) {
 	d.ranges = append(d.ranges, r)
 }
 
-// queuePurge queues the key range of a purged namespace. It is called when a purge entry is applied, and during Open
-// for every namespace that was purged earlier.
+// queuePurge queues the key range of a deleted namespace, so that its disk space is freed. It is called when the
+// deletion is applied, and during Open for every namespace that was deleted earlier.
 func (s *Store) queuePurge(id uint64) {
 	prefix := namespacePrefix(id)
 	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
@@ -123,8 +124,8 @@ func (s *Store) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// worthFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. A purge
-// always justifies one, because the cluster waits for purges to complete.
+// worthFlush reports whether the rows deleted since the last flush take enough disk space to justify a flush. The
+// deletion of a whole namespace always justifies a flush, because the cluster waits until that data is gone from disk.
 func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 	for _, r := range ranges {
 		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
@@ -197,7 +198,8 @@ func (s *Store) compactEmptied(ctx context.Context) error {
 	return nil
 }
 
-// complete removes ranges whose space has been freed from the queue, and records the purges among them as complete.
+// complete removes ranges from the queue after their disk space has been freed. For each range that is a whole
+// namespace, it records that the namespace's deletion is complete.
 func (d *reclaimQueue) complete(ranges []*removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

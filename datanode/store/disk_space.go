@@ -37,8 +37,8 @@ func (s *Store) checkSpace() {
 		return
 	}
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
-	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. This clears the flag that
-	// a failed append has set, so that the next append can try again.
+	// If the free space is unknown, as on an in-memory filesystem, assume that there is room. A store that a failed
+	// append has marked as full then tries to write again.
 	full := err == nil && u.AvailBytes < s.opts.ReserveBytes
 	if err == nil {
 		s.disk.free.Store(u.AvailBytes)
@@ -54,7 +54,7 @@ func (s *Store) checkSpace() {
 	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor {
 		full = u.AvailBytes+s.log.DroppableBytes(s.flusher.position.Load().Index) < s.opts.ReserveBytes
 	}
-	if full { // Set the allowance before the flag, because reserve reads it as soon as the flag is set.
+	if full { // Set the allowance first, because diskSpace.reserve reads it as soon as s.disk.full is true.
 		s.disk.allowance.Store(int64((u.AvailBytes - min(u.AvailBytes, s.opts.ReserveBytes/reserveFloorShare)) / spaceFactor))
 	}
 	if s.disk.full.Swap(full) != full {
@@ -63,9 +63,9 @@ func (s *Store) checkSpace() {
 	}
 }
 
-// reserve reports whether the given number of bytes may be appended to the log. It is for writes that are allowed on a
-// nearly full disk: those that free space, and entries from the primary. On such a disk it deducts the bytes from the
-// allowance.
+// reserve reports whether the given number of bytes may be appended to the log. It is called for the writes that are
+// still allowed on a nearly full disk: deletions, and a replica's entries from the primary. While the disk is nearly
+// full, reserve deducts the bytes from d.allowance.
 func (d *diskSpace) reserve(bytes int) bool {
 	n := int64(bytes)
 	return !d.full.Load() || d.allowance.Load() >= n && d.allowance.Add(-n) >= 0

@@ -15,18 +15,18 @@ var (
 	// ErrPrimaryUnconfirmed is returned by Commit while the node can't be sure that it is still the primary, because it
 	// has no lease or hasn't yet heard from enough replicas. Nothing was written.
 	ErrPrimaryUnconfirmed = errors.New("the group may have another primary")
-	// ErrDiskFull is returned by Commit when free disk space is below the reserve. Nothing was written.
+	// ErrDiskFull is returned by Commit when free disk space is below Options.ReserveBytes. Nothing was written.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrMaybe is returned by Commit when the write may or may not have happened.
 	ErrMaybe = errors.New("the write may or may not have happened")
 	// ErrTooLarge is returned by Commit for a transaction whose writes don't fit into one log entry. Nothing was
 	// written.
 	ErrTooLarge = errors.New("the effects exceed the size of one log entry")
-	// ErrPurged is returned by Commit for a namespace whose data has been purged. Either the namespace was just
-	// deleted, or the cluster metadata was restored from a backup that predates the deletion. Nothing was written.
+	// ErrPurged is returned by Commit for a namespace whose data has been permanently deleted. Either the namespace was
+	// just deleted, or the cluster metadata was restored from a backup that predates the deletion. Nothing was written.
 	ErrPurged = errors.New("the namespace is deleted")
-	// ErrImporting is returned by Commit while an import has locked the namespace against other writes. Nothing was
-	// written.
+	// ErrImporting is returned by Commit while data from another server is being imported into the namespace, and other
+	// writes are forbidden. Nothing was written.
 	ErrImporting = errors.New("the namespace is being imported")
 	// errNotReplica is returned when a store that isn't a replica is asked to append or apply a primary's entries.
 	errNotReplica = errors.New("this node is not a replica")
@@ -47,9 +47,9 @@ var (
 	ErrFormat = pebblecheck.ErrFormat
 )
 
-// Refusal is the panic value used when the store rejects a write in the middle of a transaction. This can happen
-// because the rows of a large value are committed early (tx_spill.go). The transaction has no visible effect, and the
-// command executor recovers from the panic.
+// Refusal is the panic value with which the store rejects a transaction before Commit, for example when a memory limit
+// is reached or an early write of part of a large value fails. The transaction has no visible effect, and the command
+// executor recovers from the panic.
 type Refusal struct{ Err error }
 
 func (r Refusal) Error() string { return r.Err.Error() }

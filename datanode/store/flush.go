@@ -13,21 +13,22 @@ import (
 )
 
 const (
-	// sealedMax is the number of sealed write buffers that may wait to be flushed. With more than that, writers block.
+	// sealedMax is the number of write buffers that may be sealed, that is, closed to new entries and waiting for their
+	// flush. With more than that, writers block.
 	sealedMax = 1
 	// diskFullRetryDelay is the pause before a write that failed on a full disk is retried.
 	diskFullRetryDelay = 100 * time.Millisecond
 )
 
-// flusher is the state of flushing, which writes sealed write buffers to Pebble as sstables.
+// flusher holds the state of the flushes, which write full write buffers to Pebble as sstables.
 type flusher struct {
-	wake signal        // A write buffer was sealed.
+	wake signal        // Notified when a write buffer is ready to be flushed.
 	done signal        // A write buffer was flushed.
-	sem  chan struct{} // Held during a flush: see lock.
+	sem  chan struct{} // A mutex that is held during a flush. Waiting for it can be canceled.
 
 	position      atomic.Pointer[Applied]     // The last entry that was flushed.
 	frozen        atomic.Pointer[FreezePoint] // If set, no newer entry is flushed.
-	sealedIndex   uint64                      // The last entry that is sealed or flushed. Guarded by applyState.mu.
+	sealedIndex   uint64                      // The last entry that is flushed or queued for a flush. Guarded by applyState.mu.
 	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
 }
 
@@ -39,7 +40,8 @@ func (s *Store) seal() {
 	s.sealLocked()
 }
 
-// sealLocked is like seal, but the caller holds s.applier.mu.
+// sealLocked closes the active write buffer, queues it for a flush, and starts a new buffer. The caller holds
+// s.applier.mu.
 func (s *Store) sealLocked() {
 	l := s.buffers.load()
 	st := s.applied.Load()
@@ -54,7 +56,7 @@ func (s *Store) sealLocked() {
 	s.flusher.wake.notify()
 }
 
-// flushLoop flushes write buffers in the background as they are sealed.
+// flushLoop flushes each write buffer in the background once the buffer is closed to new entries.
 func (s *Store) flushLoop(ctx context.Context) {
 	for {
 		select {
@@ -68,8 +70,9 @@ func (s *Store) flushLoop(ctx context.Context) {
 	}
 }
 
-// flushSealed flushes all sealed write buffers, oldest first, and waits for a FreezePoint to be released if necessary.
-// If ctx is canceled during a flush, the buffer stays in the list and the next call flushes it again.
+// flushSealed flushes all write buffers except the active buffer, oldest first. If a checkpoint has paused flushing
+// with a FreezePoint, flushSealed waits for its release. If ctx is canceled during a flush, the buffer stays in the
+// list, and the next call flushes it again.
 func (s *Store) flushSealed(ctx context.Context) error {
 	for {
 		m, err := s.flushUntilFrozen(ctx)
@@ -84,8 +87,9 @@ func (s *Store) flushSealed(ctx context.Context) error {
 	}
 }
 
-// flushUntilFrozen flushes the sealed write buffers, oldest first. If it reaches a buffer that is newer than the
-// current FreezePoint, it stops and returns that FreezePoint.
+// flushUntilFrozen flushes all write buffers except the active buffer, oldest first. A checkpoint may have set a
+// FreezePoint, which forbids flushing beyond a certain log entry. On reaching a buffer beyond that entry,
+// flushUntilFrozen stops and returns the FreezePoint.
 func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
 	if err := s.flusher.lock(ctx); err != nil {
 		return nil, fmt.Errorf("flush write buffer: %w", err)
@@ -96,8 +100,8 @@ func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
 		if len(l) == 1 {
 			return nil, nil
 		}
-		// Load the freeze point after the list. A freeze point that is created after this check is at least as new as
-		// every sealed buffer in the list, so flushing them is safe.
+		// Load the checkpoint's flush limit (the FreezePoint) after loading the list. A limit that is set after this
+		// check is at least as new as every queued buffer in the list, so flushing these buffers is safe.
 		if m := s.flusher.frozen.Load(); m != nil && l[len(l)-1].at.Index > m.At.Index {
 			return m, nil
 		}
@@ -119,8 +123,8 @@ func (s *Store) dropOldestBuffer() {
 	s.flusher.done.notify()
 }
 
-// flushBuffer writes a buffer's rows and position to Pebble, atomically and durably. If the disk is full or fails, it
-// retries until ctx is canceled.
+// flushBuffer writes a buffer's rows, and the position of its last log entry, to Pebble atomically and durably. If the
+// disk is full or fails, it retries until ctx is canceled.
 func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 	if err := s.recordFlushIndex(ctx, l.at.Index); err != nil {
 		return err
@@ -143,8 +147,8 @@ func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		// Retry at once after the first failure, because the second attempt writes a single sstable, which may succeed:
-		// see ingest.
+		// Retry without a pause after the first failure. The second attempt writes a single sstable, which Pebble can
+		// ingest even if existing sstables are corrupt.
 		if s.backgroundError(err); !again {
 			continue
 		}
@@ -197,8 +201,8 @@ func (s *Store) awaitL0Room(ctx context.Context) error {
 	return nil
 }
 
-// flushAll flushes all entries that have been applied so far. It finishes the pending flushes before it seals the
-// active buffer, because two sealed buffers would block writers.
+// flushAll flushes all entries that have been applied so far. It finishes the pending flushes before it queues the
+// active buffer, because two queued buffers would block writers.
 func (s *Store) flushAll(ctx context.Context) error {
 	if err := s.flushSealed(ctx); err != nil {
 		return err

@@ -23,10 +23,10 @@ const (
 // ingest writes a write buffer as sstables and has Pebble ingest them atomically. If it returns nil, the rows are
 // durable.
 //
-// If whole is set, ingest writes a single sstable, which succeeds even if existing sstables are corrupt. To choose a
-// level for a new sstable, Pebble reads the existing sstables whose key range encloses it, and fails if these are
-// corrupt. But the single sstable begins with the position row, which has the smallest key, so no other sstable
-// encloses it.
+// If whole is set, ingest writes a single sstable, which works even if existing sstables are corrupt. To choose a level
+// for a new sstable, Pebble reads the existing sstables that enclose its key range, and fails if they are corrupt. But
+// the single sstable includes the row with the flushed log position. That row has the smallest key of the store, so no
+// existing sstable encloses the new sstable.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
 	t := &tableWriter{s: s, ctx: ctx}
 	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
@@ -136,9 +136,9 @@ func (t *tableWriter) openTable() error {
 	return nil
 }
 
-// finishTable adds the range deletions below the key before to the current sstable, and then closes and fsyncs it. A
-// nil key adds all remaining range deletions. They don't delete rows in the same sstable, because Pebble gives
-// everything in an ingested sstable the same sequence number.
+// finishTable adds the pending range deletions to the current sstable, and then closes and fsyncs the file. It adds
+// only the parts that sort below the parameter before, or everything if that parameter is nil. A range deletion doesn't
+// affect rows in the same sstable, because Pebble gives everything in an ingested sstable the same sequence number.
 func (t *tableWriter) finishTable(before []byte) error {
 	for len(t.rangeDeletes) > 0 && (before == nil || bytes.Compare(t.rangeDeletes[0].from, before) < 0) {
 		r := t.rangeDeletes[0]

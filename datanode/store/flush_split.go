@@ -16,8 +16,9 @@ const (
 	ownTableShare = 8
 	// splitsMax limits the splits in one flush, because each sstable needs an fsync while writers may be waiting.
 	splitsMax = 16
-	// The levels below L0 may hold smallTables sstables smaller than smallTableBytes, plus a quarter of their total
-	// number of sstables. With more small sstables than that, flushes split only by size.
+	// If the levels below L0 have too many small sstables, a flush starts a new sstable only when the current sstable
+	// is full. An sstable is small if it has less than smallTableBytes. The limit is smallTables plus a quarter of all
+	// sstables in these levels.
 	smallTables, smallTableBytes = 64, 1 << 20
 )
 

@@ -48,16 +48,16 @@ const (
 	sysPosition = 0x01 // The last log entry that is flushed to Pebble.
 	sysMapping  = 0x02 // Maps (namespace, database) to a keyspace number.
 	sysCounters = 0x03 // Maps (namespace, keyspace) to the counters as of the flushed position.
-	// Marks a (namespace, keyspace) that no database uses but whose rows still exist. The value says how long the rows
-	// are retained (keyspace_detach.go).
+	// Marks a (namespace, keyspace) that no database uses any more, as after FLUSHDB, but whose rows still exist. The
+	// value says how long the rows are retained.
 	sysDropped = 0x04
 	sysPurged  = 0x05 // Marks a namespace whose rows are permanently deleted.
 	sysImport  = 0x06 // Maps (namespace, import name) to the import's progress (namespace_import.go).
 )
 
 // comparer returns the Pebble comparer, which orders keys bytewise. Its Split function selects the key prefix that the
-// Bloom filters index: the whole key for a key row, and everything up to and including the version for a sub row. The
-// comparer is part of the stored format.
+// Bloom filters index. For the main row of a Redis key, that is the whole row key. For the rows that hold the parts of
+// a large value, it is the prefix that these rows share. The comparer is part of the stored format.
 func comparer() *pebble.Comparer {
 	c := *pebble.DefaultComparer
 	c.Name = "atoll.v1"
@@ -71,24 +71,24 @@ func isSub(kind byte) bool {
 	return kind == kindMember || kind == kindScore || kind == kindEntry || kind == kindGroup || kind == kindTime
 }
 
-// ListHead is the index of a list's first element when the list is first stored in sub rows. It leaves room for 2^63
-// elements at each end.
+// ListHead is the index of a list's first element at the time the list is first stored with one row per element. It
+// leaves room for 2^63 elements at each end.
 const ListHead = 1 << 63
 
-// isElement reports whether the key of a member row looks like that of a list element: it ends in an 8-byte index
-// within 2^32 of ListHead.
+// isElement reports whether a row's key looks like that of a list element: it ends in an 8-byte index within 2^32 of
+// ListHead.
 //
-// List elements are cached differently from other members, because the list's key row already says which elements
-// exist, and most elements are read at most once. The key filter doesn't track them, and a full row cache admits them
-// on reads but not on writes, so that a busy queue can't evict all other rows. Readers and writers both decide by the
-// key alone, so a false positive is harmless: the member is treated as an element and is still found.
+// List elements are cached differently from the members of other collections. The list's main row already says which
+// elements exist, so the in-memory Bloom filter leaves them out. Most elements are read at most once, so writes don't
+// add them to a full row cache, where a busy queue would evict all other rows. A false positive is harmless, because
+// readers and writers classify the row in the same way.
 func isElement(key []byte) bool {
 	at := len(key) - headSize
 	return at > 0 && (binary.BigEndian.Uint64(key[at:])-ListHead+1<<32)>>33 == 0 && splitKey(key) == at
 }
 
-// isPiece reports whether the key of a member row looks like that of a piece of a long string: it ends in an 8-byte
-// number below 2^32. The result only affects the row cache's admission policy.
+// isPiece reports whether a row's key looks like that of a piece of a long string, which is stored in several rows.
+// Such a key ends in an 8-byte number below 2^32. The result only affects the row cache's admission policy.
 func isPiece(key []byte) bool {
 	at := len(key) - headSize
 	return at > 0 && binary.BigEndian.Uint32(key[at:]) == 0 && splitKey(key) == at
@@ -171,7 +171,8 @@ func skipNumber(b []byte) ([]byte, bool) {
 	return rest, ok
 }
 
-// keyspacePrefix returns the key prefix that all rows of a keyspace share.
+// keyspacePrefix returns the key prefix of all rows in keyspace ks of namespace ns. A keyspace holds the rows of one
+// Redis database.
 func keyspacePrefix(ns, ks uint64) []byte {
 	return appendNumber(appendNumber(nil, ns), ks)
 }

@@ -23,9 +23,10 @@ const (
 	TypesEnd = TypeStream + 1 // Not a type: one more than the highest type.
 )
 
-// Row is the decoded key row of a Redis key. A small value is stored inline, in Data. If Spread is set, the value is
-// stored in separate sub rows whose keys contain Version: one or more for each member of a collection, or one for each
-// piece of a long string. Package datatype maintains Data, the counts and sizes, and the expiry times of hash fields.
+// Row is the decoded main row of a Redis key, called its key row. A small value is stored inline, in Data. If Spread is
+// set, the value is stored in separate rows, called sub rows, whose keys contain Version. A collection has one or more
+// sub rows per member, and a long string has one per piece. Package datatype maintains Data, the counts and sizes, and
+// the expiry times of hash fields.
 type Row struct {
 	Type     Type
 	Spread   bool
@@ -213,7 +214,8 @@ func (r *Row) decodeFlagged(v []byte) error {
 // pieceMax is the highest valid value of Row.Piece.
 const pieceMax = 20
 
-// readPieces decodes Piece and Length, which end the key row of a string that is stored in sub rows.
+// readPieces decodes r.Piece and r.Length, the last two fields in the main row of a long string that is split into
+// several rows.
 func (r *Row) readPieces(b []byte) error {
 	if len(b) > 1 {
 		var n int
@@ -238,8 +240,8 @@ func (r *Row) state(now int64) State {
 	return Live
 }
 
-// due returns the next time at which the key or one of its hash fields expires, or 0 for never. The key is listed under
-// this time in the expiry index, which the sweeper scans.
+// due returns the next time at which the key or one of its hash fields expires, or 0 for never. The expiry index lists
+// the key under this time, so that the background deletion finds it.
 func (r *Row) due() int64 { return earliest(r.ExpireMS, r.NextMS) }
 
 // earliest returns the earlier of two times, where 0 means never.
@@ -250,5 +252,5 @@ func earliest(a, b int64) int64 {
 	return a
 }
 
-// SubSize returns the number of bytes that a sub row adds to Row.Bytes.
+// SubSize returns the number of bytes that one part of a large value, such as a hash field, adds to Row.Bytes.
 func SubSize(name, value []byte) uint64 { return uint64(len(name) + len(value)) }

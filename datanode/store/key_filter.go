@@ -12,14 +12,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// keyFilter is an in-memory Bloom filter over all key rows and member rows. It lets most inserts, and reads of missing
-// rows, skip the lookup in the write buffers and sstables. It has false positives but no false negatives: every applied
-// row is added, and deletions remove nothing. If the members don't fit into the memory limit, it covers only key rows.
-// It never covers list elements (isElement).
+// keyFilter is an in-memory Bloom filter over the rows of all Redis keys and collection members, except list elements.
+// It lets most inserts, and reads of missing rows, skip the lookup in the write buffers and sstables. It has no false
+// negatives, because every written row is added and deletions remove nothing. If the members don't fit into the memory
+// limit, the filter covers only the keys.
 //
-// A background scan builds the filter after Open, and rebuilds it when it is over capacity. The new filter is published
-// in next before the scan starts, and rows applied from then on are added to it too. So every row reaches the new
-// filter through the scan or through add.
+// A background scan builds the filter after Open, and rebuilds it when it is over capacity. The new filter is stored in
+// the field next before the scan starts, and concurrent writes add their rows to it too. So the new filter misses no
+// row.
 type keyFilter struct {
 	current     atomic.Pointer[filterBits] // The complete filter, or nil if there is none.
 	next        atomic.Pointer[filterBits] // The filter that is being built, or nil.
@@ -35,7 +35,7 @@ type keyFilter struct {
 // and Apache Parquet's BloomFilter.md.
 type filterBits struct {
 	words    []atomic.Uint32
-	members  bool  // The filter covers member rows as well as key rows.
+	members  bool  // The filter covers the members of collections as well as the Redis keys.
 	capacity int64 // Number of rows that the filter is sized for.
 	rows     atomic.Int64
 }
@@ -103,8 +103,8 @@ func (b *filterBits) has(hash uint64) bool {
 	return true
 }
 
-// absent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock stripe of the
-// row's key.
+// absent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock of the Redis
+// key that the row belongs to.
 func (f *keyFilter) absent(hash uint64, member bool) bool {
 	b := f.current.Load()
 	return b != nil && (b.members || !member) && !b.has(hash)
@@ -117,8 +117,8 @@ func (f *keyFilter) prefetch(hash uint64) {
 	}
 }
 
-// add adds an applied row to the filters. It must load next before current: a finishing build stores its filter in
-// current and then clears next, so this order can't miss the new filter.
+// add adds a written row to the current filter, and to the filter that is being built. It must load f.next before
+// f.current. A finishing build sets f.current and then clears f.next, so this order can't miss the new filter.
 func (f *keyFilter) add(hash uint64, member bool) {
 	next, current := f.next.Load(), f.current.Load()
 	if next != nil && (next.members || !member) {
@@ -251,7 +251,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 		case k.kind == kindMember && b.members:
 			b.add(xxhash.Sum64(it.Key()))
 			members++
-		default: // Key rows and member rows sort first in a keyspace, so skip to the next keyspace.
+		default: // The rows that the filter covers sort first in each database, so skip to the next database.
 			ok = it.SeekGE(prefixEnd(keyspacePrefix(k.ns, k.ks)))
 			continue
 		}

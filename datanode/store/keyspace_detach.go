@@ -26,21 +26,23 @@ import (
 // Restoring over existing data and undoing a FLUSHDB are therefore atomic even across a crash, and need no large log
 // entry.
 type detachment struct {
-	flushID uint64 // Shared by all keyspaces that one command detached: see newFlushID. It is 0 for a Stage.
+	flushID uint64 // Identifies the FLUSHDB or FLUSHALL that detached the keyspace. It is 0 for a restore.
 	db      int    // The database that the keyspace belonged to, or is staged for.
 	since   int64  // When the keyspace was detached, in Unix milliseconds.
 }
 
 const (
-	// detachedMax limits the keyspaces that a namespace retains after FLUSHDB or FLUSHALL. Beyond it the oldest are
-	// deleted early. The limit is needed because test suites empty their databases thousands of times.
+	// detachedMax limits how many emptied databases a namespace retains so that FLUSHDB or FLUSHALL can be undone.
+	// Beyond the limit, the oldest data is deleted early. The limit is needed because test suites empty their databases
+	// thousands of times.
 	detachedMax = 64
-	// stageGrace is how long an idle Stage is retained. Stage.Flush renews the period once half of it has passed.
+	// stageGrace is how long the rows that an unfinished restore has loaded are retained while the restore is idle.
+	// Stage.Flush renews the period once half of it has passed.
 	stageGrace = time.Hour
 )
 
-// ErrNotDetached means that a detached keyspace can't be reattached, because it never existed, its grace period has
-// ended, or it was already reattached.
+// ErrNotDetached means that data which was set aside by FLUSHDB, FLUSHALL or a restore can't be attached to a database.
+// The data never existed, its grace period has ended, or it is already attached.
 var ErrNotDetached = errors.New("this data isn't kept any more")
 
 func (a *detachment) encode(until int64) []byte {
@@ -50,8 +52,9 @@ func (a *detachment) encode(until int64) []byte {
 	return binary.AppendVarint(b, a.since)
 }
 
-// decodeDetachment decodes the value of a sysDropped row. until is the end of the grace period, in Unix milliseconds.
-// For an empty value, a is nil and until is 0.
+// decodeDetachment decodes the value of a sysDropped row, which marks a keyspace that no database uses. until is the
+// time up to which the keyspace's rows are retained, in Unix milliseconds. An empty value means that the rows aren't
+// retained, and gives a nil detachment.
 func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	if len(b) == 0 {
 		return nil, 0, true
@@ -75,15 +78,16 @@ func decodeDetachment(b []byte) (a *detachment, until int64, ok bool) {
 	return a, until, n > 0 && n == len(b)
 }
 
-// observeDropped updates the in-memory state of a keyspace whose sysDropped row was set or deleted. A deletion means
-// that the keyspace was reattached, or that the sweeper has removed all of its rows.
+// observeDropped updates a keyspace's in-memory state after its sysDropped row was written or deleted. That row marks a
+// keyspace that no database uses. It is deleted when a database uses the keyspace again, or when all rows of the
+// keyspace are gone.
 func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 	if !set {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		if ks := n.spaces[number]; ks != nil && n.isMapped(ks) {
 			ks.detached.Store(nil)
-			ks.scheduleSweep(0) // Keys may have expired while the keyspace was detached.
+			ks.scheduleSweep(0) // Keys may have expired while no database used the keyspace.
 			return
 		}
 		delete(n.spaces, number)
@@ -156,14 +160,15 @@ func (n *Namespace) Aside() []DetachedFlush {
 // first.
 func (tx *Tx) Aside() []DetachedFlush { return tx.ns.Aside() }
 
-// detach retains the keyspace that db is about to lose for the grace period. It returns false if the keyspace should be
-// dropped at once instead.
+// detach retains the current contents of db for a grace period, so that the command that empties or replaces db can be
+// undone. It returns false if the contents should be deleted at once instead.
 func (tx *Tx) detach(db DB) bool {
 	grace := time.Duration(0)
 	if tx.store.opts.FlushGrace != nil {
 		grace = tx.store.opts.FlushGrace()
 	}
-	// An import (tx.Still) needs no grace period, because the data that it discards came from its source server.
+	// tx.Still means that an import from another server is running. Data that an import discards came from that server,
+	// and needs no grace period.
 	if grace <= 0 || tx.Still() || db.ks.keys.Load() == 0 {
 		return false
 	}
@@ -177,9 +182,11 @@ func (tx *Tx) detach(db DB) bool {
 }
 
 // newFlushID returns the id of a new FLUSHDB or FLUSHALL, which is higher than all earlier ids in the namespace.
-// Tenants can see the id, so it is based on the time in Unix milliseconds. A version number would reveal how many
-// collections other namespaces have created. Version numbers are still used while a node of an older release may become
-// primary, because that node's ids would otherwise sort before ours.
+//
+// Older releases take the id from the store-wide counter behind NewVersion. Tenants can see the id, so that counter
+// reveals how many collections other tenants have created. The id is therefore based on the time in Unix milliseconds.
+// But the counter is still used while a node of an older release may become primary, because that node's ids would sort
+// before the time-based ids.
 func (tx *Tx) newFlushID() uint64 {
 	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
 		return tx.NewVersion()
@@ -188,8 +195,8 @@ func (tx *Tx) newFlushID() uint64 {
 	return tx.ns.lastFlushID.Add(1)
 }
 
-// detachedByFlush returns the namespace's keyspaces that FLUSHDB or FLUSHALL detached, except those whose grace period
-// was ended early.
+// detachedByFlush returns the keyspaces that the namespace retains so that a FLUSHDB or FLUSHALL can be undone. It
+// leaves out keyspaces whose grace period was ended early.
 func (n *Namespace) detachedByFlush() []*keyspace {
 	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool {
 		a := ks.detached.Load()
@@ -199,7 +206,8 @@ func (n *Namespace) detachedByFlush() []*keyspace {
 
 func byAge(a, b *keyspace) int { return cmp.Compare(a.detachedAt(), b.detachedAt()) }
 
-// detachedAt returns when the keyspace was detached, in Unix milliseconds, or 0 if it isn't detached.
+// detachedAt returns the time, in Unix milliseconds, since which the keyspace has been retained without belonging to a
+// database. It returns 0 for any other keyspace.
 func (ks *keyspace) detachedAt() int64 {
 	if a := ks.detached.Load(); a != nil {
 		return a.since
@@ -207,8 +215,8 @@ func (ks *keyspace) detachedAt() int64 {
 	return 0
 }
 
-// expireOldestDetached ends the grace period of the oldest keyspaces that FLUSHDB or FLUSHALL detached, so that at most
-// the given number remain.
+// expireOldestDetached limits the number of keyspaces that the namespace retains for undoing FLUSHDB or FLUSHALL. It
+// ends the grace period of the oldest keyspaces until at most the given number remain.
 func (n *Namespace) expireOldestDetached(most int) {
 	list := n.detachedByFlush()
 	if len(list) <= most {
@@ -220,7 +228,8 @@ func (n *Namespace) expireOldestDetached(most int) {
 	}
 }
 
-// detachedBytes returns the total size of the detached keyspaces of all namespaces.
+// detachedBytes returns the total size of the data that belongs to no database but is still retained, after a FLUSHDB
+// or FLUSHALL or during a restore.
 func (s *Store) detachedBytes() (bytes int64) {
 	s.namespaces.Range(func(_, v any) bool {
 		n := v.(*Namespace)
@@ -236,23 +245,23 @@ func (s *Store) detachedBytes() (bytes int64) {
 	return bytes
 }
 
-// endGrace ends a detached keyspace's grace period, so that the sweeper deletes it now. The decision is kept only in
-// memory, so after a failover the new primary decides for itself.
+// endGrace stops retaining a keyspace that no database uses, so that it is deleted in the background now. The decision
+// is kept only in memory, so after a failover the new primary decides for itself.
 func (ks *keyspace) endGrace() {
 	ks.detachedUntilMS.Store(0)
 	ks.scheduleSweep(0)
 	ks.ns.store.sweeper.trigger()
 }
 
-// earlyExpiry tracks the detached data whose grace period was recently ended for lack of disk space. That space may not
-// be free yet, so it is counted here to avoid deleting more data than necessary.
+// earlyExpiry tracks how much of the data retained after FLUSHDB or FLUSHALL was recently given up for lack of disk
+// space. Pebble frees that space only later. Counting it here avoids giving up more data than necessary.
 type earlyExpiry struct {
 	bytes atomic.Int64
 	at    atomic.Int64 // When bytes last grew, in Unix milliseconds.
 }
 
-// expireDetachedForSpace ends the grace periods of keyspaces that FLUSHDB or FLUSHALL detached, oldest first, until
-// their sizes add up to lacking bytes. Pebble frees the space some time later.
+// expireDetachedForSpace frees disk space by giving up the data that is retained for undoing FLUSHDB or FLUSHALL,
+// oldest first. lacking is the number of bytes to free. Pebble releases the space some time later.
 func (s *Store) expireDetachedForSpace(lacking int64) {
 	now := s.opts.Now().UnixMilli()
 	if now-s.disk.earlyExpiry.at.Load() > sweepRetryDelay.Milliseconds() {
@@ -280,9 +289,10 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 	}
 }
 
-// Adopt reattaches detached keyspaces, from a FLUSHDB, a FLUSHALL or a Stage, to their databases. The databases'
-// current keyspaces are detached in turn, so that the operation can be undone. The transaction must be exclusive. Adopt
-// returns ErrNotDetached, and changes nothing, if any of the keyspaces is no longer detached.
+// Adopt replaces the contents of databases with retained data: the data that a FLUSHDB or FLUSHALL removed, or that a
+// restore has loaded. The replaced contents are retained in turn, so that Adopt can be undone. The transaction must
+// lock the whole namespace. If any data in list is no longer retained, Adopt changes nothing and returns
+// ErrNotDetached.
 func (tx *Tx) Adopt(list []DetachedDatabase) error {
 	if !tx.opts.Exclusive {
 		panic("store: Adopt outside an exclusive transaction")
@@ -305,22 +315,22 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error {
 	return nil
 }
 
-// dropNow marks a keyspace as dropped and zeroes its counters in this transaction's entry. The sweeper deletes its rows
-// later.
+// dropNow marks a keyspace for deletion and zeroes its counters, as part of this transaction. Its rows are deleted
+// later, in the background.
 func (tx *Tx) dropNow(ks *keyspace) {
 	d := tx.delta(ks)
 	d.Keys, d.Bytes, d.Expires, d.Garbage, d.Timed = -ks.keys.Load(), -ks.bytes.Load(), -ks.expires.Load(), -ks.garbage.Load(), -ks.timed.Load()
 	tx.write(systemRow(sysDropped, tx.ns.id, ks.number), nil)
 }
 
-// sweepDetached drops a detached keyspace whose grace period has ended. It commits the drop in an entry of its own
-// before any rows are deleted, so that Adopt can't reattach a partly deleted keyspace.
+// sweepDetached marks a retained keyspace, such as the data removed by a FLUSHDB, for deletion once its grace period
+// has ended. The mark is committed before any rows are deleted, so that Adopt can't bring back partly deleted data.
 func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
 	return 1, now, s.sweepTx(tx, ks, nil, func() {
-		// Check again under the lock, because the keyspace may have been reattached.
+		// Check again under the lock, because Adopt may have given the keyspace back to a database.
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
 			tx.dropNow(ks)
 		}

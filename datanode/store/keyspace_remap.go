@@ -7,8 +7,9 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// FlushDB empties a database in constant time by mapping it to a new keyspace. The old keyspace is either retained for
-// a grace period or deleted in the background. The transaction must be exclusive.
+// FlushDB empties a database in constant time, by pointing it at a new, empty keyspace (a range of row keys). The old
+// rows are either retained for a grace period or deleted in the background. The transaction must lock the whole
+// namespace.
 func (tx *Tx) FlushDB(db DB) {
 	if !tx.opts.Exclusive {
 		panic("store: FlushDB outside an exclusive transaction")
@@ -26,9 +27,9 @@ func (tx *Tx) emptyDB(db DB) {
 	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewVersion()))
 }
 
-// releaseKeyspace prepares db for getting another keyspace. It discards the transaction's pending writes to the current
-// keyspace, and then detaches or drops that keyspace. It returns false if the keyspace is empty, in which case the
-// database may keep it.
+// releaseKeyspace prepares db for being pointed at another keyspace. It discards the transaction's pending writes to
+// the current keyspace. That keyspace is then either retained for a grace period or marked for deletion. If it is
+// already empty, releaseKeyspace returns false, and the database may keep it.
 func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
@@ -39,8 +40,8 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 		}
 	}
 	for i := range tx.spill.versions {
-		// Large values that were already committed in part to the old keyspace (tx_spill.go) won't get a key row. Their
-		// garbage markers stay, and are deleted with the keyspace.
+		// The transaction may already have committed parts of large values to the old keyspace. These values will never
+		// be completed, so their parts stay marked as garbage and are deleted with the keyspace.
 		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old
 	}
 	// Reset the counter changes, because the pending writes were discarded.
@@ -54,14 +55,14 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 	return true
 }
 
-// setKeyspace maps a database to another keyspace.
+// setKeyspace points a database at another keyspace, that is, at another range of row keys.
 func (tx *Tx) setKeyspace(db int, ks *keyspace) {
 	tx.write(systemRow(sysMapping, tx.ns.id, uint64(db)), appendNumber(nil, ks.number))
 	tx.remap = append(slices.DeleteFunc(tx.remap, func(r remap) bool { return r.db == db }), remap{db, ks})
 }
 
-// SwapDB swaps the contents of two databases in constant time by exchanging their keyspaces. The transaction must be
-// exclusive.
+// SwapDB swaps the contents of two databases in constant time, by exchanging the key ranges that they point at. The
+// transaction must lock the whole namespace.
 func (tx *Tx) SwapDB(a, b DB) {
 	if !tx.opts.Exclusive {
 		panic("store: SwapDB outside an exclusive transaction")

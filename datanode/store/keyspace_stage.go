@@ -6,23 +6,24 @@ import (
 	"fmt"
 )
 
-// Stage loads a namespace's rows from another store, such as a backup, into detached keyspaces (keyspace_detach.go).
-// The rows stay invisible until Tx.AdoptStage. If the stage is abandoned, the sweeper deletes them after stageGrace. A
-// Stage isn't safe for concurrent use.
+// Stage loads a namespace's rows from another store, such as a backup, into new keyspaces that no database uses yet.
+// The rows stay invisible until Tx.AdoptStage switches the databases over. If the Stage is abandoned, its rows are
+// deleted in the background after stageGrace. A Stage isn't safe for concurrent use.
 type Stage struct {
 	ns       *Namespace
 	revision uint64
 	spaces   [Databases]*keyspace
-	// End of the grace period in the keyspaces' sysDropped rows, in Unix milliseconds. It is 0 if one of these rows
-	// isn't written yet.
+	// until is the stored time, in Unix milliseconds, after which the loaded rows count as abandoned and are deleted.
+	// It is 0 if the time isn't stored for every keyspace yet.
 	until    int64
 	tx       Tx // Collects the rows until the next Flush.
 	commitTx Tx // Commits the collected rows. It is kept so that its buffers are reused.
 }
 
-// Stage returns an empty stage for a namespace. versions is the highest version that the source store has assigned, and
-// this store continues above it, so that versions stay unique. revision is the revision of the cluster metadata in
-// which the caller found the namespace.
+// Stage returns an empty Stage, which loads rows from another store into a namespace. The rows of each large value
+// carry a version number, and versions is the highest such number in the source store. This store continues above it,
+// so that the numbers stay unique. revision is the revision of the cluster metadata in which the caller found the
+// namespace.
 func (s *Store) Stage(namespace, versions, revision uint64) *Stage {
 	storeMax(&s.versions, versions)
 	return &Stage{ns: s.Namespace(namespace), revision: revision}
@@ -92,7 +93,7 @@ func (g *Stage) Flush() error {
 		return ErrPurged
 	}
 	for _, ks := range g.spaces {
-		// The stage's grace period has ended, and the sweeper is deleting its rows.
+		// The Stage was idle for too long, so its rows are already being deleted.
 		if ks != nil && (ks.dropped.Load() || g.ns.findKeyspace(ks.number) != ks) {
 			return ErrNotDetached
 		}
@@ -113,10 +114,12 @@ func (g *Stage) Flush() error {
 	return s.commit(step)
 }
 
-// EachRow calls yield for each row in a namespace's databases, with the row's key minus its keyspace prefix, and with
-// its value. Both slices are valid only during the call. Garbage markers and the sub rows that they mark are skipped.
-// The store must not be written to in the meantime. EachRow returns the highest version in the store, which Store.Stage
-// needs.
+// EachRow calls yield for each row in a namespace's databases. It passes the row's key without the database's prefix,
+// and the row's value. Both slices are valid only during the call. The leftover rows of deleted or unfinished values
+// are skipped. The store must not be written to in the meantime.
+//
+// EachRow returns the highest version number that the store has given to a value. Store.Stage needs that number to load
+// the rows into another store.
 func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int, row, value []byte) error) (versions uint64, err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -164,8 +167,8 @@ func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, val
 	return nil
 }
 
-// AdoptStage replaces the contents of all databases with the staged rows. A database without staged rows is emptied.
-// The transaction must be exclusive.
+// AdoptStage completes a restore: it replaces the contents of all databases with the rows that g has loaded. A database
+// for which g has no rows is emptied. The transaction must lock the whole namespace.
 func (tx *Tx) AdoptStage(g *Stage) error {
 	var list []DetachedDatabase
 	for db, ks := range g.spaces {

@@ -9,12 +9,12 @@ import (
 
 // lifecycle tracks the transactions and goroutines that Close and role changes have to wait for.
 type lifecycle struct {
-	// Every transaction enters the gate, and a role change or Close locks it exclusively. A replica's applier also uses
-	// the gate to wait for running transactions before it applies an entry that needs a newer revision of the cluster
-	// metadata.
+	// gate is a read-write lock. Every transaction holds it shared, and a role change or Close holds it exclusively. A
+	// replica also uses gate to wait for the running transactions before it applies an entry that needs a newer
+	// revision of the cluster metadata.
 	gate     epochGate
 	closed   bool           // Guarded by gate.
-	users    sync.WaitGroup // Users of Pebble outside the gate: see addUser.
+	users    sync.WaitGroup // Operations that Close waits for but role changes don't, such as checkpoints.
 	stopping atomic.Int32   // Number of role changes that are waiting for the gate.
 	closing  atomic.Bool    // Close has been called.
 
@@ -36,7 +36,8 @@ func (l *lifecycle) enter() *ReaderEpoch {
 	return in
 }
 
-// addUser makes Close wait for a call of users.Done, without blocking role changes. It fails if the store is closed.
+// addUser registers an operation that Close must wait for, but that doesn't block role changes. The caller calls
+// l.users.Done when the operation ends. addUser returns false if the store is closed.
 func (l *lifecycle) addUser() bool {
 	in := l.enter()
 	if in == nil {

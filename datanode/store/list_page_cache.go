@@ -28,27 +28,28 @@ const (
 	// PageElements up to the next.
 	PageElements = 32
 	pageBytes    = 16 << 10 // Size limit of a page.
-	// pageMark is appended to the key of a page's first index to form the page's cache key. The extra byte keeps that
-	// key from colliding with the key of an element.
+	// pageMark is the last byte of a page's cache key, which otherwise equals the row key of the page's first element.
+	// The extra byte keeps the two keys from colliding.
 	pageMark = 0xff
 )
 
-// appendPageKey appends the cache key of the page that contains the element with the given row key.
+// appendPageKey appends the cache key of a page, which is a group of consecutive list elements that is cached as one
+// value. element is the row key of any element in the page.
 func appendPageKey(dst, element []byte) []byte {
 	dst = append(dst, element...)
 	dst[len(dst)-1] &^= PageElements - 1
 	return append(dst, pageMark)
 }
 
-// Paged reports whether the transaction may read a list through cached pages. It must be read-only, hold the key's
-// lock, and not read from a snapshot.
+// Paged reports whether the transaction may read a list from pages, which are cached groups of consecutive elements.
+// The transaction must be read-only, hold the key's lock, and not read from a snapshot.
 func (tx *Tx) Paged(db DB, key []byte) bool {
 	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.Holds(HashKey(db.i, key))
 }
 
-// Elements calls fn for up to n elements of a list, starting at index from, until fn returns false. It reads only pages
-// and stops at the first missing page, so the caller must scan for any remaining elements. Each value is valid only
-// during the call.
+// Elements calls fn for up to n elements of a list, starting at the index from, until fn returns false. It reads only
+// pages, which are cached groups of consecutive elements. It stops at the first page that isn't available, so the
+// caller must scan for any remaining elements. Each value is valid only during the call.
 func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
 	if !tx.Paged(db, key) {
 		return
@@ -80,8 +81,8 @@ func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func
 	}
 }
 
-// pageOf returns the page that contains the element at index, allocated from into. The result is empty if there is no
-// such page.
+// pageOf returns the page (a cached group of consecutive list elements) that contains the element at index. The page is
+// copied into the given arena. The result is empty if the page isn't available.
 func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena) []byte {
 	var name [headSize]byte
 	binary.BigEndian.PutUint64(name[:], index)
@@ -123,7 +124,7 @@ func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) 
 	return page
 }
 
-// dropPages evicts from the row cache the page of every list element in rows.
+// dropPages invalidates the cached groups of list elements (pages) that contain any of the changed rows.
 func (s *Store) dropPages(rows []cachedRow) {
 	var last []byte
 	for i := range rows {

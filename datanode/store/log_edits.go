@@ -32,11 +32,12 @@ func (e *Edit) Hash() uint64 {
 	return xxhash.Sum64(append(append(b, byte(e.DB)), e.Key...))
 }
 
-// Edits calls yield for each key or database that an entry has changed, until yield returns false. A key may be
+// Edits calls yield for each key or database that a log entry has changed, until yield returns false. A key may be
 // reported more than once, and its bytes alias the entry.
 //
-// The deletion of an expired key isn't an edit, because no client made it and every copy of the data expires the same
-// keys. Rows of a database that was emptied later are skipped too, because the later entry reports the whole database.
+// The deletion of an expired key is not reported, because no client requested it, and the key expires in the same way
+// on every node. Keys of a database that a later entry has emptied aren't reported either, because that later entry
+// reports the whole database.
 func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	if e.Kind != replog.KindData || len(e.Payload) <= batchHeader {
 		return nil
@@ -64,9 +65,9 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	}
 }
 
-// editOf returns the edit that writing (set) or deleting a row stands for, if any. Deletions of sub rows are ignored: a
-// command that deletes a sub row also changes the key row, and the sweeper deletes old sub rows of keys that haven't
-// changed.
+// editOf returns the change to a key or database that a row in a log entry stands for, if any. set tells a write from a
+// deletion. The deletion of a part of a large value, such as a hash field, is ignored. If a command deleted that part,
+// the key's main row changes too. If the background cleanup deleted it, the key hasn't changed.
 func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	switch {
 	case k.ns == 0 && k.kind == sysMapping && set:
@@ -91,8 +92,8 @@ func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	return c, c.DB >= 0
 }
 
-// expiredKeyRows returns the set of key rows that had already expired when the entry was written. It finds them through
-// the expiry index rows that the entry deletes.
+// expiredKeyRows returns the row keys of the Redis keys that had already expired when the entry was written. It finds
+// these keys through the rows that the entry deletes from the expiry index.
 func expiredKeyRows(e *replog.Entry) (rows map[string]bool, err error) {
 	for r := batchrepr.Read(e.Payload); ; {
 		kind, key, _, ok, err := r.Next()

@@ -49,8 +49,8 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 	return rec, nil
 }
 
-// belongsTo reports whether key, which is the key of a row or the start of a range deletion, is in the namespace or is
-// that of a system row about the namespace.
+// belongsTo reports whether a Pebble key belongs to the namespace. That includes the store's own metadata rows about
+// the namespace.
 func belongsTo(key []byte, namespace uint64) bool {
 	id, rest, ok := decodeNumber(key)
 	if ok && id == 0 && len(rest) > 0 {

@@ -14,7 +14,7 @@ const spaceCheckTime = time.Second
 
 // logRetention is what retireLog remembers between two calls.
 type logRetention struct {
-	safeIndex   atomic.Uint64 // Entries up to here are flushed, and the MANIFEST's fsync is recorded.
+	safeIndex   atomic.Uint64 // Recovery no longer needs the entries up to this index.
 	lastApplied uint64        // The applied index at the previous call, to detect an idle store.
 }
 
@@ -38,9 +38,9 @@ func (s *Store) retireLoop(ctx context.Context) {
 	}
 }
 
-// retireLog deletes the log segments that are past their retention and that recovery no longer needs. That requires
-// their entries to be flushed to Pebble, and the MANIFEST's fsync to be recorded. retireLog first deletes the segments
-// that were already safe, because on a full disk recording the fsync may need their space.
+// retireLog deletes the log segments that are past their retention and that recovery no longer needs. Recovery needs a
+// segment until its entries are flushed to Pebble and the fsynced size of Pebble's MANIFEST is recorded. Recording that
+// size may need disk space, so retireLog first deletes the segments that an earlier call has found to be unneeded.
 func (s *Store) retireLog() error {
 	if s.log.Droppable(s.retention.safeIndex.Load()) {
 		if err := s.log.Retire(s.retention.safeIndex.Load()); err != nil {
@@ -48,8 +48,8 @@ func (s *Store) retireLog() error {
 		}
 	}
 	last := s.applied.Load().Index
-	// The store is idle, so its write buffer would never fill up. Seal the buffer, so that its entries are flushed and
-	// their segments can be deleted.
+	// The store is idle, so its write buffer would never fill up. Queue the buffer for a flush now, so that the log
+	// segments with its entries can be deleted.
 	if last == s.retention.lastApplied && s.log.Droppable(last) {
 		s.seal()
 	}
@@ -65,8 +65,8 @@ func (s *Store) retireLog() error {
 	return s.log.Retire(floor)
 }
 
-// Flush writes all applied entries to Pebble and records the MANIFEST's fsync, after which recovery no longer needs
-// these entries from the log. It returns the index of the last flushed entry.
+// Flush writes all applied entries to Pebble, and records how far Pebble's MANIFEST is fsynced. After that, recovery no
+// longer needs these entries from the log. Flush returns the index of the last flushed entry.
 func (s *Store) Flush(ctx context.Context) (uint64, error) {
 	if err := s.flushAll(ctx); err != nil {
 		return s.flusher.position.Load().Index, err

@@ -64,12 +64,12 @@ func (s *Store) SyncLog() error {
 }
 
 // Settled blocks until the log entry at index has reached durability level d. Index 0 stands for no entry. Every reply
-// that waits for durability waits here, including those of transactions, of batches from many connections, of forwarded
-// sessions, and of WAITAOF. Callers that arrive during an fsync share the next fsync, and entries continue to be
-// appended and applied in the meantime. A failed fsync leaves the outcome unknown and ends the process.
+// that waits for durability waits here, including that of WAITAOF. Callers that arrive during an fsync share the next
+// fsync, and entries continue to be appended and applied in the meantime. A failed fsync leaves the outcome unknown and
+// ends the process.
 //
-// On the primary of a replication group, Settled also waits until the node is allowed to reply (see CommitWaiter). It
-// returns ErrMaybe if that can't be confirmed, because another node may be primary by now.
+// On the primary of a replication group, Settled also waits until the node holds a valid lease. If the lease can't be
+// confirmed, another node may be primary by now, and Settled returns ErrMaybe.
 //
 // The caller doesn't have to keep the store open, because Close fsyncs the log.
 func (s *Store) Settled(index uint64, d Durability) error {

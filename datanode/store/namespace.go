@@ -12,8 +12,9 @@ import (
 const Databases = 16
 
 const (
-	// A namespace starts with fewStripes lock stripes, because most of a node's thousands of namespaces are idle. It
-	// grows to manyStripes after busyTxCount transactions.
+	// A namespace's keys are hashed to a fixed set of locks, called stripes. A namespace starts with fewStripes locks,
+	// because most of a node's thousands of namespaces are idle. It grows to manyStripes after busyTxCount
+	// transactions.
 	fewStripes  = 16
 	manyStripes = 1024
 	busyTxCount = 4096
@@ -25,30 +26,31 @@ type Namespace struct {
 	store              *Store
 	gate               sync.RWMutex // Held exclusively by a transaction that needs the whole namespace, and shared by all others.
 	stripes            []stripe
-	lastExclusiveWrite uint64        // Like stripe.lastWrite, but for writes that may have changed any key. Guarded by gate.
-	lastWrite          atomic.Uint64 // The last replicated write to any key. Reads that don't name their keys depend on it.
+	lastExclusiveWrite uint64        // The last replicated write that may have changed any key. Guarded by gate.
+	lastWrite          atomic.Uint64 // The last replicated write in the namespace. Reads like SCAN wait for its replication.
 	durabilityRaisedAt atomic.Uint64 // The last applied entry at the time the durability level rose to Replicated or above.
 	durability         atomic.Uint32 // The Durability of the namespace's writes.
-	// durabilityPublished equals durability once durabilityRaisedAt is up to date. The lock-free fast path of Promise
-	// checks it.
+	// durabilityPublished is a copy of durability that is set only after durabilityRaisedAt is up to date. Promise
+	// reads it without a lock, to return early if the level is unchanged.
 	durabilityPublished atomic.Uint32
 	durabilityRevision  uint64 // The metadata revision that durability comes from. Guarded by mu.
 	txCount             atomic.Int32
 	scripts             atomic.Int32  // Number of script transactions that hold or wait for locks.
-	applierWaiting      atomic.Int32  // Nonzero while a replica's applier waits for locks here.
+	applierWaiting      atomic.Int32  // Nonzero while a replica waits for locks in this namespace to apply an entry.
 	heavySlots          chan struct{} // Semaphore for transactions of at least heavyBytes.
-	largeSlots          chan struct{} // Semaphore for transactions that hold much memory: see tx_memory.go.
+	largeSlots          chan struct{} // Semaphore for transactions that hold at least arena.LargeBytes of rows.
 	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
-	purged              atomic.Bool   // A purge entry was applied, so all further writes fail.
-	due                 dueTime       // The earliest due time of the namespace's keyspaces.
+	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
+	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	watches             watches
-	// The locks here for the entry that a replica is applying. Only the applier accesses it.
+	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine
+	// accesses the field.
 	applierLocks *namespaceLocks
-	derived      atomic.Pointer[any] // The value cached by Tx.Derive. It is cleared when a function changes.
-	importing    atomic.Bool         // An import has locked the namespace against other writes.
+	derived      atomic.Pointer[any] // The cached compiled form of the namespace's Redis functions, or nil.
+	importing    atomic.Bool         // Data is being imported from another server, and other writes are rejected.
 	imports      map[string]Import   // Running imports, by name. Guarded by mu.
 
-	lastFlushID atomic.Uint64 // The highest FLUSHDB or FLUSHALL id that this process has seen: see newFlushID.
+	lastFlushID atomic.Uint64 // The highest id of a FLUSHDB or FLUSHALL that this process has seen.
 
 	dbs [Databases]atomic.Pointer[keyspace]
 	mu  sync.Mutex // Guards spaces, imports and durabilityRevision.
@@ -75,18 +77,20 @@ type keyspace struct {
 	garbage         atomic.Int64
 	removed         atomic.Int64 // Bytes deleted since compactEmptied last compacted the keyspace.
 	due             dueTime
-	expiryCursor    sweepCursor // Where the sweeper resumes in the expiry index.
-	garbageCursor   sweepCursor // Where the sweeper resumes among the garbage markers.
+	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
+	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
 	detachedUntilMS atomic.Int64               // When that retention ends, in Unix milliseconds.
-	dirty           bool                       // The counters changed since the last seal. Only the applier accesses it.
-	// Expired keys to delete per transaction, or 0 for sweepKeys. Only the sweeper accesses it.
+	// The counters changed since the active write buffer was started. Guarded by applyState.mu.
+	dirty bool
+	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
+	// Only that goroutine accesses the field.
 	sweepBatch int
 }
 
-// dueTime is the earliest time, in Unix milliseconds, at which the sweeper has work to do. It may be too early but
-// never too late. The zero value is due at once.
+// dueTime is the earliest time, in Unix milliseconds, at which there are expired keys or garbage to delete in the
+// background. It may be too early but never too late. The zero value is due at once.
 type dueTime struct{ atomic.Int64 }
 
 func (a *dueTime) lower(ms int64) {
@@ -97,8 +101,9 @@ func (a *dueTime) lower(ms int64) {
 	}
 }
 
-// scheduleSweep makes the sweeper visit the keyspace no later than ms, in Unix milliseconds. It lowers the due times
-// from the keyspace outwards. The sweeper resets them in the opposite order, so no request is lost.
+// scheduleSweep makes the background deletion visit the keyspace no later than ms, in Unix milliseconds. It lowers the
+// due time of the keyspace, then of the namespace, and then of the store. Sweep resets these times in the opposite
+// order, so no request is lost.
 func (ks *keyspace) scheduleSweep(ms int64) {
 	ks.due.lower(ms)
 	ks.ns.due.lower(ms)
@@ -127,8 +132,8 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	return got.(*Namespace)
 }
 
-// HashKey returns the hash that selects a key's lock stripe. Callers pass it in TxOptions.Hashes for each key that a
-// command names.
+// HashKey returns the hash that selects the lock of a Redis key. Callers pass it in TxOptions.Hashes for each key that
+// a command names.
 func HashKey(db int, key []byte) uint64 {
 	return xxhash.Sum64(key) + uint64(db)*0x9e3779b97f4a7c15
 }
@@ -145,8 +150,8 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 	return ks
 }
 
-// database returns the keyspace that database i currently maps to. That is keyspace i, unless a sysMapping row says
-// otherwise.
+// database returns the keyspace that holds the rows of database i. That is keyspace i, unless a command such as FLUSHDB
+// or SWAPDB has pointed the database at another keyspace.
 func (n *Namespace) database(i int) *keyspace {
 	if ks := n.dbs[i].Load(); ks != nil {
 		return ks

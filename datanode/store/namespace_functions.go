@@ -1,15 +1,18 @@
 package store
 
-// functionsDB is the number of the hidden database, and of the keyspace, that holds a namespace's Redis functions. No
-// key command can reach it, because commands, including FLUSHALL, only use databases below Databases. FLUSHDB never
-// assigns this keyspace number either. Functions are stored as ordinary string rows, so they are replicated, backed up,
-// verified and purged like all other rows, and an older release without functions preserves them without exposing them.
+// functionsDB is the number of the hidden database that holds a namespace's Redis functions. It is also the number of
+// that database's keyspace, which FLUSHDB never assigns. No key command can reach the functions, because commands,
+// including FLUSHALL, only use databases below Databases.
 //
-// A transaction that changes functions locks the whole namespace, and so does a replica's applier (apply_locks.go). All
-// other transactions can therefore read functions without taking a further lock.
+// Functions are stored as ordinary string rows, so they are replicated, backed up, verified and deleted like all other
+// rows. An older release without functions preserves these rows without exposing them.
+//
+// A change to a function locks the whole namespace, on the primary and on replicas. All other transactions can
+// therefore read functions without taking a further lock.
 const functionsDB = Databases
 
-// txFunctions is a transaction's private view of the value that Derive caches.
+// txFunctions holds the compiled Redis functions of a transaction that has changed a function. Other transactions must
+// not see them before the commit.
 type txFunctions struct {
 	changed bool // The transaction has changed a function, so the namespace's cached value doesn't apply.
 	derived any
@@ -19,8 +22,8 @@ type txFunctions struct {
 // it.
 func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
-// Derived returns the value that was last passed to Derive, or nil if a function has changed since then. It is cheap
-// enough to call for every command.
+// Derived returns the cached compiled form of the namespace's Redis functions, as last passed to Derive. It returns nil
+// if a function has changed since then. It is cheap enough to call for every command.
 func (tx *Tx) Derived() any {
 	switch {
 	case tx.functions.changed:
@@ -31,8 +34,8 @@ func (tx *Tx) Derived() any {
 	return tx.ns.Derived()
 }
 
-// Derived returns the namespace's cached value (see Tx.Derive) without taking a lock. The result is only a hint,
-// because a function may change before the caller's next transaction begins.
+// Derived returns the cached compiled form of the namespace's Redis functions, or nil, without taking a lock. The
+// result is only a hint, because a function may change before the caller's next transaction begins.
 func (n *Namespace) Derived() any {
 	if v := n.derived.Load(); v != nil {
 		return *v
@@ -40,9 +43,8 @@ func (n *Namespace) Derived() any {
 	return nil
 }
 
-// Derive caches a value that the caller has computed from the namespace's functions, such as their compiled form, until
-// a function changes. If the transaction has itself changed a function, other transactions see the value only after the
-// commit.
+// Derive caches v, the compiled form of the namespace's Redis functions, until a function changes. The store treats v
+// as opaque. If the transaction has itself changed a function, other transactions see v only after the commit.
 func (tx *Tx) Derive(v any) {
 	if tx.functions.changed {
 		tx.functions.derived = v
@@ -51,9 +53,9 @@ func (tx *Tx) Derive(v any) {
 	}
 }
 
-// publishDerived shares the transaction's private derived value after a commit that changed functions and thus cleared
-// the namespace's value. The transaction still holds the exclusive lock, so a value that it derived after its last
-// change is current.
+// publishDerived makes the Redis functions that this transaction has compiled available to other transactions. It is
+// called after the commit, which clears the namespace's cache if a function has changed. The transaction still locks
+// the whole namespace, so the functions can't have changed again.
 func (tx *Tx) publishDerived() {
 	if tx.functions.derived != nil {
 		v := tx.functions.derived

@@ -53,7 +53,7 @@ func (n *Namespace) Imports() []Import {
 	return slices.SortedFunc(maps.Values(n.imports), func(a, b Import) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// Held reports whether an import has locked the namespace against other writes.
+// Held reports whether the namespace rejects client writes because data is being imported into it from another server.
 func (n *Namespace) Held() bool { return n.importing.Load() }
 
 func (n *Namespace) setImporting(held bool) (was bool) {
@@ -65,7 +65,8 @@ func (n *Namespace) setImporting(held bool) (was bool) {
 	return n.importing.Swap(held)
 }
 
-// Importing returns the ids of the namespaces that an import has locked, in ascending order.
+// Importing returns, in ascending order, the ids of the namespaces that reject client writes because data is being
+// imported into them from another server.
 func (s *Store) Importing() []uint64 {
 	var ids []uint64
 	for id := range s.importing.Range {
@@ -75,11 +76,11 @@ func (s *Store) Importing() []uint64 {
 	return ids
 }
 
-// Imports marks an exclusive transaction as part of an import, which allows it to write to a namespace that an import
-// has locked.
+// Imports marks the transaction as part of an import of data from another server. The transaction may then write even
+// while the import forbids other writes. It must lock the whole namespace.
 //
-// If still is true, expiry is suspended: the transaction treats no key as expired. During an import only the source
-// server can decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
+// If the parameter still is true, the transaction treats no key as expired. During an import only the source server can
+// decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
 func (tx *Tx) Imports(still bool) {
 	if !tx.opts.Exclusive {
 		panic("store: an import outside an exclusive transaction")
@@ -90,7 +91,8 @@ func (tx *Tx) Imports(still bool) {
 	}
 }
 
-// Still reports whether expiry is suspended for the transaction: see Imports.
+// Still reports whether the transaction treats no key as expired, because it imports data from another server that
+// decides about expiry.
 func (tx *Tx) Still() bool { return tx.now != tx.clock }
 
 // noExpiryMS is a time, in Unix milliseconds, that is so early that nothing has expired. It isn't 0, because 0 means
@@ -100,7 +102,8 @@ const noExpiryMS = 1
 // PutImport records an import's progress.
 func (tx *Tx) PutImport(i Import) { tx.write(importRow(tx.ns.id, i.Name), i.encode()) }
 
-// EndImport deletes an import's progress row, which also ends its lock on the namespace.
+// EndImport deletes the progress record of an import from another server. If that import was blocking client writes to
+// the namespace, it no longer does.
 func (tx *Tx) EndImport(name string) { tx.remove(importRow(tx.ns.id, name)) }
 
 // observeImport updates the in-memory list of imports after an import's row was set or deleted.
@@ -110,7 +113,7 @@ func (n *Namespace) observeImport(name, value []byte, set bool) {
 	delete(n.imports, string(name))
 	if set {
 		i, err := decodeImport(name, value)
-		if err != nil { // Verify reports the corrupt row. To be safe, assume that the import had locked the namespace.
+		if err != nil { // The row is corrupt, which Verify reports. To be safe, assume that the import forbids other writes.
 			i = Import{Name: string(name), Held: true}
 		}
 		if n.imports == nil {

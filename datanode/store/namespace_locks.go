@@ -6,13 +6,14 @@ import (
 )
 
 // scriptLockTimeout is how long a transaction waits for a lock while a script runs in the namespace. A script may hold
-// its locks for a minute, and the waiting goroutine may serve many connections. So the transaction gives up, and the
-// executor, which knows about long-running scripts, schedules its commands again.
+// its locks for a minute, and the waiting goroutine may serve many connections. So the transaction gives up after this
+// time, and the command executor retries its commands later.
 const scriptLockTimeout = 5 * time.Millisecond
 
-// lock takes the namespace's gate and the stripes for r.Hashes, and replaces r.Hashes with the sorted stripe numbers.
-// It takes the stripes in ascending order to avoid deadlocks. If r.Patient isn't set and a wait exceeds
-// scriptLockTimeout while a script is running, lock returns false and holds no locks.
+// lock takes a transaction's locks: the namespace-wide lock, and the key locks (stripes) that r.Hashes selects. It
+// replaces r.Hashes with the sorted stripe numbers, and locks the stripes in that order to avoid deadlocks. While a
+// script is running, lock gives up after scriptLockTimeout unless r.Patient is set. It then returns false and holds no
+// locks.
 func (n *Namespace) lock(r *TxOptions) bool {
 	if r.Script {
 		n.scripts.Add(1)
@@ -52,7 +53,7 @@ func (n *Namespace) tryLock(r *TxOptions) bool {
 	return true
 }
 
-// stripesOf converts hashes in place to stripe numbers, sorted and without duplicates.
+// stripesOf converts key hashes in place to the numbers of their locks (stripes), sorted and without duplicates.
 func stripesOf(hashes []uint64, stripes int) []uint64 {
 	var set [manyStripes / 64]uint64
 	for _, h := range hashes {
@@ -110,7 +111,7 @@ func (n *Namespace) unlock(r *TxOptions) {
 	}
 }
 
-// release unlocks the given stripes and the shared lock on the gate.
+// release unlocks the given key locks (stripes), and then the shared namespace-wide lock.
 func (n *Namespace) release(r *TxOptions, stripes []uint64) {
 	for _, h := range stripes {
 		if r.Write {
@@ -122,8 +123,9 @@ func (n *Namespace) release(r *TxOptions, stripes []uint64) {
 	n.gate.RUnlock()
 }
 
-// growStripes gives the namespace manyStripes stripes. If another transaction is running, it leaves the work to a later
-// call, because waiting for the gate would block all new transactions behind a long one.
+// growStripes raises the number of the namespace's key locks to manyStripes. That needs the namespace-wide lock. If
+// another transaction is running, growStripes leaves the work to a later call, because waiting would block all new
+// transactions too.
 func (n *Namespace) growStripes() {
 	if !n.gate.TryLock() {
 		// Make the next transaction try again, even if others have raised the count further in the meantime.

@@ -6,9 +6,9 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// forgetNamespace clears the in-memory state of a purged namespace. The Namespace itself stays registered, so that a
-// transaction admitted under outdated cluster metadata finds it marked as purged instead of creating a new one. Such a
-// transaction bypasses the caches, so the namespace's cached rows can be left to age out.
+// forgetNamespace clears the in-memory state of a permanently deleted namespace. The Namespace object stays registered,
+// so that a transaction that was authorized by outdated cluster metadata finds it marked as deleted. Such a transaction
+// bypasses the caches, so the namespace's cached rows can be left to age out.
 func (s *Store) forgetNamespace(id uint64) {
 	n := s.Namespace(id)
 	n.mu.Lock()
@@ -65,15 +65,16 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	return tx.Commit(Local)
 }
 
-// Purged returns the sorted ids of the namespaces whose purge is complete, including the flush and the compaction that
-// free their disk space.
+// Purged returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush
+// and a compaction.
 func (s *Store) Purged() []uint64 {
 	s.removed.mu.Lock()
 	defer s.removed.mu.Unlock()
 	return slices.Clone(s.removed.purged)
 }
 
-// WasPurged reports whether a purge of the namespace has been applied, even if it isn't flushed yet.
+// WasPurged reports whether the namespace has been permanently deleted, even if the deletion isn't flushed to Pebble
+// yet.
 func (s *Store) WasPurged(id uint64) bool {
 	n, ok := s.namespaces.Load(id)
 	return ok && n.(*Namespace).purged.Load()

@@ -61,7 +61,8 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		Comparer:   comparer(),
 		Cache:      s.opts.BlockCache,
 		DisableWAL: true,
-		// Otherwise, if its marker file were lost, Pebble would start an empty database and delete all sstables.
+		// Fail if an existing store has lost the file that names its MANIFEST. Pebble would otherwise start an empty
+		// database and delete all sstables.
 		ErrorIfNotExists:            !s.lsm.create,
 		DisableAutomaticCompactions: s.lsm.offline,
 		FormatMajorVersion:          pebbleFormat,
@@ -74,8 +75,8 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		Logger:                      pebbleLogger{s.opts.Logger, fs.fatal},
 		BlockPropertyCollectors:     []func() pebble.BlockPropertyCollector{func() pebble.BlockPropertyCollector { return &yielder{yield: fs.yield} }},
 	}
-	// The sub rows of a collection share one key prefix. By default Pebble would treat all but the first as old MVCC
-	// versions that are rarely read, and store their values in separate blocks.
+	// The rows of a collection's members share one key prefix. By default Pebble would treat all but the first of these
+	// rows as old MVCC versions that are rarely read, and store their values in separate blocks.
 	o.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}

@@ -37,7 +37,8 @@ type logFirstFS struct {
 	// pause delays the next Create. Pebble retries a failed compaction immediately, and would otherwise spin on a CPU
 	// core while the disk is full.
 	pause atomic.Bool
-	// permanentFailure reports whether a retry is sure to fail again, in which case wait pauses for up to longPause.
+	// permanentFailure reports whether retrying a flush or compaction is sure to fail again. The pause before the retry
+	// then lasts up to longPause.
 	permanentFailure func() bool
 }
 

@@ -10,8 +10,8 @@ import (
 )
 
 // ChecksumSnapshot is a snapshot of all rows at one log entry, used to compare the replicas of a group. Entries carry
-// rows rather than commands, so at the same entry all nodes have byte-identical rows, including expiry times and
-// versions. The position row and the counter rows are left out, because each node writes them at its own flushes.
+// rows rather than commands, so at the same entry all nodes have byte-identical rows. The rows that store the flushed
+// log position and the counters are left out, because each node writes them whenever it flushes.
 type ChecksumSnapshot struct {
 	Index    uint64
 	Counters Counters // Counters of the namespace that was passed to Look.
@@ -39,17 +39,18 @@ func nextRangeStart(key []byte) []byte {
 	return bytes.Clone(key)
 }
 
-// checksumSpans are the key ranges that digests cover: the system rows for database mappings, the system rows for
-// dropped keyspaces, purges and imports, and the rows of all namespaces.
+// checksumSpans are the key ranges that replicas compare. The first two hold the store's metadata about databases,
+// deleted data and imports. The third holds the rows of all namespaces.
 var checksumSpans = [...]span{
 	{[]byte{0, sysMapping}, []byte{0, sysMapping + 1}},
 	{[]byte{0, sysDropped}, []byte{0, sysImport + 1}},
 	{[]byte{1}, []byte{0xff}},
 }
 
-// Look takes a snapshot at the last applied entry, provided that at returns true for that entry's index. No entry can
-// be applied while at runs, so it must be quick. Look returns nil if at returns false or the store is closed. The
-// caller should close the snapshot soon, because it pins write buffers and sstables.
+// Look takes a snapshot at the last applied entry, for comparing replicas. It first passes that entry's index to the
+// callback at, which must be quick because no entry can be applied in the meantime. Look returns nil if the callback
+// returns false or the store is closed. The caller should close the snapshot soon, because it pins write buffers and
+// sstables.
 func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
 	if !s.life.addUser() {
 		return nil, nil

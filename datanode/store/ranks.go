@@ -36,9 +36,9 @@ type rankDelta struct {
 	more int64
 }
 
-// Ranks returns a Ranks for a sorted set's scores (SubScore) or a hash's field expiry times (SubTime). rows is the
-// number of such rows, including the transaction's own changes. The caller guarantees that no row's name is less than
-// from.
+// Ranks returns a Ranks, which answers rank queries over a sorted set's scores (SubScore) or a hash's field expiry
+// times (SubTime). rows is the number of these scores or times, including the transaction's own changes. No row's name
+// may sort before the parameter from.
 func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows int64) *Ranks {
 	r := &Ranks{tx: tx, db: db, key: key, version: version, sub: s, first: from, rows: rows}
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
@@ -78,8 +78,8 @@ func (r *Ranks) ownBelow(name string) int64 {
 	return r.own[i-1].more
 }
 
-// fenceRange is the range between two adjacent fences. from or to is nil at either end of the collection. The ranks
-// include the transaction's own changes.
+// fenceRange is the range of rows between two adjacent fences, which are positions whose ranks are known. The bound
+// from or to is nil at either end of the collection. The ranks include the transaction's own changes.
 type fenceRange struct {
 	from, to   []byte
 	below, end int64 // The number of rows before from, and before to.
@@ -96,20 +96,20 @@ func (r *Ranks) fenceRange(b fence.Block) fenceRange {
 	return s
 }
 
-// fenceCandidate is a name at which a scan could add a fence, with the number of rows between the start of the scan and
-// that name.
+// fenceCandidate is a row name that a scan has passed and that could be added to the rank index. rows is the number of
+// rows between the start of the scan and that name.
 type fenceCandidate struct {
 	name string
 	rows int64
 }
 
-// nameMax is the maximum length of a fence's name, in bytes. Most fence names are much shorter than a member, because a
-// fence needs only the prefix that separates two adjacent rows.
+// nameMax is the maximum length, in bytes, of a row name that the rank index stores as a block boundary. Most
+// boundaries are much shorter than a member, because they need only the prefix that separates two adjacent rows.
 const nameMax = 256
 
-// walk passes over skip rows within the bounds, and returns the name of the next row. If the bounds end first, or skip
-// is -1, name is nil. rows is the number of rows that were passed, and candidates lists the possible fences along the
-// way.
+// walk scans the rows within b, passes over the first skip rows, and returns the name of the next row. The name is nil
+// if the rows run out first, or if skip is -1. The result rows is the number of rows that were passed. candidates lists
+// the positions along the way that could be added to the rank index.
 func (r *Ranks) walk(b Bounds, skip int64) (name []byte, rows int64, candidates []fenceCandidate) {
 	step := r.index.Step()
 	next := step
@@ -144,8 +144,8 @@ func separatorLen(low, high []byte) int {
 	return n + 1
 }
 
-// addFences adds the fences that a scan has found to the index. below is the number of rows that sort before the scan's
-// starting point.
+// addFences adds the positions that a scan has found to the rank index, so that later scans can start there. below is
+// the number of rows that sort before the scan's starting point.
 func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool) {
 	if len(candidates) == 0 {
 		return
@@ -170,8 +170,8 @@ func (r *Ranks) Below(name []byte) int64 {
 	return s.below + rows
 }
 
-// At returns the name of the row with the given zero-based rank, or nil if there is none. It scans from the nearer
-// fence.
+// At returns the name of the row with the given zero-based rank, or nil if there is none. It scans from the nearest
+// position whose rank the index knows.
 func (r *Ranks) At(rank int64) []byte {
 	if rank < 0 || rank >= r.rows {
 		return nil
@@ -190,16 +190,16 @@ func (r *Ranks) At(rank int64) []byte {
 	return name
 }
 
-// worthFencing chooses between two ways to answer a query that starts inside s. A direct scan of the given number of
-// rows adds no fences, because its starting rank is unknown. A scan from the fence at the start of s may be longer, but
-// adds fences. worthFencing returns true, for the second way, if s is short or if direct scans have cost enough
-// already.
+// worthFencing reports whether a query that starts inside the block s of the rank index should scan from the start of
+// that block. Such a scan may be longer than a direct scan of the given number of rows. But it knows the ranks of the
+// rows that it passes, so it can refine the index. That is worthwhile if s is short, or if direct scans have already
+// cost enough.
 func (r *Ranks) worthFencing(s fenceRange, rows int64) bool {
 	return s.end-s.below <= max(rows, 2*r.index.Step()) || r.index.Due()
 }
 
-// Count returns the number of rows within the bounds. It scans rows outside of the bounds only if the fences that this
-// adds are worth the cost.
+// Count returns the number of rows within the bounds. It may also scan rows outside of the bounds, if that refines the
+// rank index enough to be worth the cost.
 func (r *Ranks) Count(b Bounds) int64 {
 	end := r.rows
 	if b.From == nil {

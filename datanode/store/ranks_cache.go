@@ -8,9 +8,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store/fence"
 )
 
-// rankCache is an LRU cache of the fence indexes that Ranks uses. It is keyed by the common prefix of a sorted set's
-// score rows, or of a hash's field expiry rows. The applier reports every change to such a row, which keeps the counts
-// exact. After an index is evicted, the next query rebuilds it with a scan.
+// rankCache is an LRU cache of the in-memory indexes that speed up rank queries such as ZRANK. There is one index per
+// sorted set, or per hash with expiring fields, keyed by the common prefix of the indexed rows. Every change to these
+// rows is reported to the cache, which keeps the indexes exact. After an index is evicted, the next query rebuilds it
+// with a scan.
 type rankCache struct {
 	limit    int // The memory limit in bytes. A single index may exceed it.
 	nonEmpty atomic.Bool
@@ -32,8 +33,8 @@ const (
 	rankedBytes = 256  // The approximate memory of a cache entry, without its prefix and fences.
 )
 
-// open returns the fence index for a prefix, and creates it if needed. rows is the number of committed rows with that
-// prefix.
+// open returns the rank index for the rows with a prefix, and creates the index if needed. rows is the number of
+// committed rows with that prefix.
 func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	if rows < rankedRows {
 		return fence.New(rows)
@@ -79,9 +80,9 @@ func (t *rankCache) updateSize(s *rankedSet) {
 	}
 }
 
-// rowChanged updates the cached index, if there is one, after a score row or field expiry row was applied. came is true
-// for an insertion and false for a deletion. Each call changes the count by one, because Tx.toggleCounted never logs a
-// write that changes nothing.
+// rowChanged updates the cached rank index, if there is one, after the row of a sorted set's score or of a hash field's
+// expiry time has changed. came is true for an insertion and false for a deletion. Each call changes the count by
+// exactly one, because transactions never log a write to such a row that changes nothing.
 func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
 	if !t.nonEmpty.Load() {
 		return

@@ -5,9 +5,10 @@ import (
 	"sync/atomic"
 )
 
-// epochGate is a read-write lock that can also wait for its current readers without blocking new ones. Readers, which
-// are transactions, join one of two alternating epochs. awaitReaders sends new readers to the other epoch and waits for
-// the old epoch to drain. With a single RWMutex, every new reader would have to wait for the slowest old one.
+// epochGate is a read-write lock that can also wait for its current readers without blocking new readers. Each reader
+// joins one of two alternating epochs, which are unrelated to replication epochs. awaitReaders sends new readers to the
+// other epoch, and waits for the old epoch to drain. With a single RWMutex, every new reader would have to wait for the
+// slowest old reader.
 type epochGate struct {
 	current atomic.Uint32 // Modulo 2, the index of the epoch that new readers join.
 	epochs  [2]ReaderEpoch
@@ -28,7 +29,7 @@ func (g *epochGate) enter() *ReaderEpoch {
 			if g.current.Load() != open {
 				continue
 			}
-			d.mu.RLock() // Lock has closed both epochs, so wait for Unlock.
+			d.mu.RLock() // A writer holds both epochs, so wait for Unlock.
 		}
 		if g.current.Load() == open { // If the epoch has changed, awaitReaders may have missed this reader, so try again.
 			return d

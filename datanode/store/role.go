@@ -86,8 +86,8 @@ func (s *Store) Resume() {
 	c.setRole(Primary)
 }
 
-// Stop makes the store stop accepting writes. The new role is Replica for a demotion, or Quiesced for a pause that
-// Resume can end. When Stop returns, no commit is in progress, so the end of the log is final.
+// Stop makes the store stop accepting writes, and gives it a new role: Replica for a demotion, or Quiesced for a pause
+// that Resume can end. When Stop returns, no commit is in progress, so the end of the log is final.
 func (s *Store) Stop(to Role) {
 	s.life.stopping.Add(1)
 	defer s.life.stopping.Add(-1)
@@ -102,8 +102,8 @@ func (s *Store) Stop(to Role) {
 	}
 }
 
-// Awaited reports whether a role change or Close is waiting for the running transactions, which blocks all new ones. A
-// long transaction should then abort if it can.
+// Awaited reports whether a role change or Close is waiting for the running transactions to end. New transactions are
+// blocked in the meantime, so a long transaction should abort if it can.
 func (s *Store) Awaited() bool { return s.life.stopping.Load() > 0 || s.life.closing.Load() }
 
 // Role returns the store's current role.

@@ -35,7 +35,7 @@ type snapshot struct {
 	hasRangeDeletes bool   // Whether any view has a range deletion.
 	layer           int    // The layer that has the current row.
 	until           []byte // The next key in any other layer, or nil if they are all exhausted.
-	spillCount      int    // The transaction's txSpill.count when the snapshot was opened.
+	spillCount      int    // How often the transaction had committed rows early when the snapshot was opened.
 }
 
 var snapshotPool = sync.Pool{New: func() any { return new(snapshot) }}
@@ -154,8 +154,8 @@ func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 // writeCursor iterates over the rows that a transaction has written. Most scans need only the first row, so the cursor
 // keeps that row in front and sorts the others at the first call of Next.
 type writeCursor struct {
-	all, rows    []txRow // All rows, and the rows that remain to be returned.
-	highWater    int     // The greatest length of all since it was last cleared.
+	all, rows    []txRow // All of the cursor's rows, and the rows that it has yet to return.
+	highWater    int     // The greatest length that the slice c.all has had since it was last cleared.
 	lower, upper []byte  // Only rows in [lower, upper) are returned.
 	reverse      bool
 	sorted       bool

@@ -27,12 +27,15 @@ type Options struct {
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
 	// BlockCache is Pebble's block cache. All stores that a node opens share it.
 	BlockCache *pebble.Cache
-	// RowCacheBytes is the memory for the store's own caches. A quarter of it holds row
-	// metadata, which lets overwrites avoid a read. A sixteenth is for the key filter, which takes twice that while it
-	// is rebuilt. A 32nd is for the rank and tombstone caches. The rest holds the values of hot rows.
+	// RowCacheBytes is the memory for the store's own caches. It is divided as follows:
+	//
+	//   - 1/4 for row metadata, which lets overwrites avoid a read;
+	//   - 1/16 for a Bloom filter of all keys, which takes twice that while it is rebuilt;
+	//   - 1/32 for the indexes of sorted set ranks and of tombstone ranges;
+	//   - the rest for the values of hot rows.
 	RowCacheBytes int
-	// WriteBufferBytes is the size at which a write buffer is sealed and flushed to Pebble. A second buffer of this
-	// size may be in memory while it is flushed.
+	// WriteBufferBytes is the size at which a write buffer, the store's equivalent of a memtable, is flushed to Pebble.
+	// A second buffer of this size takes the new writes during the flush.
 	WriteBufferBytes int
 	// RunsBytes limits the memory that all transactions together may hold for rows and results. One transaction may use
 	// three quarters of it. If it is 0, only the size of a transaction's writes is limited.
@@ -54,26 +57,26 @@ type Options struct {
 	// Expired, if not nil, is called after a commit with the number of expired keys and hash fields that the
 	// transaction has removed or replaced.
 	Expired func(namespace uint64, keys, fields int)
-	// Swept, if not nil, is called with the expired keys that the background sweeper has deleted, while their locks are
+	// Swept, if not nil, is called with the expired keys that were deleted in the background, while their locks are
 	// still held.
 	Swept func(Swept)
-	// Listeners, if not nil, is called before a replica applies a log entry. The function of returns the Listener for a
-	// namespace's changed keys, and is nil if no client is listening. done is called after the last notification, while
-	// the keys are still locked.
+	// Listeners, if not nil, is called before a replica applies a log entry, and returns two functions. The first
+	// returns the Listener to notify of a namespace's changed keys. It is nil if no client is listening. The second is
+	// called after the last notification, while the keys are still locked.
 	Listeners func() (of func(namespace uint64) Listener, done func())
-	// Paused, if not nil, reports whether the sweeper should leave a namespace's expired keys in place for now. Reads
-	// treat these keys as missing in any case.
+	// Paused, if not nil, reports whether the background deletion should leave a namespace's expired keys in place for
+	// now. Reads treat these keys as missing in any case.
 	Paused func(namespace uint64) bool
 	// FlushGrace, if not nil, returns how long the data that FLUSHDB removes is kept so that it can be recovered. Zero
 	// means that it isn't kept.
 	FlushGrace func() time.Duration
-	// FlushesByTime, if not nil, reports whether the ID of a new FLUSHDB or FLUSHALL is derived from the current time.
-	// See newFlushID.
+	// FlushesByTime, if not nil, reports whether the ID of a new FLUSHDB or FLUSHALL is based on the current time.
+	// Otherwise the ID comes from a counter, as in older releases.
 	FlushesByTime func() bool
-	// DropFields removes a batch of expired fields, small enough for one transaction, from a hash, and reports whether
-	// no expired fields remain. It may be nil only if the store never holds hashes with expiring fields.
+	// DropFields removes expired fields from the hash at key, as many as fit into one transaction. It reports whether
+	// it has removed all of them. It may be nil only if the store never holds hashes with expiring fields.
 	DropFields func(tx *Tx, db DB, key []byte) bool
-	// CountFields, if not nil, returns the number of fields of a hash, given its key row.
+	// CountFields, if not nil, returns the number of fields of the hash that the Row describes.
 	CountFields func(Row) int
 }
 
@@ -86,11 +89,11 @@ type Store struct {
 	lsm  pebbleState
 
 	namespaces sync.Map // Maps a namespace ID to its *Namespace.
-	importing  sync.Map // Ids of the namespaces that an import has locked.
+	importing  sync.Map // Ids of the namespaces that reject client writes during an import from another server.
 
 	// The write path, in the order in which a write passes through it.
-	versions      atomic.Uint64 // The highest collection version that was allocated.
-	spilling      sync.Map      // The versions whose rows a running transaction has committed early. The sweeper must skip them.
+	versions      atomic.Uint64 // The highest version number that was given to a value stored in several rows.
+	spilling      sync.Map      // Version numbers of large values that are still being written. Garbage collection skips them.
 	committer     committer
 	replica       replicaState
 	applier       applyState
@@ -100,7 +103,7 @@ type Store struct {
 	buffers       bufferList
 	flusher       flusher
 
-	// Caches. The applier keeps them consistent with the rows.
+	// Caches. They are updated whenever a log entry is applied, so they are never stale.
 	rowCache      *rowcache.Cache
 	filter        keyFilter
 	ranks         rankCache
@@ -127,7 +130,7 @@ const (
 )
 
 // WriteBuffers is the number of write buffers that a store may have in memory: the active buffer, a buffer that is
-// being flushed, and one that is pinned by a long read or not yet garbage collected.
+// being flushed, and a flushed buffer that a long read still pins or that isn't garbage collected yet.
 const WriteBuffers = sealedMax + 2
 
 // Create creates an empty store whose log begins at start, and opens it in the Replica role.
@@ -159,9 +162,10 @@ func (o *Options) log() replog.Options {
 // recorded commit index.
 func Open(opts Options) (*Store, error) { return open(opts, replog.Open, openOptions{}) }
 
-// OpenSnapshot opens the files of a checkpoint as a store. If they include no log yet, it creates an empty log that
-// starts at Pebble's flushed position, and the caller must then append the entries up to the end of the checkpoint. to
-// is the index of the checkpoint's last entry, and sum is the checksum of that entry's body, or nil if it is unknown.
+// OpenSnapshot opens the files of a checkpoint as a store. If the files include no log, it creates an empty log that
+// starts after the last entry flushed to Pebble. The caller must then append the remaining entries of the checkpoint.
+// The parameter to is the index of the checkpoint's last entry. sum is the checksum of that entry's body, or nil if it
+// is unknown.
 func OpenSnapshot(opts Options, to uint64, sum *uint32) (*Store, error) {
 	if err := opts.FS.MkdirAll(opts.FS.PathJoin(opts.Dir, logDir), 0o755); err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
@@ -223,11 +227,12 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 	return s, nil
 }
 
-// openFiles opens the log and Pebble, and replays the log. The log is opened, and thereby fsynced, first: opening
-// Pebble makes files durable that a killed process had only written, and Pebble must never be ahead of the log.
+// openFiles opens the log and Pebble, and replays the log. The log is opened first, which fsyncs it. The order matters
+// because Pebble must never be ahead of the log, and opening Pebble fsyncs any files that a killed process had only
+// written.
 //
-// openLog is nil for a checkpoint. Its log is opened second, because it starts at the position that is stored in
-// Pebble.
+// For a checkpoint, openLog is nil and Pebble is opened first, because the new log starts at the position that is
+// stored in Pebble.
 func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what openOptions) (err error) {
 	fs := s.newLogFirstFS()
 	if openLog != nil {
@@ -260,7 +265,8 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	if err := s.replay(what.replayAll); err != nil || s.applied.Load().Index == 0 {
 		return err
 	}
-	// The flush makes Pebble check again how many compactions it may run. None were allowed during the open.
+	// Compactions were disabled during the open. This flush only serves to make Pebble notice that they are allowed
+	// now.
 	if _, err := s.db.AsyncFlush(); err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
@@ -310,9 +316,9 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 	return nil
 }
 
-// replay applies the log entries after the flushed position, up to the commit index, or to the end of the log if whole
-// is set. In a store that the first release wrote, Pebble may already have some of these entries. Applying them again
-// is harmless, because entries contain rows and not commands.
+// replay applies the log entries that follow the last entry flushed to Pebble. It stops at the commit index, or at the
+// end of the log if whole is set. In a store written by Atoll's first release, Pebble may already have some of these
+// entries. Applying them again is harmless, because entries contain rows and not commands.
 func (s *Store) replay(whole bool) error {
 	from := s.applied.Load().Index
 	st := s.log.State()

@@ -13,11 +13,11 @@ import (
 const (
 	sweepEvery      = 100 * time.Millisecond
 	sweepKeys       = 256       // The most expired keys that one transaction deletes.
-	sweepSubRows    = 8192      // The most sub rows of a collection that are deleted individually. More take a range deletion.
-	sweepSubBytes   = 256 << 10 // The same limit for the total size of the sub rows' values, which the scan has to read.
+	sweepSubRows    = 8192      // A deleted collection with more rows than this is removed with a range deletion.
+	sweepSubBytes   = 256 << 10 // A range deletion is also used if the rows' values total more bytes than this.
 	sweepRetryDelay = 10 * time.Second
-	// sweepNotifyBudget is the target duration of one call of Options.Swept. The other keyspaces aren't swept during
-	// that call.
+	// sweepNotifyBudget is the target duration of one call of Options.Swept, which announces deleted keys. No other
+	// expired keys are deleted during that call.
 	sweepNotifyBudget = 50 * time.Millisecond
 )
 
@@ -25,7 +25,7 @@ const (
 type sweeper struct {
 	wake signal
 	mu   sync.Mutex // Serializes passes.
-	due  dueTime    // The earliest due time of all namespaces.
+	due  dueTime    // The earliest time at which any namespace has something to delete.
 }
 
 func (w *sweeper) trigger() { w.wake.notify() }
@@ -49,9 +49,9 @@ func (s *Store) sweepLoop(ctx context.Context) {
 	}
 }
 
-// Sweep makes one pass over all namespaces that have work due. It deletes expired keys, the sub rows of unreferenced
-// collections, and the keyspaces that FLUSHDB has dropped. It returns the number of keys, collections and keyspaces
-// that it deleted.
+// Sweep makes one pass of background deletion over all namespaces. It deletes expired keys, the leftover rows of
+// deleted or replaced collections, and the data that FLUSHDB has removed. It returns the number of keys, collections
+// and databases that it deleted.
 func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	s.sweeper.mu.Lock()
 	defer s.sweeper.mu.Unlock()
@@ -81,8 +81,8 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	return total
 }
 
-// sweepDue sweeps a keyspace if it is due, and schedules its next sweep. It returns an error only if the store accepts
-// no writes at present.
+// sweepDue deletes a batch of a keyspace's expired keys and garbage, if any are due, and schedules the keyspace's next
+// visit. It returns an error only if the store accepts no writes at present.
 func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) {
 	next := ks.due.Load()
 	if next > now {
@@ -123,8 +123,8 @@ func (n *Namespace) keyspaces() []*keyspace {
 	return list
 }
 
-// sweepKeyspace does one batch of a keyspace's due work. It returns the number of items deleted, and the time at which
-// the keyspace is due again, in Unix milliseconds.
+// sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
+// the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -154,12 +154,12 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		if ks.garbage.Load() > 0 {
 			next = now
 		}
-		if done == 0 { // All garbage markers belong to versions that running transactions are still writing.
+		if done == 0 { // The only rows marked as garbage belong to large values that are still being written.
 			next = now + sweepEvery.Milliseconds()
 		}
 	}
 	if ks.expires.Load() > 0 || ks.timed.Load() > 0 {
-		if ks.ns.Held() { // An import has locked the namespace. The end of the import schedules a new sweep.
+		if ks.ns.Held() { // Keys don't expire during an import from another server. The import's end schedules a new pass.
 			return done, next, nil
 		}
 		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) {
@@ -171,8 +171,7 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	return done, next, nil
 }
 
-// Swept describes the expired keys, and the hashes with expired fields, that the sweeper has cleaned up in one
-// transaction.
+// Swept describes the expired keys, and the hashes with expired fields, that one background transaction has cleaned up.
 type Swept struct {
 	Namespace uint64
 	Database  int
@@ -181,15 +180,15 @@ type Swept struct {
 	Store     *Store // The store in which the keys were deleted.
 }
 
-// SweptKey is a key that the sweeper has deleted, or has removed hash fields from.
+// SweptKey is a key that was deleted in the background because it expired, or a hash whose expired fields were deleted.
 type SweptKey struct {
 	Key    []byte
 	Fields bool // Fields of the hash have expired, rather than the key itself.
 	Gone   bool // The key no longer exists.
 }
 
-// errScript means that a script holds locks that the sweeper needs. The sweeper moves on to other keyspaces and retries
-// later.
+// errScript means that background work couldn't start a transaction because a script holds the locks. The work is
+// retried later.
 var errScript = errors.New("a script holds the locks")
 
 // sweepTx runs f in a write transaction and commits it. Role changes wait for the transaction, so the rows that f has
@@ -205,8 +204,8 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) e
 		return errScript
 	}
 	defer tx.End()
-	// Bypass an import's lock. The deleted rows are either unreferenced, or sweepKeyspace has checked that no import is
-	// running.
+	// Write even if an import from another server forbids other writes. That is safe: either no key refers to the
+	// deleted rows, or sweepKeyspace has checked that no import is running.
 	tx.isImport = true
 	f()
 	err := tx.deleteRangesInSteps()
@@ -227,8 +226,9 @@ func (s *Store) sweepDropped(tx *Tx, ks *keyspace) error {
 	}, nil)
 }
 
-// sweepGarbage processes a batch of garbage markers. Each marker names a version whose sub rows must be deleted,
-// because its collection was deleted or replaced, or because the transaction that was writing it failed.
+// sweepGarbage deletes the leftover rows of a batch of large values. Each such value is listed in a garbage marker, a
+// row that is written when the value is deleted or replaced. A marker also remains if the transaction that was writing
+// the value has failed.
 func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	type dead struct{ row, key []byte }
 	var list []dead
@@ -251,8 +251,8 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	done := 0
 	for _, d := range list {
 		version := binary.BigEndian.Uint64(d.row[len(d.row)-8:])
-		// A running transaction is still writing this version. If that transaction has just ended, sweepCollection
-		// checks whether the marker still exists.
+		// Skip a large value that a running transaction is still writing. If that transaction has just finished, the
+		// value is safe too, because sweepCollection checks that it is still marked as garbage.
 		if _, spilling := s.spilling.Load(version); spilling {
 			if name := d.row[n:]; bytes.Compare(name, rest) < 0 {
 				rest = name
@@ -330,7 +330,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				stays(&r)
 				continue
 			}
-			p := tx.peek(db, r.key) // Use peek, because the values of a whole batch of strings might not fit into memory.
+			p := tx.peek(db, r.key) // Read only the metadata, because a whole batch of values might not fit into memory.
 			if !p.exists || earliest(p.old.ExpireMS, p.old.NextMS) != r.ms {
 				continue
 			}

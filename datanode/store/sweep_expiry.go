@@ -6,9 +6,10 @@ import (
 	"sync"
 )
 
-// sweepCursor is a lower bound for the remaining rows of a keyspace's expiry index, or for its garbage markers. It is a
-// row key without the prefix, and the zero value means the very start. The sweeper starts scanning at the cursor.
-// Otherwise every pass would step over the tombstones of all earlier passes, which Pebble keeps until it compacts them.
+// sweepCursor remembers where the background deletion resumes its scan of a keyspace's expiry index, or of its list of
+// deleted values. No live row sorts before the cursor. Without the cursor, every pass would step over the tombstones of
+// all earlier passes, which Pebble keeps until it compacts them. The position is a row key without its prefix, and the
+// zero value means the very start.
 type sweepCursor struct {
 	mu   sync.Mutex
 	name string
@@ -48,8 +49,9 @@ func (r *dueRow) name() []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.ms)), r.key...)
 }
 
-// dueRows reads one batch of due entries from the expiry index, starting at the name from, without taking locks. next
-// and rest are the time, in Unix milliseconds, and the name of the first entry that it doesn't return.
+// dueRows reads one batch of expired keys from the expiry index, starting at the position from, without taking locks.
+// It also describes the first index row that it doesn't return: next is that row's expiry time in Unix milliseconds,
+// and rest is its position.
 func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
 	most := sweepKeys
 	if ks.sweepBatch > 0 {

@@ -9,18 +9,18 @@ import (
 	"sync/atomic"
 )
 
-// tombstoneCache remembers spans of a collection's sub rows that hold only tombstones, so that later scans can seek
-// past them. Popping from one end of a sorted set, or at random from a set, leaves many tombstones until Pebble
-// compacts them.
+// tombstoneCache remembers the key ranges (spans) within a large collection that hold only tombstones, so that later
+// scans can seek past them. Popping from one end of a sorted set, or at random from a set, leaves many tombstones until
+// Pebble compacts them.
 //
-// The applier reports every written row, which splits the span that contains it. When the cache is full, it is cleared
-// completely, because a single scan finds a span again.
+// Writing a row splits the span that contains the row. When the cache is full, it is cleared completely, because a
+// single scan finds a span again.
 type tombstoneCache struct {
 	limit    int64 // The approximate memory limit in bytes.
 	nonEmpty atomic.Bool
 
 	mu    sync.Mutex
-	sets  map[string]*tombstoneSpans // Keyed by the common prefix of a collection's sub rows.
+	sets  map[string]*tombstoneSpans // Keyed by the common prefix of a collection's rows.
 	bytes int64
 }
 
@@ -171,8 +171,8 @@ func (s *tombstoneSpans) clone() *tombstoneSpans {
 	return &tombstoneSpans{spans: slices.Clone(s.spans)}
 }
 
-// txTombstoneSpans is a write transaction's private copy of the spans of one prefix. The copy reflects uncommitted
-// writes, so it replaces the shared spans only when the transaction commits.
+// txTombstoneSpans is a write transaction's private copy of the tombstone-only key ranges of one collection. The copy
+// reflects uncommitted writes, so it is stored in the shared cache only when the transaction commits.
 type txTombstoneSpans struct {
 	prefix string
 	set    *tombstoneSpans
@@ -180,8 +180,8 @@ type txTombstoneSpans struct {
 
 func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
 
-// tombstoneSpans returns the spans of a prefix as the transaction sees them, or nil if there are none. A write
-// transaction gets a private copy.
+// tombstoneSpans returns the key ranges with the given prefix that are known to hold only tombstones, or nil if there
+// are none. A write transaction gets a private copy that reflects its own writes.
 func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 	for i := range tx.reader.spans {
 		if tx.reader.spans[i].prefix == string(prefix) {
@@ -221,7 +221,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	}
 }
 
-// splitTombstoneSpans updates the transaction's private spans for a row that it has written.
+// splitTombstoneSpans cuts a row that the transaction has written out of its private list of tombstone-only key ranges.
 func (r *txReader) splitTombstoneSpans(key []byte) {
 	for i := range r.spans {
 		if bytes.HasPrefix(key, []byte(r.spans[i].prefix)) {
@@ -230,23 +230,24 @@ func (r *txReader) splitTombstoneSpans(key []byte) {
 	}
 }
 
-// publishTombstoneSpans stores the transaction's private spans in the shared cache. It must be called only after the
-// transaction's writes are applied.
+// publishTombstoneSpans stores the transaction's private lists of tombstone-only key ranges in the shared cache. It
+// must be called only after the transaction's writes are applied.
 func (tx *Tx) publishTombstoneSpans() {
 	for i := range tx.reader.spans {
 		tx.store.tombstones.put(tx.reader.spans[i].prefix, tx.reader.spans[i].set)
 	}
 }
 
-// scanSubRows yields the sub rows with a prefix in [lower, upper), like Tx.scan. It seeks past the known tombstone
-// spans, and records the new spans that it finds.
+// scanSubRows yields a collection's rows in [lower, upper). prefix is the common prefix of the collection's row keys.
+// The scan seeks past the key ranges that are known to hold only tombstones, and records any new such ranges that it
+// finds.
 func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others, lower, upper, reverse)
 		tx.reader.writesScanned += len(tx.others.rows)
 		passed, jumps, first := tx.reader.skipped, 0, true
-		// met is called with each row, and with nil at the end. It records a span if reaching the row took many
-		// tombstones, or if known spans can be merged or extended.
+		// met is called with each live row, and with nil at the end. It records the key range before the row as holding
+		// only tombstones, if the scan skipped many tombstones there, or if that merges or extends known ranges.
 		met := func(row []byte) {
 			if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
 				low, high := lower, upper
@@ -258,9 +259,9 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 				if first {
 					tx.addTombstoneSpan(prefix, low, high, n)
 				} else if len(tx.others.rows) <= spanTombstonesMin {
-					// The extra scan examines the whole write set, so do it only if the write set is small.
-					// The previous row's key wasn't saved, so scan backwards to it. That scan begins with the span, and
-					// records it.
+					// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to
+					// that row, which records the range as a side effect. Every scan examines the whole write set, so
+					// this is done only if the write set is small.
 					for range tx.scanSubRows(prefix, low, high, !reverse) {
 						break
 					}

@@ -9,13 +9,13 @@ import (
 	"sync/atomic"
 )
 
-// keyTombstoneCache remembers spans of key rows that hold only tombstones, as tombstoneCache does for sub rows. Pebble
-// keeps tombstones until it compacts them, so every SCAN and RANDOMKEY would otherwise step over all of them again.
+// keyTombstoneCache remembers the ranges (spans) of Redis keys that hold only tombstones. Pebble keeps tombstones until
+// it compacts them, so every SCAN and RANDOMKEY would otherwise step over all of them again.
 //
-// A scan over keys doesn't lock them, so a key may be inserted into a span at any time. A span is therefore learned in
-// two phases. First it is proposed: it enters the list, and from then on a write into it removes it. Then it is scanned
-// again, which finds any key that was written before the proposal. If the span is still empty and still listed, it is
-// confirmed.
+// A scan doesn't lock the keys, so a key may be inserted into a span at any time. A span is therefore added in two
+// phases. First the span is listed as proposed, and from then on any write into its range removes it from the list.
+// Then the range is scanned again, to find any key that was written before the proposal. If the span is still empty and
+// still listed, it becomes confirmed.
 type keyTombstoneCache struct {
 	list         atomic.Pointer[[]keySpan] // The spans, sorted and not overlapping. The slice is replaced, never modified.
 	mu           sync.Mutex                // Serializes replacements of list.
@@ -54,8 +54,9 @@ func (g *keyTombstoneCache) update(f func(l keySpanList) keySpanList) {
 	g.list.Store(&l)
 }
 
-// rowAdded must be called for each applied key row that may be new. It splits a confirmed span that contains the key.
-// It removes the span instead if the span is only proposed, or if the halves aren't worth keeping.
+// rowAdded must be called for each written Redis key that may be new. If a confirmed span of tombstones contains the
+// key, rowAdded splits the span around the key. The span is removed instead if it is still unconfirmed, or if its
+// halves aren't worth keeping.
 func (g *keyTombstoneCache) rowAdded(key []byte) {
 	l := g.load()
 	if i := l.at(key); i == len(l) || l[i].from > string(key) {
@@ -144,7 +145,9 @@ func (l keySpanList) next(from, to []byte) (tombstoneSpan, bool) {
 	return tombstoneSpan{}, false
 }
 
-// verifyTombstoneSpan proposes a span, scans it again on a new snapshot, and confirms it if it is still empty.
+// verifyTombstoneSpan adds a key range in which a scan found only tombstones to the cache. A key may have been written
+// there since. So the range is first listed as unconfirmed, then scanned again on a new snapshot, and confirmed only if
+// it is still empty.
 func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 	if max(len(found.from), len(found.to)) > spanKeyMax {
 		return
@@ -167,8 +170,8 @@ func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 	empty = true
 }
 
-// scanKeyRows yields the key rows in [lower, upper), like Tx.scan. It seeks past the confirmed tombstone spans, and
-// proposes the new spans that it finds.
+// scanKeyRows yields the rows of the Redis keys in [lower, upper). It seeks past the key ranges that are known to hold
+// only tombstones, and adds any new such ranges that it finds to the cache.
 func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		var found []tombstoneSpan

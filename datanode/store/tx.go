@@ -25,8 +25,8 @@ const (
 	// Later makes Commit and Await return without waiting for durability. The caller must then pass the index from
 	// Tx.RestsOn to Store.Settled before it replies to the client.
 	Later Durability = 0x40
-	// Seen is a flag that is combined with a level when the caller waits for a log entry that it has only read from,
-	// and didn't write.
+	// Seen is a flag that can be combined with a level. It says that the caller didn't write the log entry that it
+	// waits for, but only read that entry's data.
 	Seen Durability = 0x80
 )
 
@@ -34,14 +34,15 @@ const (
 type TxOptions struct {
 	Write     bool // Write takes the key locks exclusively. A read-only transaction shares them, and must not write.
 	Exclusive bool // Exclusive locks the whole namespace. Hashes is then ignored.
-	// Hashes has the HashKey of every key to lock. Begin overwrites the slice with the numbers of the lock stripes.
+	// Hashes has the HashKey of every key to lock. Begin overwrites the slice with the numbers of the locks that the
+	// hashes select.
 	Hashes []uint64
 	// Revision is the revision of the cluster metadata under which the commands were authorized. A replica must have
 	// this revision before it applies the transaction's writes.
 	Revision uint64
 	Frees    bool // Frees marks a transaction that isn't meant to add data, so it may commit when disk space is low.
-	// Gathered marks a batch of commands from many connections. Commit doesn't wait for more transactions to join its
-	// group commit.
+	// Gathered marks a transaction that batches the commands of many connections. Its Commit starts at once, instead of
+	// first letting other transactions join the group commit.
 	Gathered bool
 	Bytes    int  // Bytes is the total size of the commands.
 	Script   bool // Script marks a transaction that runs a script, and may hold its locks up to the script time limit.
@@ -55,7 +56,7 @@ type TxOptions struct {
 	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account
 
-	freed chan struct{} // The channel that Tx.Freed returns.
+	freed chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
 }
 
 func (r *TxOptions) beforeWait() {
@@ -84,22 +85,22 @@ type Tx struct {
 	opts       TxOptions
 	snapshot   *txSnapshot // Set only in a snapshot transaction.
 	clock      int64       // When the transaction began, in Unix milliseconds.
-	now        int64       // The time that decides what has expired. It equals clock, except during an import.
+	now        int64       // The time that decides what has expired. It equals clock unless expiry is suspended.
 	index      uint64      // The log entry that Commit wrote, or 0.
 	dependsOn  uint64      // The log index of the last replicated write that the transaction may have read.
 	durability Durability  // The durability level that the namespace guarantees for writes.
-	isImport   bool        // The transaction may write while an import has locked the namespace.
+	isImport   bool        // The transaction may write even while an import from another server forbids writes.
 	locked     bool        // The transaction holds its key locks, or the lock of the whole namespace.
 	// purged is set if the namespace was deleted. Reads then bypass the caches, which may still hold its rows. The flag
 	// can't change during the transaction, because a purge locks the whole namespace.
 	purged bool
 
 	// The read and write sets.
-	keys    rowSet // Key rows that were read or written.
+	keys    rowSet // The main rows of the Redis keys that were read or written.
 	others  rowSet // All other rows that were written.
 	ranges  []span // Range deletions, which are applied before the other writes.
 	remap   []remap
-	flushID uint64 // Identifies the keyspaces that the current FLUSHDB or FLUSHALL has detached, or is 0.
+	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
 
 	key, page     []byte        // Scratch space.
 	prefetchQueue []rowcache.ID // Rows that the next Gather prefetches.
@@ -132,7 +133,7 @@ type DB struct {
 func (db DB) Index() int { return db.i }
 
 // Begin starts a transaction on the namespace and takes its locks. The caller must call Store.Enter before Begin, and
-// Leave after End, so that role changes, a replica's applier and Close can wait for the transaction.
+// Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
 // Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
@@ -156,8 +157,9 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	return true
 }
 
-// Freed returns, after Begin has failed, a channel that is closed once the lock that Begin gave up on has become free.
-// Callers should wait for it before they retry, because each failed Begin leaves a goroutine queued on the lock.
+// Freed may be called after Begin has given up waiting for a lock. It returns a channel that is closed once that lock
+// is free. Callers should wait on the channel before they retry, because each failed Begin leaves a goroutine queued on
+// the lock.
 func (tx *Tx) Freed() <-chan struct{} { return tx.opts.freed }
 
 // End releases the transaction's locks and memory, and discards uncommitted writes. Slices that the transaction has
@@ -208,24 +210,25 @@ func (tx *Tx) Holds(hash uint64) bool {
 	return held
 }
 
-// Bars reports whether this transaction blocks another that wants to read or write the key with the given HashKey. Any
-// goroutine may call it while the transaction holds its locks.
+// Bars reports whether this transaction's locks would block an access to the key with the given HashKey. write says
+// whether that access is a write. Any goroutine may call Bars while the transaction holds its locks.
 func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.Holds(hash) && (write || tx.writes()) }
 
-// Awaited reports whether the transaction should end soon because it stalls other namespaces. That is the case when the
-// store is changing its role or closing, and when a replica's applier, which serves all namespaces, is waiting for
-// locks in this namespace.
+// Awaited reports whether the transaction should end soon because it stalls other namespaces. That is the case while
+// the store waits to change its role or to close. It is also the case while a replica waits for locks in this namespace
+// to apply a log entry, because all namespaces share one log.
 func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting.Load() > 0 }
 
 // Alone reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
 // holds its locks.
 func (tx *Tx) Alone() bool { return tx.opts.Exclusive }
 
-// Adds clears TxOptions.Frees. Call it when a transaction that was expected only to free disk space may add data.
+// Adds declares that the transaction may add data after all, although it began with TxOptions.Frees. It then can't
+// commit on a nearly full disk.
 func (tx *Tx) Adds() { tx.opts.Frees = false }
 
-// Now returns the time, in Unix milliseconds, that decides which keys and hash fields have expired. It equals Clock
-// unless an import has suspended expiry (see Imports).
+// Now returns the time, in Unix milliseconds, that decides which keys and hash fields have expired. It normally equals
+// Clock. During an import from another server, it may be so early that nothing counts as expired.
 func (tx *Tx) Now() int64 { return tx.now }
 
 // Clock returns the time at which the transaction began, in Unix milliseconds. For expiry checks, use Now.
@@ -254,13 +257,14 @@ const writesScannedMax = 8 << 10
 // write set, so scans get slower as the write set grows.
 func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
 
-// DragsAfter reports whether Dragging would be true after the given number of additional scans.
+// DragsAfter reports whether committing would be cheaper than continuing, once the transaction has done the given
+// number of additional scans. Every scan examines the transaction's whole write set.
 func (tx *Tx) DragsAfter(walks int) bool {
 	return tx.reader.writesScanned+walks*len(tx.others.rows) > writesScannedMax
 }
 
-// Full reports whether the transaction should be committed before it does more work, because its Size exceeds bytes or
-// it is Dragging.
+// Full reports whether the transaction should be committed before it does more work. That is the case if its Size
+// exceeds the given bytes, or if its write set has grown so large that it slows down scans.
 func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes || tx.Dragging() }
 
 // Index returns the index of the log entry that Commit wrote, or 0 if it wrote nothing.
@@ -305,8 +309,8 @@ func (c *Counters) add(m rowcache.Meta, sign int64) {
 	}
 }
 
-// currentMeta returns the size and expiry times of a key row that the transaction has changed, for updating the
-// counters. userKey is the length of the user's key.
+// currentMeta returns the size and expiry times of a Redis key that the transaction has changed, for updating the
+// counters. userKey is the length of the Redis key in bytes.
 func (p *txRow) currentMeta(userKey int) rowcache.Meta {
 	if !p.exists {
 		return rowcache.Meta{}
@@ -316,7 +320,7 @@ func (p *txRow) currentMeta(userKey int) rowcache.Meta {
 	return rowcache.Meta{Exists: true, Bytes: rowBytes(userKey, p.value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}
 }
 
-// expired reports whether a key row has expired. The row's value must be loaded.
+// expired reports whether the Redis key that p stores has expired. p.value must be loaded.
 func (p *txRow) expired(now int64) bool {
 	var r Row
 	r.mustDecode(p.value)
@@ -346,8 +350,9 @@ func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	return true
 }
 
-// Put inserts or replaces the row of a key. It copies key and r.Data. If the old value was stored in sub rows and r
-// doesn't refer to the same version of them, the background sweeper deletes them later.
+// Put inserts or replaces the main row of a Redis key. It copies key and r.Data. The old value may have further rows,
+// such as a large hash's fields. Unless r refers to these rows by the same Version, they are deleted later in the
+// background.
 func (tx *Tx) Put(db DB, key []byte, r Row) {
 	tx.put(db, key, &r)
 	tx.notify(db, key, Written)
@@ -402,10 +407,12 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	return !expired
 }
 
-// discardOld is called with the old value of a key row that is being replaced or deleted. spread and version describe
-// the new row. If the old value has sub rows that the new row doesn't refer to, discardOld writes a garbage marker,
-// which tells the sweeper to delete them. If the old value is a hash whose fields have all expired, it counts them as
-// expired fields.
+// discardOld cleans up after a Redis key's old value, which is being replaced or deleted. value is the key's old
+// encoded row, and spread and version are fields of its new Row.
+//
+// If the old value has further rows that the new value doesn't use, discardOld writes a marker so that they are deleted
+// in the background. If the old value is a hash whose fields have all expired, these fields are added to the expiry
+// statistics.
 func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
@@ -416,7 +423,8 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 		return
 	}
 	if m, _ := tx.spill.find(old.Version); m != nil {
-		if m.referenced, m.dropped = false, true; m.spilled { // Spilling has already written a garbage marker for this version.
+		// The value was partly committed early, which has already written the marker.
+		if m.referenced, m.dropped = false, true; m.spilled {
 			return
 		}
 	}
@@ -426,7 +434,7 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 	tx.delta(db.ks).Garbage++
 }
 
-// write sets a row that is not a key row.
+// write adds a row to the write set. It is for all rows except the main row of a Redis key, which Put writes.
 func (tx *Tx) write(key, value []byte) *txRow {
 	p := tx.otherRow(key)
 	tx.reserve(len(value))

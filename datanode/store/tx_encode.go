@@ -31,11 +31,11 @@ func (e *txEntry) reset() {
 // standsAlone reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
 func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData }
 
-// encode turns the dirty rows into records of a Pebble batch, and computes the changes to the counters.
+// encode turns the changed rows into records of a Pebble batch, and computes the changes to the counters.
 //
-// The write buffer accepts rows in any order, so only an exclusive transaction sorts them. Such a transaction may
-// reattach a detached keyspace to a database, and the new mapping row must be applied before the row that marks the
-// keyspace as detached is deleted (see keyspace_detach.go).
+// The write buffer accepts rows in any order, so the rows are sorted only if the transaction locks the whole namespace.
+// Such a transaction may undo a FLUSHDB, and then the order matters. The row that points the database at its old data
+// must be applied before the row that marks this data as unused is deleted.
 func (tx *Tx) encode() error {
 	tx.expired.keys = 0
 	var ks *keyspace // The keyspace of the previous row.
@@ -109,7 +109,8 @@ func appendDelete(b, key []byte) []byte {
 	return append(b, key...)
 }
 
-// accountKeyRow updates the counters and the expiry index from the difference between a key row's old and new state.
+// accountKeyRow updates the counters and the expiry index from the difference between the old and the new state of a
+// Redis key.
 func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	key := p.key[len(ks.prefix)+1:]
 	d := tx.delta(ks)
@@ -135,8 +136,8 @@ func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	}
 }
 
-// rowBytes returns the bytes that a key adds to Counters.Bytes, including its sub rows. userKey is the length of the
-// user's key.
+// rowBytes returns the bytes that a Redis key and its whole value add to Counters.Bytes, even if the value is stored in
+// several rows. userKey is the length of the Redis key.
 func rowBytes(userKey int, value []byte, r *Row) int64 {
 	n := int64(userKey + len(value))
 	if r.Spread {
@@ -145,9 +146,9 @@ func rowBytes(userKey int, value []byte, r *Row) int64 {
 	return n
 }
 
-// Growth returns how the namespace's counters would change if the transaction were committed now. This includes
-// databases that it has emptied or pointed at another keyspace. The cost is linear in the number of keys that the
-// transaction has accessed.
+// Growth returns how the namespace's counters would change if the transaction were committed now. The result includes
+// the effect of emptying or replacing whole databases. The cost is linear in the number of keys that the transaction
+// has accessed.
 func (tx *Tx) Growth() Counters {
 	var c Counters
 	for i := range tx.keys.rows {

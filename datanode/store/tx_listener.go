@@ -27,15 +27,15 @@ type Listener func(key []byte, what Change)
 type txChanges struct {
 	listener Listener // May be nil.
 	lastKey  []byte   // A copy of the key that the listener was last given.
-	touched  []*watch // Watches to invalidate at commit although their key rows weren't written.
+	touched  []*watch // WATCHed keys to invalidate at commit, although their rows weren't written.
 }
 
 // Listen makes the transaction report its changes to l, from now until End.
 func (tx *Tx) Listen(l Listener) { tx.changes.listener = l }
 
-// ListenForAll makes the transaction report its changes to Options.Listeners, which otherwise hear about the entries
-// that a replica applies. It is for transactions that don't belong to a client session. The caller must call done after
-// Commit and before End.
+// ListenForAll makes the transaction report its changed keys to Options.Listeners, as a replica does when it applies an
+// entry. It is for transactions that don't belong to a client session. The caller must call done after Commit and
+// before End.
 func (tx *Tx) ListenForAll() (done func()) {
 	if tx.store.opts.Listeners == nil {
 		return func() {}
@@ -75,8 +75,8 @@ func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 }
 
 // notifyReplicaListeners reports to Options.Listeners the keys that a log entry is about to change on a replica. The
-// applier holds the locks of these keys. So a client that starts listening before it reads a key either is notified
-// here or reads the new value.
+// caller holds the locks of these keys. So if a client starts listening and then reads a key, it either gets a
+// notification or reads the new value.
 func (s *Store) notifyReplicaListeners(payload []byte) error {
 	if s.opts.Listeners == nil {
 		return nil
@@ -104,8 +104,8 @@ func (s *Store) notifyReplicaListeners(payload []byte) error {
 			of(k.ns)(k.rest, Deleted)
 		case k.kind == kindKey:
 			of(k.ns)(k.rest, Written)
-		// Overwriting a member with a value of the same size doesn't change the key row, so member rows must be
-		// reported too.
+		// Overwriting a collection's member with a value of the same size doesn't change the key's main row, so writes
+		// to members must be reported too.
 		case k.kind == kindMember && set:
 			name, version := k.userKey()
 			if _, invisible := s.replica.locks.invisible[version]; !invisible && name != nil {

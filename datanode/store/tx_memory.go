@@ -11,14 +11,15 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 )
 
-// largeTxMax returns how many large transactions, which hold at least arena.LargeBytes of rows, may run at once in one
-// namespace. The limit is high enough to use every core. When thousands of connections request large values at the same
-// time, it makes them queue. Without it, the memory budget would reject most of them.
+// largeTxMax returns how many large transactions may run at once in one namespace. A transaction is large if it holds
+// at least arena.LargeBytes of rows. The limit is high enough to use every core. If thousands of connections request
+// large values at the same time, the limit makes the requests queue. Otherwise most of them would fail for lack of
+// memory.
 func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 
-// hugeBytes is the memory use from which a transaction counts as huge. Only one huge transaction runs in a namespace at
-// a time, so a namespace's large transactions use at most largeTxMax times hugeBytes, plus the limit for a single
-// transaction. If Options.RunsBytes is set, the threshold is lowered so that the first term fits into a quarter of it.
+// hugeBytes is the memory use from which a transaction counts as huge. A namespace runs only one huge transaction at a
+// time, next to at most largeTxMax smaller transactions that are limited too. If Options.RunsBytes is set, the
+// threshold is lowered so that largeTxMax transactions of this size fit into a quarter of RunsBytes.
 const hugeBytes = 32 << 20
 
 func (o *Options) hugeBytes() int {
@@ -40,15 +41,16 @@ func heavyTxMax() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 // txRow, spare slice capacity and hash table slots.
 const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 
-// txMemory tracks a transaction's share of the memory budget, and the slots that it holds in its namespace's semaphores
-// for heavy, large and huge transactions.
+// txMemory tracks a transaction's share of the memory budget. It also records which of the namespace's semaphores the
+// transaction holds. These limit the concurrent transactions with big commands (heavy), with much memory (large), and
+// with very much memory (huge).
 type txMemory struct {
 	meter    budget.Meter // The transaction's peak usage.
-	working  int          // Bytes announced by Use.
-	retained int          // Bytes announced by Keep.
+	working  int          // Working memory of the current command, in bytes (Tx.Use).
+	retained int          // Other memory that is needed until the transaction ends, in bytes (Tx.Keep).
 
 	heavy, large, huge bool // The semaphore slots that the transaction holds.
-	committing         bool // Commit has begun, and must not panic with a Refusal.
+	committing         bool // Commit has begun, so a memory limit must not cause a panic.
 	peeking            bool // The row that is being read won't be retained.
 }
 
@@ -74,9 +76,9 @@ func (m *txMemory) refusable() bool { return !m.peeking && !m.committing }
 // charge charges the transaction's current memory, plus n bytes, to the namespace's memory budget. It panics with a
 // Refusal if the budget is exhausted.
 //
-// When the transaction first becomes large or huge, charge waits for a slot in the corresponding semaphore, with the
-// transaction's locks held. This can't deadlock: the one huge transaction needs no further slot to finish, and then the
-// next can become huge.
+// Two semaphores limit how many transactions may exceed a lower (large) and a higher (huge) memory threshold. When the
+// transaction first crosses a threshold, charge waits for that semaphore with the transaction's locks held. This can't
+// deadlock, because the only holder of the second semaphore needs nothing more to finish.
 func (tx *Tx) charge(n int) {
 	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
@@ -97,8 +99,8 @@ func (tx *Tx) charge(n int) {
 	}
 }
 
-// copiesFree is the commit size, in bytes, up to which the copies that a commit makes of its rows aren't charged. The
-// write buffer's own memory covers commits of ordinary size.
+// copiesFree is the size, in bytes, up to which a commit may copy its rows without charging the copies to the memory
+// budget. The write buffer's own memory covers commits of ordinary size.
 const copiesFree = 4 << 20
 
 // chargeCopies is called before a commit copies n bytes of rows twice: into the transaction's records, and from there
@@ -132,8 +134,8 @@ func (tx *Tx) Use(n int) {
 // of the budget.
 func (tx *Tx) EndCommand() { tx.mem.working = 0 }
 
-// Keep is like Use, but for memory that stays in use until the transaction ends, such as messages that wait for the
-// commit.
+// Keep charges n bytes to the memory budget until the transaction ends. Call it before allocating memory that outlives
+// the command, such as messages that wait for the commit. It panics with a Refusal if the budget is exhausted.
 func (tx *Tx) Keep(n int) {
 	tx.charge(n)
 	tx.mem.retained += n

@@ -31,7 +31,8 @@ func (tx *Tx) Expect(db DB, key []byte) {
 	}
 }
 
-// ExpectMember is like Expect, but for a member of a collection. version must come from CachedVersion.
+// ExpectMember queues a member of a collection for prefetching into the CPU cache. version must come from
+// CachedVersion.
 func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 	if len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.queuePrefetch(tx.subKey(db, key, version, SubMember, name))
@@ -49,8 +50,9 @@ func (tx *Tx) Gather() {
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
-// CachedVersion returns the version of the collection at key, if the collection is stored in sub rows and its key row
-// is in the row cache. The result ignores the transaction's own writes, so use it only for ExpectMember.
+// CachedVersion returns the version number that is part of the row keys of a large collection's members. It returns
+// false if the collection at key is stored inline or isn't in the row cache. The result ignores the transaction's own
+// writes, so use it only for prefetching.
 func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 	if len(key) > PrefetchNameMax {
 		return 0, false
@@ -68,9 +70,9 @@ func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 // prefetchAtOnce is roughly the number of memory loads that a CPU keeps in flight.
 const prefetchAtOnce = 32
 
-// prefetchValues prefetches the cached value of each row. For a row that isn't in the row cache, it prefetches the
-// block of the key filter instead. It looks up a group of rows before it issues their prefetches, because taking a
-// shard's lock would stall until earlier prefetches complete.
+// prefetchValues prefetches the cached value of each row into the CPU cache. For a row that isn't in the row cache, it
+// prefetches the row's block of the Bloom filter instead. It looks up a group of rows before it issues their
+// prefetches, because each lookup takes a lock, which would stall until earlier prefetches complete.
 func (s *Store) prefetchValues(names []rowcache.ID) {
 	var records [prefetchAtOnce][]byte
 	var known [prefetchAtOnce]bool

@@ -29,11 +29,11 @@ type txReader struct {
 	slowReads     int  // Reads that took longer than slowReadTime.
 }
 
-// peek returns a key row with the metadata that is needed to overwrite or delete it. The value may be left unloaded,
-// but only if the key has no sub rows.
+// peek returns the main row of a Redis key, with the metadata that is needed to overwrite or delete the key. The row's
+// value may be left unloaded, unless it refers to further rows.
 //
-// A large value that peek has to read is dropped at once, so the read is exempt from the memory limits. This way every
-// key can still be deleted after a memory limit was lowered.
+// If peek has to read a large value, it drops the value at once, so the read is exempt from the memory limits. This way
+// every key can still be deleted after a memory limit was lowered.
 func (tx *Tx) peek(db DB, key []byte) *txRow {
 	tx.mem.peeking = true
 	p, read := tx.loadMeta(db, key)
@@ -43,15 +43,15 @@ func (tx *Tx) peek(db DB, key []byte) *txRow {
 		tx.keys.Size -= len(p.value)
 		p.value, p.loaded = nil, false
 	}
-	// A single value is exempt from the memory limits, but the txRows of very many keys are not.
+	// The value is exempt from the memory limits, but the bookkeeping for very many keys is charged.
 	if len(tx.keys.rows) > smallSet {
 		tx.charge(0)
 	}
 	return p
 }
 
-// loadMeta finds a key row's metadata in the transaction or the row cache, and otherwise reads the row. read reports
-// whether this call has read the value.
+// loadMeta finds the metadata of a Redis key in the transaction or the row cache, and otherwise reads the key's main
+// row. The result read reports whether this call had to read the row.
 func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	p, fresh := tx.row(db, key)
 	if !fresh {
@@ -76,7 +76,7 @@ func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 	return tx.keys.add(h, tx.key), true
 }
 
-// load returns the key row with its value, as the transaction sees it.
+// load returns the main row of a Redis key with its value loaded, as the transaction sees it.
 func (tx *Tx) load(db DB, key []byte) *txRow {
 	p, _ := tx.row(db, key)
 	if !p.loaded {
@@ -85,7 +85,7 @@ func (tx *Tx) load(db DB, key []byte) *txRow {
 	return p
 }
 
-// readKeyRow loads the value of a key row that the transaction has not changed. userKey is the length of the user's
+// readKeyRow loads the main row of a Redis key that the transaction has not changed. userKey is the length of the Redis
 // key.
 func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	p.loaded, p.value, p.exists, p.old = true, nil, false, rowcache.Meta{}
@@ -119,7 +119,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	}
 }
 
-// metaOf returns the metadata and the kind under which the row cache stores a key row.
+// metaOf returns the metadata and the kind under which the row cache stores the main row of a Redis key.
 func metaOf(userKey int, value []byte, r *Row) (rowcache.Meta, rowcache.Kind) {
 	kind := rowcache.KeyRow
 	if r.Spread || r.NextMS != 0 {
@@ -132,7 +132,7 @@ func memberMeta(value []byte, exists bool) rowcache.Meta {
 	return rowcache.Meta{Exists: exists, Bytes: int64(len(value))}
 }
 
-// readMember reads the sub row of a collection's member through the row cache.
+// readMember reads the row of a collection's member through the row cache.
 func (tx *Tx) readMember(hash uint64, key []byte) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
@@ -186,7 +186,8 @@ func (tx *Tx) noteReadTime(began time.Time) {
 	}
 }
 
-// read is fetch without the timing. A transaction with several keys uses one Pebble iterator for all its point reads.
+// read reads one row from the write buffers or Pebble, and copies its value into the arena of s. A transaction with
+// several keys uses one Pebble iterator for all its point reads.
 func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.snapshot != nil {
 		return tx.readSnapshot(s, key)

@@ -11,7 +11,7 @@ import (
 // transaction, which touches only a few rows, doesn't allocate. Keys and values are stored in one arena.
 type rowSet struct {
 	rows  []txRow
-	table []int32 // An open-addressing hash table of indexes into rows, plus 1. It is used only once there are smallSet rows.
+	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
 	arena.Arena
 }
 
@@ -24,9 +24,10 @@ type txRow struct {
 	exists bool
 	dirty  bool
 	quiet  bool // The change doesn't invalidate a WATCH on the key.
-	// For a sub row of a version that this transaction created, the index in txSpill.versions plus 1. Otherwise 0.
+	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
+	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
-	old         rowcache.Meta // For a key row, its metadata before the transaction.
+	old         rowcache.Meta // For the main row of a Redis key, its metadata before the transaction.
 }
 
 const (

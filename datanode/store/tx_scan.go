@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// Subs yields the name and value of each sub row within the bounds. It sees the rows as they were when the iteration
-// began, including the transaction's own writes, but may omit rows that the transaction deletes during the iteration.
-// The slices are valid only until the next row.
+// Subs yields the name and value of each sub row within the bounds. Sub rows hold the parts of a large value, such as a
+// hash's fields. The iteration sees the rows as they were when it began, including the transaction's own writes. It may
+// omit rows that the transaction deletes in the meantime. The slices are valid only until the next row.
 func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		tx.key = appendSubPrefix(tx.key[:0], db.ks.prefix, s.kind(), key, version)
@@ -126,8 +126,8 @@ func (tx *Tx) newSnapshot() *snapshot {
 	return v
 }
 
-// scan yields the rows in [lower, upper), merging the transaction's own writes, which own supplies, over the stored
-// rows.
+// scan yields the rows in [lower, upper). The parameter own is a cursor over the transaction's uncommitted writes,
+// which take precedence over the stored rows.
 func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		v := tx.reader.snapshot
@@ -164,9 +164,9 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 				v.next()
 				continue
 			}
-			// The transaction has spilled rows (see tx_spill.go) since the snapshot was opened. Continue on a new
-			// snapshot, because the old one would pin write buffers, and keep row versions in memory, as the spill goes
-			// on.
+			// The transaction has committed part of a large value since the snapshot was opened. Continue on a new
+			// snapshot. The old snapshot would keep write buffers and overwritten rows in memory while more parts are
+			// committed.
 			if reverse {
 				upper = bytes.Clone(r.Key)
 			} else {

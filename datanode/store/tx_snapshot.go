@@ -8,8 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// txSnapshot is the point-in-time view of a snapshot transaction. Such a transaction must not use the row cache, the
-// key filter or the rank cache, because they describe the current state.
+// txSnapshot is the point-in-time view of a snapshot transaction. Such a transaction must not use the store's caches or
+// its in-memory Bloom filter, because they describe the current state.
 type txSnapshot struct {
 	*snapshot
 	counters [Databases]Counters
@@ -20,8 +20,8 @@ type txSnapshot struct {
 // long it runs. It takes no locks and doesn't need Store.Enter, so it blocks neither writes nor role changes.
 //
 // The snapshot pins the current write buffers in memory, and keeps sstables on disk that compactions have replaced. The
-// caller must therefore limit the number and duration of snapshot transactions, and must end them soon after Over
-// returns true. Still returns ErrClosed or an I/O error.
+// caller must therefore limit the number and duration of snapshot transactions. It must also end them soon after
+// Tx.Over reports that the store is closing. The error is ErrClosed or an I/O error.
 func (n *Namespace) Still(tx *Tx) error {
 	s := n.store
 	if !s.life.addUser() {
@@ -138,8 +138,8 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	return s.Copy(r.Value), true
 }
 
-// fenceIndex returns the index that Ranks uses for the rows with a prefix. A snapshot transaction gets a private, empty
-// index, because the shared one counts the current rows.
+// fenceIndex returns the index that speeds up rank queries over the rows with a prefix. A snapshot transaction gets a
+// private, empty index, because the store's cached index describes the current rows.
 func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
 	if tx.snapshot != nil {
 		return fence.New(rows)
@@ -147,7 +147,7 @@ func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
 	return tx.store.ranks.open(prefix, rows)
 }
 
-// closeSnapshot closes the snapshot that Still opened, if any.
+// closeSnapshot closes the point-in-time view of a snapshot transaction. For other transactions it does nothing.
 func (tx *Tx) closeSnapshot() {
 	if tx.snapshot != nil {
 		tx.snapshot.close()

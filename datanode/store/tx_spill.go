@@ -24,40 +24,45 @@ import (
 // rows. The final log entry, which writes the key row, deletes the marker. If the transaction fails or the process
 // crashes in between, the marker remains and the sweeper cleans up.
 
-// spillStepBytes returns the size of one spill step. At commit, a value smaller than two steps is not spilled, but
-// written together with its key row. A step is small because other tenants' writes wait for it, and so that several
-// steps fit into one chunk of the write buffer.
+// spillStepBytes returns the size of the steps in which a large value is committed ahead of the rest of its transaction
+// (spilled). At commit, a value smaller than two steps is not spilled. A step is small because other tenants' writes
+// wait for it, and so that several steps fit into one memory chunk of the write buffer.
 func (s *Store) spillStepBytes() int { return min(s.opts.WriteBufferBytes/256, 120<<10) }
 
 const (
-	// MaxSpillBytes is the most that one transaction may spill. A limit is needed because every sub row repeats the
-	// key's name, so even a short command can produce an enormous amount of data.
+	// MaxSpillBytes limits the rows that one transaction may commit early (spill) for its large values. A limit is
+	// needed because each row of a value repeats the key's name, so even a short command can produce an enormous amount
+	// of data.
 	MaxSpillBytes = 8 << 30
-	// spillAbortBytes is the spilled size above which a transaction is aborted if the store is waiting to change its
-	// role or to close. All clients are blocked during that wait.
+	// spillAbortBytes limits how long a transaction that writes large values can delay a role change or Close, during
+	// which all clients are blocked. The transaction is aborted if it has already committed more than this many bytes
+	// early.
 	spillAbortBytes = 16 << 20
 	// newVersionsRetained is the largest capacity of txSpill.versions that is kept for reuse by the next transaction.
 	newVersionsRetained = 128
-	// spillThresholdBytes is the size of pending rows at which a running transaction spills them. Below it, rows stay
-	// in memory, and are never written if the transaction goes on to replace their value.
+	// spillThresholdBytes is the size at which a running transaction commits the pending rows of its new large values
+	// early. Below this size the rows stay in memory, and are never written if the transaction goes on to replace the
+	// value.
 	spillThresholdBytes = 8 << 20
 	// spillThresholdRows is the same threshold as a number of rows. It matters for short rows, whose txRow takes more
 	// memory than their key and value.
 	spillThresholdRows = 32 << 10
 )
 
-// newVersion tracks a collection version that this transaction created.
+// newVersion tracks a value that this transaction has created and that is stored in several rows. A version number in
+// the row keys identifies the value.
 type newVersion struct {
 	version      uint64
 	ks           *keyspace
 	key          []byte
 	pendingBytes int  // Bytes of the version's rows that aren't committed yet.
-	spilled      bool // Some of the version's rows are committed, or are in the current spill step.
-	referenced   bool // A key row refers to the version.
+	spilled      bool // Some of the value's rows are already committed, or are being committed.
+	referenced   bool // A Redis key refers to the value.
 	dropped      bool // The transaction has since replaced or deleted the value that used the version.
 }
 
-// txSpill tracks the rows that a transaction may commit early, because they are under versions that it created.
+// txSpill tracks the rows that a transaction may commit early (spill) to save memory. They are the rows of large values
+// that the transaction has created, which no reader can reach yet.
 type txSpill struct {
 	versions     []newVersion // In ascending order.
 	pendingBytes int          // Bytes of rows under these versions that aren't committed yet.
@@ -67,16 +72,16 @@ type txSpill struct {
 	count        int // Number of spills. A scan reopens its snapshot when this changes.
 }
 
-// NewVersion returns a version number for the sub rows of a new value. The number is unique within the replication
-// group.
+// NewVersion returns a version number for a new value that is stored in several rows. The number becomes part of these
+// rows' keys, and is unique within the replication group.
 func (tx *Tx) NewVersion() uint64 {
 	v := tx.store.versions.Add(1)
 	tx.spill.versions = append(tx.spill.versions, newVersion{version: v})
 	return v
 }
 
-// find returns the state of a version that this transaction created, and its index in s.versions. For any other version
-// it returns nil.
+// find looks up a value that this transaction has created, by its version number. It returns the value's state and its
+// index in s.versions, or nil if the transaction didn't create the value.
 func (s *txSpill) find(version uint64) (*newVersion, int) {
 	i, mine := slices.BinarySearchFunc(s.versions, version, func(m newVersion, v uint64) int { return cmp.Compare(m.version, v) })
 	if !mine {
@@ -85,8 +90,8 @@ func (s *txSpill) find(version uint64) (*newVersion, int) {
 	return &s.versions[i], i
 }
 
-// trackSpillable records a written sub row as spillable if this transaction created its version. It spills the pending
-// rows once they reach a threshold.
+// trackSpillable records that the written row p may be committed early, if p is part of a value that this transaction
+// has created. Once such rows reach a threshold, trackSpillable commits them.
 func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	m, i := tx.spill.find(version)
 	if m == nil || i >= math.MaxUint16 {
@@ -105,7 +110,8 @@ func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	}
 }
 
-// spillBeforeCommit spills the remaining rows of large new values, to keep the transaction's final log entry small.
+// spillBeforeCommit commits the remaining rows of large new values in small log entries of their own, to keep the
+// transaction's final entry small.
 func (tx *Tx) spillBeforeCommit() (err error) {
 	enough := 2 * tx.store.spillStepBytes()
 	if !slices.ContainsFunc(tx.spill.versions, func(m newVersion) bool { return m.pendingBytes >= enough }) {
@@ -124,12 +130,12 @@ func (tx *Tx) spillBeforeCommit() (err error) {
 	return nil
 }
 
-// spillRows commits the pending rows of each new version that has at least the given number of pending bytes. It panics
-// with a Refusal if the store rejects the write.
+// spillRows commits the pending rows of the transaction's new values ahead of the rest of the transaction. It skips
+// values with fewer pending bytes than the parameter least. It panics with a Refusal if the store rejects the write.
 //
-// Two kinds of transactions never spill. If the transaction has remapped a database, spilled rows could land in a
-// keyspace that no database owns yet. If it has range deletions, its final entry would apply them after the spilled
-// rows, although they must come first.
+// Two kinds of transactions never commit rows early. After a FLUSHDB or SWAPDB in the transaction, the rows could land
+// in a key range that no database owns yet. After a range deletion, the order would be wrong, because the deletion is
+// only applied with the final log entry.
 func (tx *Tx) spillRows(least int) {
 	if len(tx.remap) > 0 || len(tx.ranges) > 0 {
 		if tx.Size() > MaxTxBytes {
@@ -179,8 +185,8 @@ func (tx *Tx) spillRows(least int) {
 	}
 }
 
-// writeGarbageMarker adds the version's garbage marker to the current spill step, unless it was written before. The
-// marker must precede the version's first spilled row.
+// writeGarbageMarker marks a large value as garbage, so that its rows are cleaned up if the transaction never
+// completes. The marker is written once, before the first of the value's rows that is committed early.
 func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	if m.spilled {
 		return
@@ -193,8 +199,8 @@ func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	s.delta(m.ks).Garbage++
 }
 
-// commitSpillStep commits the records of a spill step. Each step extends the deadline for admission control in
-// proportion to its size, so a larger spill may wait longer for the disk.
+// commitSpillStep commits one batch of a large value's rows ahead of the rest of the transaction. Each batch extends
+// the deadline for admission control in proportion to its size, so a larger value may wait longer for the disk.
 func (tx *Tx) commitSpillStep() {
 	now := time.Now()
 	if tx.queue.deadline.Before(now) {
@@ -207,15 +213,17 @@ func (tx *Tx) commitSpillStep() {
 	tx.entry.reset()
 }
 
-// DropVersion declares that no key row will refer to a version from NewVersion, so its sub rows can be discarded.
+// DropVersion declares that the transaction has abandoned the value with a version number from NewVersion. No key will
+// refer to the value, so its rows can be discarded.
 func (tx *Tx) DropVersion(version uint64) {
 	if m, _ := tx.spill.find(version); m != nil {
 		m.referenced, m.dropped = false, true
 	}
 }
 
-// removeGarbageMarkers makes the final log entry delete the garbage markers of the spilled versions that a key row
-// refers to. It also removes the pending rows of dropped versions from the write set.
+// removeGarbageMarkers finishes the large values that were partly committed early. Each was marked as garbage in case
+// the transaction failed. The final log entry deletes that marker if a key now refers to the value. The pending rows of
+// abandoned values are removed from the write set.
 func (tx *Tx) removeGarbageMarkers() {
 	hasOrphans := false
 	for i := range tx.spill.versions {
@@ -231,10 +239,10 @@ func (tx *Tx) removeGarbageMarkers() {
 	}
 }
 
-// beginSpillStep returns the helper transaction that commits spill steps on behalf of tx.
+// beginSpillStep returns the helper transaction that commits some of the rows of tx early, in log entries of their own.
 func (tx *Tx) beginSpillStep() *Tx {
-	// Open iterators wouldn't see the spilled rows. They also pin sstables, and the commit may wait for Pebble to free
-	// disk space.
+	// Close the open iterators, which wouldn't see the rows that are about to be committed. Iterators also pin
+	// sstables, and the commit may wait for Pebble to free disk space.
 	tx.reader.close()
 	tx.spill.count++
 	if tx.spill.step == nil {
@@ -283,8 +291,8 @@ func (tx *Tx) deleteRangesInSteps() error {
 	return nil
 }
 
-// reset clears the state at the end of a transaction. From then on, the sweeper may delete spilled rows whose garbage
-// marker still exists.
+// reset clears the state at the end of a transaction. If the transaction committed part of a large value but never
+// completed the value, the background cleanup may now delete that part.
 func (s *txSpill) reset(store *Store) {
 	for i := range s.versions {
 		if s.versions[i].spilled {

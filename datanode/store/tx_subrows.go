@@ -51,8 +51,8 @@ func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []by
 	return tx.key
 }
 
-// GetSub returns the value of a sub row, taking the transaction's own writes into account. The value is valid until
-// End.
+// GetSub returns the value of a sub row, which holds one part of a large value, such as a hash field. It takes the
+// transaction's own writes into account. The result is valid until End.
 func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
 	h := xxhash.Sum64(k)
@@ -79,13 +79,15 @@ func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, b
 	return tx.memberSize(h, k)
 }
 
-// counted reports whether Ranks counts the sub row with this name. It counts SubScore rows and TimeAt rows.
+// counted reports whether the in-memory rank index counts the row with this name. The index counts the scores of sorted
+// sets (SubScore), and the rows that order a hash's fields by expiry time (TimeAt).
 func (s Sub) counted(name []byte) bool {
 	return s == SubScore || s == SubTime && len(name) > 0 && name[0] == TimeAt
 }
 
-// PutSub writes a sub row, copying name and value. A SubScore or TimeAt row has no value and must not exist yet,
-// because Ranks counts each such write as a new row.
+// PutSub writes a sub row, which holds one part of a large value, such as a hash field. It copies name and value. A
+// SubScore or TimeAt row has no value and must not exist yet, because the rank index counts each such write as a new
+// row.
 func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if len(tx.reader.spans) > 0 {
@@ -105,8 +107,8 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	}
 }
 
-// LendMember is like PutSub for a new member, but doesn't copy value. The caller must not modify value until the
-// transaction ends.
+// LendMember writes the row of a new member of a large value. Unlike PutSub, it doesn't copy value, so the caller must
+// not modify value until the transaction ends.
 func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
 	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
 	tx.reserve(len(value))
@@ -115,8 +117,8 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 	tx.trackSpillable(p, db, key, version)
 }
 
-// DeleteSub deletes a sub row. A SubScore or TimeAt row must exist, because Ranks counts each such deletion as one row
-// less.
+// DeleteSub deletes a sub row, which holds one part of a large value, such as a hash field. A SubScore or TimeAt row
+// must exist, because the rank index counts each such deletion as one row less.
 func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if s.counted(name) {
@@ -126,9 +128,9 @@ func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	tx.remove(k)
 }
 
-// toggleCounted inserts or deletes a row that Ranks counts. An insertion and a deletion of the same row cancel out and
-// aren't logged. So every such record in a log entry changes the row count by exactly one, and the applier can update
-// the counts without reading.
+// toggleCounted inserts or deletes a row that the in-memory rank index counts, such as a sorted set's score. An
+// insertion and a deletion of the same row cancel out and aren't logged. So each logged change alters the row count by
+// exactly one, and the index can be updated without a read.
 func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	p := tx.otherRow(key)
 	if p.exists != exists || !p.dirty {
@@ -137,9 +139,10 @@ func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	return p
 }
 
-// DeleteSubs deletes the sub rows with names in [from, to) with one range deletion. Neither bound may be nil. The cost
-// depends only on the size of the transaction's write set. s must be SubEntry or SubGroup, because the other kinds are
-// cached or counted row by row. After MaxRanges calls, Size reports the transaction as full.
+// DeleteSubs deletes a stream's entries (SubEntry) or consumer group rows (SubGroup) with names in [from, to), using
+// one range deletion. Other kinds aren't supported, because they are cached or counted row by row. Neither bound may be
+// nil. The cost depends only on the size of the transaction's write set. After MaxRanges calls, Size reports the
+// transaction as full.
 func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []byte) {
 	if s == SubMember || s == SubScore || s == SubTime {
 		panic("store: DeleteSubs supports only SubEntry and SubGroup rows")

@@ -126,7 +126,7 @@ func (w *Watched) Changed(tx *Tx) bool {
 		return false
 	}
 	if w.ns != tx.ns || w.epoch != tx.store.applied.Load().Epoch {
-		return true // The stamps don't cover writes that happened in another store or under another primary.
+		return true // The change counters miss writes made in another store or under another primary.
 	}
 	for i := range w.keys {
 		k := &w.keys[i]
@@ -155,9 +155,9 @@ func (w *Watched) Release() {
 	*w = Watched{}
 }
 
-// bumpWatches increments the stamps of the watched keys that the transaction has written. It must be called before the
-// locks are released. Deleting an expired key doesn't count as a write, because Changed detects the expiry from the
-// time that Watch saved.
+// bumpWatches increments the change counter of each WATCHed key that the transaction has written. It must be called
+// before the locks are released. Deleting an expired key doesn't count as a write, because Watched.Changed detects an
+// expiry by comparing times.
 func (tx *Tx) bumpWatches() {
 	all := &tx.ns.watches
 	if !all.any.Load() {
@@ -173,8 +173,8 @@ func (tx *Tx) bumpWatches() {
 		k, _ := parseRowKey(p.key)
 		all.stamp(tx.ns.databaseOf(k.ks), k.rest)
 	}
-	// Overwriting a sub row with a value of the same size doesn't change the key row, so written sub rows must be
-	// checked too. Deleting a sub row always changes the key row.
+	// Overwriting a collection's member with a value of the same size doesn't change the key's main row, so written
+	// members must be checked too. Deleting a member always changes the main row.
 	for i := range tx.others.rows {
 		p := &tx.others.rows[i]
 		if k, ok := parseRowKey(p.key); ok && p.dirty && p.exists && k.ns != 0 && (k.kind == kindMember || k.kind == kindScore) {
@@ -187,7 +187,7 @@ func (tx *Tx) bumpWatches() {
 	}
 }
 
-// stamp increments a key's stamp if the key is watched. The caller must hold all.mu.
+// stamp increments a key's change counter if a session watches the key. The caller must hold all.mu.
 func (all *watches) stamp(db int, key []byte) {
 	if w := all.keys[watchKey{db, string(key)}]; w != nil {
 		w.stamp++
@@ -222,8 +222,9 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	}
 }
 
-// touchWatched makes the commit invalidate each watched key of dbs[0] that exists in any of dbs. A caller that replaces
-// a database's contents passes the old and the new database.
+// touchWatched makes the commit invalidate WATCHes on a database whose contents are replaced. dbs[0] is that database,
+// and any further argument holds its new contents. A watched key is invalidated if it exists in the old or the new
+// contents.
 func (tx *Tx) touchWatched(dbs ...DB) {
 	all := &tx.ns.watches
 	if !all.any.Load() {

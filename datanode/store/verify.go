@@ -17,7 +17,7 @@ import (
 // Check holds the inputs and callbacks of Verify.
 type Check struct {
 	Namespaces []uint64               // The IDs of the namespaces that the caller expects to have rows.
-	Row        func(Row) error        // If not nil, validates the data that is stored inline in a key row.
+	Row        func(Row) error        // If not nil, validates a value that is stored inline in its key's row.
 	Say        func(f replog.Finding) // Called for each problem that is found.
 }
 
@@ -151,8 +151,8 @@ func (v *verifier) reportRecoveryError(err error) {
 	v.report(f)
 }
 
-// emitFindings passes the findings to Check.Say, sorted by file and without duplicates. To a finding in an sstable it
-// adds the affected namespaces.
+// emitFindings passes the problems that were found to Check.Say, sorted by file and without duplicates. For a problem
+// in an sstable, it first works out which namespaces are affected.
 func (v *verifier) emitFindings() {
 	slices.SortStableFunc(v.findings, func(a, b replog.Finding) int { return strings.Compare(a.File, b.File) })
 	said := make(map[string]bool)
@@ -175,9 +175,9 @@ func (v *verifier) emitFindings() {
 // tableSpan is the inclusive range of namespace IDs that an sstable covers.
 type tableSpan struct{ from, to uint64 }
 
-// damagedNamespaces returns the namespaces that a damaged sstable affects: those in its key range that have unreadable
-// rows. If all rows were readable, the damage is in a block that scans don't read, such as a filter block, and it
-// returns every namespace in the range.
+// damagedNamespaces returns the namespaces that a damaged sstable affects. These are the namespaces in the sstable's
+// key range that have unreadable rows. If all rows were readable, the damage is in a block that scans don't read, such
+// as a filter block. The result is then every namespace in the key range.
 func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	if v.ranges == nil { // The store couldn't be opened, so all namespaces are affected.
 		return nil, true
@@ -202,7 +202,8 @@ func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	return list, false
 }
 
-// known returns the IDs in Check.Namespaces and those that the scan has found so far, in ascending order.
+// known returns the IDs of the namespaces that the caller expects or that the scan has found so far, in ascending
+// order.
 func (v *verifier) known() []uint64 {
 	list := append(slices.Clone(v.check.Namespaces), v.sum.Namespaces...)
 	slices.Sort(list)
@@ -249,5 +250,5 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 	return f(s)
 }
 
-// InspectCommands returns Pebble's read-only debug commands, configured for the store's key format.
+// InspectCommands builds the CLI commands of Pebble's read-only debug tool, configured for the store's key format.
 func InspectCommands() []*cobra.Command { return pebblecheck.Commands(comparer(), bloomPolicy) }

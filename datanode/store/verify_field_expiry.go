@@ -7,9 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// addTimes checks the expiry rows of a hash's fields. Each expiring field must exist, and must have matching TimeOf and
-// TimeAt rows. The key row's NextMS must be the earliest expiry time. Its LastMS must be the latest if every field
-// expires, and otherwise 0.
+// addTimes checks the rows that store the expiry times of a hash's fields. Each expiring field must exist, and must
+// have two matching rows: TimeOf, which is keyed by field, and TimeAt, which is keyed by time. r.NextMS must be the
+// earliest expiry time. r.LastMS must be the latest expiry time if every field expires, and otherwise 0.
 func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	rows, _ := a.sum(kindTime, key, r.Version)
 	if rows != 2*r.Timed {

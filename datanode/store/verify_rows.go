@@ -93,8 +93,8 @@ func (n *Namespace) findKeyspace(number uint64) *keyspace {
 	return n.spaces[number]
 }
 
-// nextNamespace returns the lowest namespace ID, not less than id, that has rows. After a read error, it falls back to
-// the lowest such ID in verifier.known.
+// nextNamespace returns the lowest namespace ID, not less than id, that has rows. After a read error, it picks the next
+// ID among the namespaces that the caller of Verify expects or that the scan has already found.
 func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: appendNumber(nil, id)})
 	if err == nil {
@@ -197,15 +197,17 @@ type keyspaceAudit struct {
 	v        *verifier
 	ks       *keyspace
 	orphaned bool // The keyspace was dropped by FLUSHDB or belongs to no database, so its remaining rows don't count.
-	// staged is set while a restore fills the keyspace. Rows arrive in key order, so a key row may lack its sub rows and its index row.
+	// staged is set while a restore is loading the keyspace. Rows arrive in key order, so a Redis key may still lack
+	// the rows of its members and its row in the expiry index.
 	staged   bool
 	findings int
 
 	keys, bytes, expires, timed, garbage int64
 	// The number of keys that expire or have expiring fields, and the number of rows in the expiry index.
 	due, indexed int64
-	// The number of sub row groups that the key rows claim, and the number that were found. A collection's members are
-	// one group. A stream's consumer groups, or a hash's field expiry rows, are another.
+	// Large values are stored in groups of rows. spread is the number of groups that the keys' main rows call for, and
+	// groups is the number that were found. A collection's members form one group. A stream's consumer groups, or the
+	// expiry times of a hash's fields, form a second group.
 	spread, groups int64
 	group          []byte
 }
@@ -225,7 +227,8 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	return a
 }
 
-// complete reports whether the rows of the keyspace must agree with each other.
+// complete reports whether the keyspace should hold all of its rows, so that they can be cross-checked. That isn't so
+// while the keyspace is being deleted or restored.
 func (a *keyspaceAudit) complete() bool { return !a.orphaned && !a.staged }
 
 func (a *keyspaceAudit) report(format string, args ...any) {
@@ -313,7 +316,8 @@ func (a *keyspaceAudit) addExpiry(k rowKey) {
 	}
 }
 
-// addGroup checks one collection's sub rows of one kind against the collection's key row.
+// addGroup checks one group of a large collection's rows, such as its members, against the counts and sizes in the
+// key's main row.
 func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	r, ok := a.keyRow(key)
 	if !ok || !r.Spread || r.Version != version {
@@ -404,8 +408,8 @@ func (a *keyspaceAudit) sum(kind byte, key []byte, version uint64) (rows, size u
 	return rows, size
 }
 
-// subs yields the names and values of a collection's sub rows. It ignores read errors, because the main scan in
-// walkRange reports them.
+// subs yields the names and values of a large collection's rows of one kind. It ignores read errors, because the main
+// scan in walkRange reports them.
 func (a *keyspaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)

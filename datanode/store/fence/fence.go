@@ -21,15 +21,15 @@ type Index struct {
 	owed   atomic.Int64
 }
 
-// group is a sequence of adjacent blocks with their total row count. This second level keeps rank sums and fence
-// insertions from touching all blocks.
+// group is a sequence of adjacent blocks with their total row count. Thanks to this second level, computing a rank or
+// splitting a block doesn't have to touch all blocks.
 type group struct {
 	rows   int64
 	blocks []block
 }
 
 type block struct {
-	from string // The fence at which the block starts. It is empty for the first block.
+	from string // The lower bound of the block's row names. It is empty for the first block.
 	rows int64
 }
 
@@ -37,10 +37,10 @@ const (
 	groupBlocks = 512
 	blockRows   = 128     // The target size of a block. Scanning fewer rows costs less than starting the scan.
 	blocksMax   = 1 << 16 // The target limit on the number of blocks. Larger collections get larger blocks.
-	blockBytes  = 48      // The approximate memory of a block, without its fence's name.
+	blockBytes  = 48      // The approximate memory of a block, without the bytes of its lower bound.
 )
 
-// New returns an index without fences for a collection with the given number of rows.
+// New returns an index in which a single block holds all rows of a collection.
 func New(rows int64) *Index {
 	return &Index{groups: []group{{rows, []block{{"", rows}}}}, rows: rows, bytes: blockBytes}
 }
@@ -59,23 +59,24 @@ func (x *Index) Bytes() int {
 	return x.bytes
 }
 
-// Step returns the target number of rows between two fences.
+// Step returns the target number of rows in a block.
 func (x *Index) Step() int64 { return step(x.Rows()) }
 
 func step(rows int64) int64 { return max(blockRows, rows/blocksMax) }
 
-// Owe records that a scan has read the given number of rows without being able to add fences. See Due.
+// Owe records that a scan has read the given number of rows without improving the index, because the rank at which the
+// scan started was unknown. Due uses the total.
 func (x *Index) Owe(rows int64) { x.owed.Add(rows) }
 
-// Due reports whether the rows recorded by Owe add up to the size of the collection, and if so resets their count. The
-// caller should then scan from a fence, however distant, in order to add fences. At that point, doing so at most
-// doubles the total cost of the scans.
+// Due reports whether the scans that didn't improve the index (see Owe) have together read as many rows as the
+// collection has. If so, it resets that total. The caller should then scan from the start of a block, however distant,
+// so that it can split the block. At this point such a scan at most doubles the total cost.
 func (x *Index) Due() bool {
 	owed := x.owed.Load()
 	return owed >= x.Rows() && x.owed.CompareAndSwap(owed, 0)
 }
 
-// Block describes the rows in [From, To), where From and To are adjacent fences.
+// Block describes one block of the index: the rows whose names are in [From, To).
 type Block struct {
 	From, To string
 	Last     bool  // This is the last block, so it has no upper bound and To is empty.
@@ -132,8 +133,8 @@ func (x *Index) at(g, i int) Block {
 	return b
 }
 
-// Split adds a fence at name. below is the number of rows in the collection that sort before name. Split does nothing
-// if one of the two resulting blocks would be too small.
+// Split divides the block that contains name, so that a new block starts at name. below is the number of rows in the
+// collection that sort before name. Split does nothing if either part would be too small.
 func (x *Index) Split(name string, below int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -2,5 +2,6 @@
 
 package prefetch
 
-// lines prefetches the cache line at from, and each following line below to. An invalid address is harmless.
+// lines prefetches the CPU cache line at the address from, and all following lines that start below the address to. An
+// invalid address is harmless.
 func lines(from, to uintptr)

@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	// A log entry of at least 1/ownShare of a chunk gets its own allocation instead of starting a new chunk, so that no
-	// large part of a chunk stays unused.
+	// A log entry that doesn't fit into the current memory chunk gets its own allocation if it needs at least
+	// 1/ownShare of a chunk. Starting a new chunk for it could leave much of the current chunk unused.
 	ownShare = 4
 	// rowBytes is the approximate memory that a row takes in the indexes (rows, slots and sorted), in addition to its
 	// record.
@@ -50,7 +50,7 @@ type Buffer struct {
 	used         int      // The number of bytes in use in that chunk.
 	sorted       sortedIndex
 	removed      spans
-	rangesShared bool   // A View shares removed, so it must be copied before it is modified.
+	rangesShared bool   // A View shares the slice b.removed, so the slice must be copied before a change.
 	entries      uint32 // The number of entries that have been added completely.
 	newestViewed uint32 // The number of the newest entry that a View may see.
 	bytes        int
@@ -59,7 +59,8 @@ type Buffer struct {
 	touched uint64
 }
 
-// record is a row that is about to be added. at is the address of its record, as in row.at.
+// record is a row that is about to be added. Its field at locates the encoded row: the chunk index is in the upper 32
+// bits, and the offset in the lower 32.
 type record struct {
 	key  []byte
 	hash uint32
@@ -77,8 +78,8 @@ type row struct {
 
 const rangeDeletedBit = 1 << 31
 
-// Room returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into it and pass
-// that to this buffer's Add, which avoids a copy.
+// Room returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into the slice and
+// then pass the slice to this buffer's Add, which avoids a copy.
 func (b *Buffer) Room(n int) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -111,8 +112,8 @@ func (b *Buffer) adoptEntry(entry []byte) uint64 {
 	return uint64(len(b.chunks)-1) << 32
 }
 
-// Add adds the rows of the Pebble batch that starts at offset batch in entry. The buffer takes ownership of entry,
-// which must not come from another buffer's Room.
+// Add adds the rows of a log entry. The parameter batch is the offset in entry at which the Pebble batch starts. The
+// buffer takes ownership of entry, which must not have been allocated by another buffer's Room.
 //
 // A View sees either all rows of the batch or none. Range deletions are the exception and may become visible early, so
 // they must cover only rows that no reader needs any more.
@@ -188,8 +189,8 @@ func (b *Buffer) putAll(n int) {
 	b.sorted.addAll(fresh, first)
 }
 
-// put points the row for key at the record with address at, and reports whether the key is new. The caller must add a
-// new key to the sorted index.
+// put makes the encoded row at the given address the newest version of key, and reports whether the key is new. The
+// caller must add a new key to the sorted index.
 func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 	slot, i := b.find(h, key)
 	if i < 0 {
@@ -288,7 +289,7 @@ func field(r []byte) (b, rest []byte) {
 	return r[w:end:end], r[end:]
 }
 
-// Hash returns the hash of key to pass to Get. It is the same for all buffers of one Memory.
+// Hash returns the hash of key to pass to Get. The hash is the same for all write buffers of one store.
 func (b *Buffer) Hash(key []byte) uint32 { return uint32(maphash.Bytes(b.memory.seed, key)) }
 
 // Get returns the newest version of a row. If known is false, the buffer has neither the row nor a deletion of it, and

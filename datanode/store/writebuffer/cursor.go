@@ -43,7 +43,7 @@ func (v View) Removed(key []byte) bool { return v.removed.has(key) }
 type Cursor struct {
 	v      View
 	bounds Bounds
-	behind []byte          // Backing memory for bounds.From when a forward scan continues.
+	behind []byte          // Holds the key at which a forward scan resumes.
 	addrs  [stepMax]uint64 // The record addresses of the current batch of rows, possibly marked with rangeDeletedAddr.
 	n      int             // The number of valid elements of addrs.
 	next   int             // The index of the current row in addrs.
@@ -146,9 +146,10 @@ func (c *Cursor) add(number uint32) bool {
 	return true
 }
 
-// All calls removed for every range deletion, and then calls set for every row in key order, except for the rows that a
-// range deletion has removed. No rows may be added to the buffer any more. All holds the lock for only one leaf of the
-// sorted index at a time, so it doesn't block readers for long.
+// All iterates over the whole buffer, for a flush. It first passes every range deletion to the callback removed. It
+// then passes every row to the callback set, in key order, except for the rows that a range deletion covers. No rows
+// may be added to the buffer any more. The lock is held for only a few hundred rows at a time, so readers aren't
+// blocked for long.
 func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) error {
 	for _, s := range b.removed {
 		if err := removed(s.from, s.to); err != nil {

@@ -31,7 +31,8 @@ type Memory struct {
 	chunkBytes int
 
 	chunks, leaves sync.Pool
-	// The index of the last released buffer. A sync.Pool would offer a single item only to the CPU that put it there.
+	// The index of the last released buffer, for reuse. It isn't kept in a sync.Pool, because a pool offers its only
+	// item just to the CPU that put the item there.
 	spare atomic.Pointer[index]
 }
 

@@ -14,7 +14,7 @@ import (
 // leaf, rows stay in insertion order until a scan reaches the leaf and sorts it.
 type sortedIndex struct {
 	lowerBounds [][]byte // The inclusive lower bound of each leaf's keys. The first leaf's bound is empty.
-	heads       []head   // The head of each lower bound.
+	heads       []head   // The first 24 bytes of each lower bound, for fast comparisons.
 	leaves      []*leaf
 	last        int    // The index of the leaf that received the last row.
 	sequential  bool   // Whether the last two rows went to the same leaf.
@@ -223,9 +223,9 @@ func (o *sortedIndex) extendPrefix(i int) {
 	}
 }
 
-// sort sorts the rows of a leaf, using insertion sort if only a few are new. A leaf without new rows since its last
-// sort is likely to be searched again, so sort then lengthens its prefix, which lets more comparisons use the sort keys
-// alone.
+// sort sorts the rows of a leaf, using insertion sort if only a few rows are new. A leaf without new rows is likely to
+// be searched again. For such a leaf, sort lengthens the common key prefix, so that more comparisons can be decided
+// without loading the keys.
 func (o *sortedIndex) sort(l *leaf) {
 	const few = 8
 	if n := len(l.rows); l.sorted == n && !l.tight && n > 0 {
@@ -297,8 +297,8 @@ func (o *sortedIndex) rank(l *leaf, key []byte) int {
 	return at
 }
 
-// forEach calls f for each row in [from, to), in no particular order. It doesn't sort, or load the keys of, the inner
-// leaves of the range.
+// forEach calls f for each row in [from, to), in no particular order. For leaves that lie completely inside the range,
+// it neither sorts the rows nor loads their keys.
 func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
 	i, at := o.seek(from)
 	for ; i < len(o.leaves); i, at = i+1, 0 {
@@ -315,8 +315,8 @@ func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
 	}
 }
 
-// cut returns a key between from and to, such that about the given number of rows lie between from and that key. It
-// returns nil if the range has fewer rows.
+// cut returns a key that splits [from, to) so that the first part has about the given number of rows. It returns nil if
+// the whole range has fewer rows.
 func (o *sortedIndex) cut(from, to []byte, rows int) []byte {
 	for i := o.find(from); i+1 < len(o.leaves) && bytes.Compare(o.lowerBounds[i+1], to) < 0; i++ {
 		if rows -= len(o.leaves[i].rows); rows <= 0 {

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Commands returns Pebble's own read-only debug commands. Commands that open the database are left out, because they
-// reject the store's options, which allow no compaction during an open.
+// Commands builds the CLI commands of Pebble's own read-only debug tool. It leaves out the commands that open the
+// database, because they reject the store's options, which allow no compaction during an open.
 func Commands(comparer *pebble.Comparer, filter pebble.FilterPolicy) []*cobra.Command {
 	o := &pebble.Options{Comparer: comparer}
 	o.EnsureDefaults()

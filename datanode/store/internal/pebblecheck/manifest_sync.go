@@ -14,17 +14,17 @@ import (
 )
 
 // manifestSlots is the format of the file that holds the sync record: the number of Pebble's MANIFEST, and the size up
-// to which it is fsynced. An invalid chunk below that size is corruption, and one beyond it is a torn tail. The
-// MANIFEST alone can't distinguish the two, because tenants control some of its bytes, and nothing follows its last
-// record.
+// to which the MANIFEST is fsynced. An invalid chunk below that size is corruption, and an invalid chunk beyond it is a
+// torn tail. The MANIFEST alone can't distinguish the two cases, because tenants control some of its bytes, and nothing
+// follows its last edit.
 //
-// The sync record is written after the MANIFEST's fsync, and before that fsync returns to Pebble. So Pebble has neither
-// deleted an sstable nor completed a flush because of a MANIFEST record beyond the recorded size. If such a record is
-// corrupted, the lost rows are still in the log. If the sync record can't be written, for lack of disk space or file
-// descriptors, Pebble continues, but the log isn't truncated until CatchUp succeeds.
+// The sync record is written after the MANIFEST's fsync, and before that fsync returns to Pebble. So Pebble hasn't yet
+// acted on any edit beyond the recorded size. If such an edit is corrupted, the lost rows are still in the log. If the
+// sync record can't be written, for lack of disk space or file descriptors, Pebble continues, but no log segment is
+// deleted until CatchUp succeeds.
 //
-// The file has two slots, and the slot with the latest record for the current MANIFEST is never overwritten. A recorded
-// MANIFEST number is never reused, because the directory is fsynced before a new number is recorded.
+// The file has two slots, and the slot with the latest sync record for the current MANIFEST is never overwritten. A
+// recorded MANIFEST number is never reused, because the directory is fsynced before a new number is recorded.
 var manifestSlots = diskfile.Slots{Name: SyncFileName, Magic: "ATOLMNFT", Numbers: 2}
 
 // SyncFileName is the file in the store's directory that records the fsynced size of the MANIFEST.
@@ -82,8 +82,8 @@ func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
 	return n, nil
 }
 
-// size returns the size up to which a MANIFEST is known to be fsynced, or 0 if there is no record for it. It also marks
-// that record as the current one, which protects its slot from the next write.
+// size returns the size up to which the MANIFEST with the given number is known to be fsynced, or 0 if that is unknown.
+// It also remembers which of the file's two slots gave the answer, so that the next write doesn't overwrite that slot.
 func (n *ManifestSyncs) size(number uint64) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -107,8 +107,8 @@ func (n *ManifestSyncs) Record(number, size uint64) error {
 	return nil
 }
 
-// CatchUp writes the sync record that Record was unable to write, if there is one. It returns diskfile.ErrNoSync if
-// that still isn't possible, or the error of a failed fsync.
+// CatchUp writes the MANIFEST's fsynced size to disk, if an earlier call of Record was unable to. It returns
+// diskfile.ErrNoSync if the write still isn't possible, or the error of a failed fsync.
 func (n *ManifestSyncs) CatchUp() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()

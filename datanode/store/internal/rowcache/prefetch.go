@@ -1,12 +1,12 @@
 package rowcache
 
 const (
-	// prefetchRecordBytes is how much of a record is prefetched. When a longer record is copied, the CPU's hardware
-	// prefetcher takes over.
+	// prefetchRecordBytes is how many bytes of a cached row are prefetched. When a longer row is copied, the CPU's
+	// hardware prefetcher takes over.
 	prefetchRecordBytes = 192
 )
 
-// PrefetchSlots prefetches the slots of the given rows into the CPU cache. It takes no lock.
+// PrefetchSlots prefetches the hash table slots of the given rows into the CPU cache. It takes no lock.
 func (c *Cache) PrefetchSlots(names []ID) {
 	for _, n := range names {
 		if t := c.shard(n).published.Load(); t != nil {
@@ -15,8 +15,9 @@ func (c *Cache) PrefetchSlots(names []ID) {
 	}
 }
 
-// RecordStart returns the first bytes of a row's record, or nil if the row has no record. The slice may only be
-// prefetched, never read, because the shard is no longer locked. known reports whether the row has a slot.
+// RecordStart returns the first bytes of the memory that holds a row's cached key and value, or nil if the row has no
+// value in the slabs. The slice may only be prefetched, never read, because the shard is no longer locked. known
+// reports whether the row is in the cache at all.
 func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -28,8 +29,8 @@ func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
 	return r[:min(len(r), prefetchRecordBytes)], true
 }
 
-// PeekWholeKeyRow calls f with the value of a cached WholeKeyRow, under the shard's lock. It doesn't mark the row as
-// recently used.
+// PeekWholeKeyRow calls f with a row's value if the row is cached with the kind WholeKeyRow, as the main row of a large
+// collection is. f runs under the shard's lock. The row isn't marked as recently used.
 func (c *Cache) PeekWholeKeyRow(n ID, f func(value []byte)) {
 	s := c.lock(n)
 	defer s.mu.Unlock()

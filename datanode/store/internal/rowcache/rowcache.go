@@ -48,14 +48,14 @@ const (
 	rowNew                    // The row got its slot since eviction last cleared the flags of its group.
 	rowExists                 // The row is known to exist.
 	rowAbsent                 // The row is known not to exist.
-	rowNeedsValue             // The row is a WholeKeyRow, so its slot is freed when its value is evicted.
+	rowNeedsValue             // The metadata is useless without the value, so evicting the value frees the slot.
 	rowInline                 // The value is stored in the slot.
 )
 
 // Meta is the metadata of a row: what an overwrite or a deletion needs to update the counters and the expiry index.
 type Meta struct {
 	Exists   bool
-	Bytes    int64 // For a key row, the bytes that the key adds to the store's counters. For a member, the length of its value.
+	Bytes    int64 // For a key's main row, the size of the key and its whole value. For a member, the length of its value.
 	ExpireMS int64 // When the key expires, in Unix milliseconds, or 0 for never.
 	// NextMS is when the next field of a hash expires, in Unix milliseconds, or 0 for never. Slots don't store it,
 	// because such a hash is cached with its value. Don't add a fifth word to Meta: it would slow down every read.
@@ -98,18 +98,19 @@ type shard struct {
 	limit uint64 // The maximum number of slot groups.
 	// growsAt is the load factor, in 1,024ths, at which the slot table doubles. It differs between shards because they
 	// fill at the same rate. If all of them doubled at once, a few commands would have to wait for all the allocations.
-	growsAt    uint64
-	used       uint64                    // The number of slots in use.
-	table      *slotTable                // Allocated when the shard is first locked.
-	published  atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
-	doorkeeper []uint32                  // Fingerprints of recently missed rows. See admit.
+	growsAt   uint64
+	used      uint64                    // The number of slots in use.
+	table     *slotTable                // Allocated when the shard is first locked.
+	published atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
+	// Fingerprints of recently missed rows. A full cache admits a row only at its second miss.
+	doorkeeper []uint32
 	slabs      slabs
 
 	hits, misses uint64 // Counted by Get.
 }
 
-// New returns a cache with the given numbers of bytes for values and for slots. The slots' tags are paid for out of the
-// bytes for values.
+// New returns a cache. values is the memory for cached values, and slots is the memory for the hash table's slots, both
+// in bytes. The hash table also needs a two-byte tag per slot, which is deducted from values.
 func New(values, slots int) *Cache {
 	n, shift := 1, uint(64)
 	for n < shardsMax && values/(2*n) >= 4*slabBytes {
@@ -164,8 +165,8 @@ func (s *shard) free(e *slot) {
 	s.used--
 }
 
-// Meta returns a row's cached metadata. It returns false if the row isn't cached, or is a WholeKeyRow, for which
-// metadata isn't enough.
+// Meta returns a row's cached metadata. It returns false if the row isn't cached, or if overwriting the row requires
+// its value (the kind WholeKeyRow).
 func (c *Cache) Meta(n ID) (Meta, bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -216,12 +217,12 @@ type Kind uint8
 
 const (
 	KeyRow Kind = iota
-	// WholeKeyRow is a key row that can't be overwritten without reading its value: that of a collection with sub rows,
-	// or of a hash with expiring fields.
+	// WholeKeyRow is the main row of a Redis key that can't be overwritten without reading it. The key holds either a
+	// value that is stored in several rows, or a hash with expiring fields.
 	WholeKeyRow
 	MemberRow
-	// ElementRow is a list element, which a write adds only if it evicts no other row. In Fill, it is a page of list
-	// elements.
+	// ElementRow is a list element. A write adds it to the cache only if no other row must be evicted. Fill uses this
+	// kind for several consecutive elements that are packed into one value.
 	ElementRow
 	PieceRow // PieceRow is a piece of a long string. Only reads add it, because one write can have thousands of pieces.
 )
@@ -299,7 +300,7 @@ func (s *shard) doorkeeperSlot(n ID) *uint32 {
 	return &s.doorkeeper[n.seeded/shardsMax%doorkeeperSlots]
 }
 
-// fingerprint returns the row's fingerprint for the doorkeeper table. It is never 0.
+// fingerprint returns the hash under which a shard remembers a recent miss of the row. It is never 0.
 func (n ID) fingerprint() uint32 { return uint32(n.Hash) | 1 }
 
 // MissedBefore records a miss of a row, and reports whether the row had another recent miss.
@@ -309,9 +310,9 @@ func (c *Cache) MissedBefore(n ID) bool {
 	return s.admit(n)
 }
 
-// Update writes an applied row through to the cache, and reports whether the cache knew that the row existed before.
-// The deletion of a key row is always cached. The deletion of any other row is cached only if the row already has a
-// slot.
+// Update writes a changed row through to the cache, and reports whether the cache knew that the row existed before. The
+// deletion of a Redis key's main row is always cached. The deletion of any other row is cached only if the row is
+// already in the cache.
 func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -326,8 +327,8 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	case !m.Exists:
 	case len(value) > WriteThroughMax && e.record == 0:
 		s.dropValue(e)
-	// The slabs are full, so cache the member's value only when it is read. That read is usually served by the write
-	// buffer.
+	// The memory for values is full, so leave the member's value out until it is read. That first read is cheap,
+	// because the store's write buffer usually still has the row.
 	case k >= MemberRow && e.record == 0 && !m.fits(value) && s.slabs.full():
 		s.dropValue(e)
 	default:
@@ -336,7 +337,8 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	return was
 }
 
-// Drop invalidates a row after a write. It also forgets the row's recent miss.
+// Drop removes a row from the cache after a write. It also forgets any recent miss of the row, so a full cache admits
+// the row again only after two more misses.
 func (c *Cache) Drop(n ID) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -349,8 +351,8 @@ func (c *Cache) Drop(n ID) {
 	}
 }
 
-// store sets a slot's value: in the slot if it fits, otherwise over the old record if it fits there, and otherwise in a
-// new record.
+// store caches a row's value. A short value goes into the slot e itself. A longer value overwrites the row's old record
+// in the slabs if it fits there, and otherwise gets a new record.
 func (s *shard) store(e *slot, key, value []byte, m Meta) {
 	if m.fits(value) {
 		e.record, e.small = 0, uint16(copy(e.word[:], value))
@@ -366,7 +368,8 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 	}
 }
 
-// dropValue evicts a slot's value and keeps its metadata. For a WholeKeyRow it frees the whole slot.
+// dropValue evicts a slot's value and keeps its metadata. If the metadata is useless without the value, it frees the
+// whole slot.
 func (s *shard) dropValue(e *slot) {
 	e.record = 0
 	e.flags &^= rowHot
@@ -375,12 +378,13 @@ func (s *shard) dropValue(e *slot) {
 	}
 }
 
-// prefetchSlot prefetches the slot that relocate will look up for the seeded hash b.
+// prefetchSlot prefetches the slot of the row with hash b, which relocate is about to look up.
 func (s *shard) prefetchSlot(b uint64) { s.table.prefetch(b) }
 
 // relocate is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
-// the record's seeded hash, and to is its new address, or 0 if there is no room. A record is kept, and its slot
-// updated, only if it was read since the last compaction.
+// the hash of the record's row. The parameters from and to are the record's old and new address, where a new address of
+// 0 means that there is no room. Only a record that was read since the last compaction is kept, and its slot then gets
+// the new address.
 func (s *shard) relocate(b uint64, from, to uint32) bool {
 	e := s.table.ownerOf(b, from)
 	if e == nil { // No slot refers to the record any more.

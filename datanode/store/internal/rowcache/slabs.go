@@ -61,8 +61,8 @@ func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 	return true
 }
 
-// append writes a record for the seeded hash b, and returns its address, or 0 if the record is too large. To make room
-// it may compact a slab, which calls owner.relocate for each record there.
+// append writes a record for the row with hash b, and returns the record's address, or 0 if the record is too large. To
+// make room, append may compact a slab, and then calls owner.relocate for each record in that slab.
 func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	need := (recordHeader + len(key) + len(value) + recordUnit - 1) / recordUnit * recordUnit
 	if need > recordMax {

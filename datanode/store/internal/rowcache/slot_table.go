@@ -25,7 +25,7 @@ func newSlotTable(groups uint64) *slotTable {
 
 func (n ID) tag() uint16 { return uint16(n.Hash) | 1 }
 
-// home returns the index of the first slot to probe for the seeded hash b. Probing wraps around within that slot's
+// home returns the index of the first slot to probe for a row with hash b. Probing wraps around within that slot's
 // group.
 func (t *slotTable) home(b uint64) uint64 {
 	const homeShift = 40 // Use hash bits above those that select the group, and below those that select the shard.
@@ -35,7 +35,8 @@ func (t *slotTable) home(b uint64) uint64 {
 // way returns the index of the slot that is the given number of positions after home, wrapping around within the group.
 func way(home, behind uint64) uint64 { return home&^(ways-1) | (home+behind)%ways }
 
-// prefetch prefetches the tag and the home slot for the seeded hash b. Most lookups read nothing else.
+// prefetch prefetches the first slot to probe for a row with hash b, and that slot's tag. Most lookups read nothing
+// else.
 func (t *slotTable) prefetch(b uint64) {
 	at := t.home(b)
 	prefetch.Line(&t.tags[at])
@@ -55,8 +56,8 @@ func (t *slotTable) find(n ID) *slot {
 	return nil
 }
 
-// ownerOf returns the slot that refers to the record at the given address, or nil. b is the seeded hash in the record's
-// header.
+// ownerOf returns the slot that refers to the record at the given address, or nil. b is the row's hash, as stored in
+// the record's header.
 func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
 	home := t.home(b)
 	for i := range uint64(ways) {
