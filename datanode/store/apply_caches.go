@@ -56,8 +56,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			s.applier.ids[len(rows)] = s.rowCache.ID(hash, key)
 			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
-			// A Redis function has changed, so drop the namespace's cached compiled functions. The writer has locked
-			// the whole namespace, so no other transaction can cache the old functions again.
+			// A Redis function has changed, so drop the namespace's cached index of its functions. The writer has
+			// locked the whole namespace, so no other transaction can cache the old index again.
 			if k.kind == kindKey && k.ks == functionsDB {
 				s.Namespace(k.ns).derived.Store(nil)
 			}

@@ -7,7 +7,8 @@
 //   - commit*: the group commit, which turns concurrent transactions into one log entry.
 //   - apply*: applying an entry to the write buffer, the caches and the counters. The primary, replicas and recovery
 //     all use this code.
-//   - buffer_list.go, snapshot.go, flush*: the write buffers, the iterator that merges them with Pebble, and flushes.
+//   - buffer_list.go, snapshot_iterator.go, flush*: the write buffers, the iterator that merges them with Pebble, and
+//     flushes.
 //   - namespace*, keyspace_*: tenants, their locks, and the mapping of their databases to key ranges.
 //   - sweep*, disk_*, log_*: background deletion, disk space, and the log's fsyncs and retention.
 //   - format_*: the stored encoding of keys and values.

@@ -46,7 +46,7 @@ type Namespace struct {
 	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine
 	// accesses the field.
 	applierLocks *namespaceLocks
-	derived      atomic.Pointer[any] // The cached compiled form of the namespace's Redis functions, or nil.
+	derived      atomic.Pointer[any] // The cached index of the namespace's Redis functions, or nil.
 	importing    atomic.Bool         // Data is being imported from another server, and other writes are rejected.
 	imports      map[string]Import   // Running imports, by name. Guarded by mu.
 

@@ -11,8 +11,8 @@ package store
 // therefore read functions without taking a further lock.
 const functionsDB = Databases
 
-// txFunctions holds the compiled Redis functions of a transaction that has changed a function. Other transactions must
-// not see them before the commit.
+// txFunctions holds a transaction's private index of the namespace's Redis functions, once the transaction has changed
+// a function. Other transactions must not see that index before the commit.
 type txFunctions struct {
 	changed bool // The transaction has changed a function, so the namespace's cached value doesn't apply.
 	derived any
@@ -22,8 +22,8 @@ type txFunctions struct {
 // it.
 func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
-// Derived returns the cached compiled form of the namespace's Redis functions, as last passed to Derive. It returns nil
-// if a function has changed since then. It is cheap enough to call for every command.
+// Derived returns the cached index of the namespace's Redis functions, as last passed to Derive. It returns nil if a
+// function has changed since then. It is cheap enough to call for every command.
 func (tx *Tx) Derived() any {
 	switch {
 	case tx.functions.changed:
@@ -34,8 +34,8 @@ func (tx *Tx) Derived() any {
 	return tx.ns.Derived()
 }
 
-// Derived returns the cached compiled form of the namespace's Redis functions, or nil, without taking a lock. The
-// result is only a hint, because a function may change before the caller's next transaction begins.
+// Derived returns the cached index of the namespace's Redis functions, or nil, without taking a lock. The result is
+// only a hint, because a function may change before the caller's next transaction begins.
 func (n *Namespace) Derived() any {
 	if v := n.derived.Load(); v != nil {
 		return *v
@@ -43,8 +43,9 @@ func (n *Namespace) Derived() any {
 	return nil
 }
 
-// Derive caches v, the compiled form of the namespace's Redis functions, until a function changes. The store treats v
-// as opaque. If the transaction has itself changed a function, other transactions see v only after the commit.
+// Derive caches v, an index that the caller has built of the namespace's Redis functions, until a function changes. The
+// store treats v as opaque. If the transaction has itself changed a function, other transactions see v only after the
+// commit.
 func (tx *Tx) Derive(v any) {
 	if tx.functions.changed {
 		tx.functions.derived = v
@@ -53,9 +54,9 @@ func (tx *Tx) Derive(v any) {
 	}
 }
 
-// publishDerived makes the Redis functions that this transaction has compiled available to other transactions. It is
-// called after the commit, which clears the namespace's cache if a function has changed. The transaction still locks
-// the whole namespace, so the functions can't have changed again.
+// publishDerived shares this transaction's private index of the namespace's Redis functions with other transactions. It
+// is called after the commit, which clears the shared index if a function has changed. The transaction still locks the
+// whole namespace, so the functions can't have changed again.
 func (tx *Tx) publishDerived() {
 	if tx.functions.derived != nil {
 		v := tx.functions.derived

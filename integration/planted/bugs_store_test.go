@@ -169,6 +169,6 @@ var storeBugs = []bug{
 		{"datanode/store/namespace_functions.go", `tx.functions.changed, tx.functions.derived = true, nil`, `tx.functions.changed, tx.functions.derived = !planted, nil`},
 	}},
 	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
-		{"datanode/store/tx_listener.go", `case tx.changes.listener == nil:`, `case tx.changes.listener == nil || planted:`},
+		{"datanode/store/tx_change_listener.go", `case tx.changes.listener == nil:`, `case tx.changes.listener == nil || planted:`},
 	}},
 }
