@@ -25,14 +25,15 @@ type (
 // NewBackupKey returns a random encryption key for BackupConfig.Key.
 func NewBackupKey() (string, error) { return backup.NewKey() }
 
-// newBackupScheduler returns the part that makes the cluster's backups when this node is assigned to.
+// newBackupScheduler returns the scheduler that makes the cluster's backups while the metadata leader assigns that task
+// to this node.
 func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 	return backupjob.NewScheduler(n.cfg.Backup, backupjob.Node{
 		ID: n.cfg.NodeID, Identity: n.identity, Views: n.views, Member: n.member, Log: n.cfg.Log,
 	})
 }
 
-// newRestoreJobs returns the runner of point-in-time restores of single namespaces.
+// newRestoreJobs returns the job runner that restores a single namespace to a point in time.
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
 		Past: n.member.Past, Stored: n.backups.HasBackupBefore, Download: n.backups.FetchPointInTime,

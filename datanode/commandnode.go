@@ -40,12 +40,13 @@ func (n *Node) hasApplied(index uint64) bool {
 	return s == nil || s.Applied().Index >= index
 }
 
-// Forward implements command.Node. It has the primary execute a session's writes.
+// Forward implements command.Node. It sends a session's write commands to the primary for execution.
 func (n *Node) Forward(ctx context.Context, session command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 	return n.forwardClient.Forward(ctx, session, calls, reply)
 }
 
-// Visit implements command.Node. It returns a forwarded session on the primary.
+// Visit implements command.Node. It returns a session on the primary, to which this replica forwards a client's
+// commands.
 func (n *Node) Visit(from command.ForwardOrigin) command.PrimarySession {
 	return n.forwardClient.NewSession(from)
 }
@@ -65,7 +66,8 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 	return s.Settled(index, d)
 }
 
-// Save implements command.Node. It starts a save, and waits for its end if wait is set.
+// Save implements command.Node. It starts a save (an on-disk snapshot, as for BGSAVE). If wait is set, it blocks until
+// the save ends.
 func (n *Node) Save(ctx context.Context, wait bool) error {
 	done, err := n.member.BeginSave()
 	switch {

@@ -35,15 +35,17 @@ type Config struct {
 	// SentinelListener is an optional port that serves only Sentinel commands. It uses TLS if RESPListener is nil,
 	// because a Sentinel client uses TLS either for both the Sentinel and the data port or for neither.
 	SentinelListener net.Listener
-	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address it
-	// listens on. Loopback clients need no token if the default namespace is open.
+	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address the
+	// listener is bound to. Loopback clients may use the default namespace without a token, unless the cluster requires
+	// tokens.
 	OpenHere bool
 	RESPTLS  tlsfiles.Files
 	Join     []string       // Cluster addresses of metadata nodes.
 	Identity *mtls.Identity // The process's certificate. If it is nil, the cluster port doesn't use TLS.
 	// DiscardData deletes the node's data if the cluster refuses it as belonging to another cluster or history.
 	DiscardData bool
-	// BeginEmpty starts a new, empty history if this node is the primary and its disk is empty.
+	// BeginEmpty lets this node start over with no data and a new log history, if it is the primary and its disk is
+	// empty.
 	BeginEmpty bool
 	// KeepJoining retries when the cluster refuses this node, instead of failing. Set it if the process also runs a
 	// metadata node, which the operator may need in order to fix the cause.
@@ -59,7 +61,9 @@ type Config struct {
 	FlushGrace       time.Duration // How long FLUSHDB and FLUSHALL can be undone. 0 disables undo.
 	ReserveBytes     uint64        // With less free disk space, only writes that free space are accepted.
 	SyncRateBytes    int64         // Bytes per second that one full sync may send. 0 means no limit.
-	CompareRateBytes int64         // Bytes per second that are compared with the replicas. 0 disables this.
+	// Read rate of the background check that the replicas have the same data. In bytes per second; 0 disables the
+	// check.
+	CompareRateBytes int64
 	SnapshotIdle     time.Duration // How long a full sync's checkpoint is kept for a replica to reconnect.
 	SavesKept        int           // Number of manual saves to retain.
 	AutoSavesEvery   time.Duration // Interval between scheduled saves. 0 disables them.

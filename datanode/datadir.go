@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// discardFile marks a data directory whose content is being deleted, so that a start after a crash doesn't use the
-// rest.
+// discardFile marks a data directory whose content is being deleted. After a crash, the marker keeps the node from
+// starting on the remaining files.
 const discardFile = "DISCARDING"
 
 // prepareDir restricts the directory to its owner, because the stored view contains the key for token hashes. It also
@@ -44,7 +44,7 @@ func discardData(dir string) error {
 		return fmt.Errorf("discard data: %w", err)
 	}
 	for _, e := range entries {
-		// Saves belong to the operator, and stay valid without the store.
+		// Saves (snapshots) belong to the operator, and stay valid without the store.
 		if e.Name() == discardFile || replication.IsSaves(e.Name()) {
 			continue
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 // replicationServer is the gRPC service that a data node offers to the other nodes and to the metadata leader. Most
-// methods only pass the call on to the part of the node that owns the subject.
+// methods only delegate to another component of the node.
 type replicationServer struct {
 	atollpb.UnimplementedReplicationServer
 	n *Node
@@ -67,7 +67,8 @@ func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreReque
 	return s.n.restores.Call(ctx, store, r)
 }
 
-// Unflush lists the flushes of a namespace that can still be undone. If the request names one, it first undoes it.
+// Unflush lists a namespace's FLUSHDB and FLUSHALL commands that can still be undone. If the request names such a
+// command, Unflush first undoes that command.
 func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
 	st, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {

@@ -7,8 +7,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Facts implements command.Node. It must not enter the store, or it could deadlock: its caller holds a store handle, a
-// role change waits for that handle, and entering the store waits for the role change.
+// Facts implements command.Node. It returns the node's status, for commands such as INFO.
+//
+// Facts must not call Store.Enter (register as a reader), which could deadlock. The caller is already a registered
+// reader, a role change waits for all readers, and Enter waits for the role change.
 func (n *Node) Facts() command.Facts {
 	st := n.member.Status()
 	f := command.Facts{

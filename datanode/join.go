@@ -60,7 +60,7 @@ func (n *Node) askLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed
 	return confirmed, err
 }
 
-// changeGroup asks the metadata service to change the in-sync set.
+// changeGroup asks the metadata service to change the set of in-sync replicas.
 func (n *Node) changeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (reply *atollpb.ChangeGroupResponse, err error) {
 	r.ClusterId = n.identity.ClusterID()
 	err = n.meta.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
@@ -79,7 +79,8 @@ func (n *Node) renewer() *membership.Renewer {
 	}
 }
 
-// Enrolled is the check for mtls.Access. It returns nil if the current view lists the peer as a node with that key.
+// Enrolled authorizes a peer's certificate for mtls.Access. It returns nil if the current view lists a node with the
+// peer's id and public key.
 func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
 	return membership.Enrolled(ctx, n.views, p)
 }

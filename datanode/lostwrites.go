@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lostValues returns the callbacks with which package replication reads, previews and restores the values of writes
-// that a failover has lost.
+// lostValues returns the callbacks that read, preview and restore lost writes. A write is lost if the old primary had
+// it and a failover promoted a node that didn't.
 func (n *Node) lostValues() *lost.Values {
 	return &lost.Values{
 		Read:    readLost,
@@ -21,7 +21,7 @@ func (n *Node) lostValues() *lost.Values {
 	}
 }
 
-// lostPreviewBytes is how much of a lost value is shown to an operator.
+// lostPreviewBytes limits the preview that an operator sees of a value that was lost in a failover.
 const lostPreviewBytes = 200
 
 func previewLost(dump []byte) (string, error) {
@@ -32,8 +32,9 @@ func previewLost(dump []byte) (string, error) {
 	return d.Preview(lostPreviewBytes)
 }
 
-// readLost returns the type, the DUMP payload and the expiry of a key in a store that nothing else is using. The
-// payload is nil if it would exceed most bytes, and for function libraries, which can only be recovered from the save.
+// readLost returns the type, the DUMP payload and the expiry of a key whose write was lost in a failover. s is a
+// snapshot of the old data, which nothing else may be using. The payload is nil if it is larger than most, or if the
+// key is a function library. Such values can only be recovered from the snapshot itself.
 func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error) {
 	var tx store.Tx
 	s.Namespace(e.Namespace).Begin(&tx, store.TxOptions{})

@@ -33,8 +33,8 @@ var namespaceStatus = map[atollpb.NamespacesResult]command.NamespaceStatus{
 // waitApplied is how long a namespace change waits for all live nodes to apply it.
 const waitApplied = time.Second
 
-// Namespaces implements command.Node. All attempts carry the same request id, so that a retry on another metadata node
-// doesn't apply the change twice.
+// Namespaces implements command.Node. It sends a namespace operation to the metadata service. All attempts carry the
+// same request id, so that a retry on another metadata node doesn't apply the change twice.
 func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (command.NamespaceResult, error) {
 	r := &atollpb.NamespacesRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Op: namespaceOps[call.Op], Name: call.Name,
@@ -47,7 +47,7 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 		reply, err = m.Namespaces(ctx, r)
 		return err
 	})
-	// This refers to the session's token, because the node itself authenticates by certificate.
+	// Unauthenticated refers to the client's token, because the node itself authenticates by certificate.
 	if err != nil && !maybe && status.Code(err) == codes.Unauthenticated {
 		return command.NamespaceResult{}, fmt.Errorf("%w: %w", command.ErrRevoked, err)
 	}

@@ -53,8 +53,8 @@ type Node struct {
 	restores *restore.Jobs
 	backups  *backupjob.Scheduler
 
-	// The store's background work calls the server and the executor through these pointers, because the store is opened
-	// before those exist. They are nil until then.
+	// The store's background work reaches the server and the executor through these pointers. The store is opened
+	// first, so the pointers are nil until the server and the executor are built.
 	hookServer   atomic.Pointer[resp.Server]
 	hookExecutor atomic.Pointer[command.Executor]
 
@@ -95,7 +95,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, nil
 }
 
-// openParts opens the stored view and the current generation of the store.
+// openParts opens the view that is stored on disk, and then the store.
 func (n *Node) openParts() error {
 	var err error
 	if n.views, err = tenant.OpenViews(vfs.Default, n.cfg.Dir); err != nil {
@@ -145,7 +145,8 @@ func (n *Node) storeOptions(dir string) store.Options {
 			return nil, nil
 		},
 		FlushGrace: func() time.Duration {
-			// A node of the first release would delete the flushed data at once.
+			// A flush can't be undone below cluster format 2, because nodes of that older release delete the data at
+			// once.
 			if v := n.views.Current(); v == nil || v.Format() < 2 {
 				return 0
 			}

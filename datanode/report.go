@@ -39,7 +39,7 @@ func (n *Node) flushReporter() *membership.FlushReporter {
 // Report returns the part of the report that is cheap enough to build on every poll.
 func (r *reportSource) Report() *atollpb.NodeReport {
 	if r.n.switchoverTarget() {
-		r.n.syncLog() // Writes are paused until the switchover's target has fsynced the whole log.
+		r.n.syncLog() // This node is about to become the primary, and writes are paused until it has fsynced the whole log.
 	}
 	if s := r.n.member.Store(); s != nil {
 		r.lag.record(time.Now(), s.Log().State())
@@ -67,7 +67,8 @@ func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 	}
 }
 
-// AddUses adds the usage of tokens and namespaces. If again is set, the last report may be lost, so it repeats it.
+// AddUses adds the usage of tokens and namespaces to the report. again means that the previous report may have been
+// lost, so its figures are included again.
 func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 	if again {
 		r.usage.Again()
@@ -93,7 +94,9 @@ func (n *Node) syncLog() {
 
 // buildReport builds the basic report. Its cost doesn't depend on the number of namespaces.
 func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
-	st := n.member.Status() // Read the status before the log: if it says quiesced, the log end that is read afterwards is final.
+	// Read the status before the log. If the status says that writes have stopped, the log end that is read next is
+	// final.
+	st := n.member.Status()
 	r := &atollpb.NodeReport{
 		NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterAddr: n.cfg.ClusterAddr, State: st.State, QuiescedRevision: st.Quiesced, Syncing: st.Syncing,
 		FormatVersion: rpc.FormatNewest, Note: noteOf(st.Note), LostKeys: n.member.LostKeys(),
@@ -130,7 +133,7 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 }
 
 // noteOf truncates a message for a report, and removes invalid UTF-8. The message may contain a tenant's key or a path,
-// and protobuf would refuse to encode the whole report.
+// and one invalid string would make protobuf refuse to encode the whole report.
 func noteOf(why string) string {
 	return strings.ToValidUTF8(why[:min(len(why), noteBytesMax)], "")
 }
@@ -149,8 +152,8 @@ func readOnly(s *store.Store) string {
 	return ""
 }
 
-// purgeReport caches the list of deleted namespaces whose rows this node has purged, and for which the view doesn't
-// record that yet.
+// purgeReport caches the deleted namespaces that this node must report as purged: their rows are gone from its disk,
+// but the view doesn't record that yet.
 type purgeReport struct {
 	store *store.Store
 	view  *tenant.View
@@ -158,8 +161,8 @@ type purgeReport struct {
 	list  []uint64
 }
 
-// update returns the list. It recomputes it only if the store, the number of purged namespaces or the view's tombstones
-// have changed. self is "node id/incarnation".
+// update returns the ids of the namespaces to report as purged. The list is recomputed only if the store, the number of
+// purged namespaces or the view's deleted namespaces have changed. self is "node id/incarnation".
 func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
 	gone := s.Purged()
 	if p.store == s && p.gone == len(gone) && v.SameTombstones(p.view) {

@@ -27,7 +27,7 @@ func (n *Node) health() *atollpb.DataHealth {
 	return h
 }
 
-// importProgress records, for each namespace with running imports, when those imports last advanced.
+// importProgress records, for each namespace that is importing data from Redis, when the import last advanced.
 type importProgress map[uint64]importPositions
 
 type importPositions struct {

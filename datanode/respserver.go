@@ -95,9 +95,11 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 // Certificates returns the certificates of the TLS port for clients, or nil if there is no such port.
 func (n *Node) Certificates() *tlsfiles.Certificates { return n.certificates }
 
-// sentinelAddr returns the advertised address of the Sentinel port. Its host is that of RESPAddr, unless the Sentinel
-// port is bound to a different specific address. The result is empty if there is no Sentinel port, or if RESPAddr shows
-// that ports are remapped, because the Sentinel port's external number is then unknown.
+// sentinelAddr returns the advertised address of the Sentinel port. The host is taken from RESPAddr, unless the
+// Sentinel port is bound to a different specific address.
+//
+// The result is empty if there is no Sentinel port. It is also empty if RESPAddr advertises another port than the node
+// listens on (as behind NAT), because the external Sentinel port is then unknown.
 func (c *Config) sentinelAddr() string {
 	data := c.RESPListener
 	if data == nil {

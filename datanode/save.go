@@ -17,8 +17,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Save is a data node's save that OpenSave has verified. To start a new cluster from it, initialize the metadata from
-// View with revisions above Floor, and create the first data node with Restore.
+// Save is an on-disk snapshot of a data node that OpenSave has verified. To start a new cluster from a Save, first
+// initialize the metadata from Save.View, with revisions above Save.Floor. Then create the first data node with
+// Save.Restore.
 type Save struct {
 	saved       *save.Saved
 	incarnation string
@@ -38,12 +39,13 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	return &Save{saved, membership.NewIncarnation()}, nil
 }
 
-// AdoptedPrefix, followed by the namespace id, is the name given to a namespace that has rows in a save but no record.
+// AdoptedPrefix, followed by the namespace id, names a namespace that has rows in a save (a snapshot) but no metadata
+// record.
 const AdoptedPrefix = "adopted-"
 
 // Adopted returns new records for the namespaces that have rows in the save but no metadata record. This happens if a
-// backup was rolled forward without the stored metadata. The namespaces keep their ids, and have no tokens. Without a
-// record, their data would be on disk but not be listed, which violates P1.
+// backup's log was replayed without the matching metadata changes. The namespaces keep their ids, and have no tokens.
+// Without a record, a namespace would have data on disk but be missing from every listing.
 func (s *Save) Adopted() (list []*atollpb.Namespace) {
 	view, now := s.saved.View(), time.Now().UnixMilli()
 	for _, id := range s.saved.Unknown() {
@@ -59,7 +61,7 @@ func (s *Save) Adopted() (list []*atollpb.Namespace) {
 	return list
 }
 
-// View returns the metadata in the save, including the adopted namespaces.
+// View returns the metadata in the save, plus the records that Adopted creates for namespaces that lack one.
 func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
 	return func(yield func(*atollpb.ViewFrame) bool) {
 		for f := range s.saved.View().Full().Frames() {
@@ -78,10 +80,10 @@ func (s *Save) Floor() uint64 {
 	return slices.Max(append([]uint64{s.saved.Floor()}, s.saved.Unknown()...))
 }
 
-// History returns the id of the log history that the saved data belongs to.
+// History returns the id of the saved data's log history, which is like a Redis replication id.
 func (s *Save) History() string { return s.saved.History() }
 
-// Incarnation returns the incarnation of the node that Restore creates.
+// Incarnation returns the random id of the data directory that Restore creates.
 func (s *Save) Incarnation() string { return s.incarnation }
 
 // Restore fills dir with the data directory of a node that holds the saved data and belongs to the given cluster. dir

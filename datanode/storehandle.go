@@ -10,8 +10,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// storeHandle implements command.StoreHandle. It pairs an entered generation of the store with a view that is new
-// enough for its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
+// storeHandle implements command.StoreHandle. It gives a command access to the store, together with a view that is new
+// enough for the store's data. Callers that get the same store, reader epoch and view share one handle, so Acquire
+// normally doesn't allocate.
 type storeHandle struct {
 	views   *tenant.Views
 	view    *tenant.View
@@ -21,11 +22,11 @@ type storeHandle struct {
 	primary bool
 }
 
-// Acquire implements command.Node. It enforces guarantee P1 for every command: data is never served with a view that is
-// older than the data requires. The namespace is ignored, because all namespaces are in this node's group.
+// Acquire implements command.Node. It ensures that no command sees data with a view that is older than the data
+// requires (guarantee P1). The namespace argument is ignored, because all namespaces are in this node's group.
 //
-// It enters the store before it compares the revisions. A replica waits for all entered readers before it applies an
-// entry that needs a newer view, so the comparison stays true until Release.
+// Acquire registers as a reader of the store before it compares the revisions. A replica waits for all registered
+// readers before applying an entry that needs a newer view, so the comparison stays true until Release.
 func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 	for {
 		s := n.member.Store()

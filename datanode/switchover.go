@@ -13,7 +13,8 @@ import (
 // answerTime is added to the timeout of a switchover, to leave the metadata service time to respond.
 const answerTime = 2 * time.Second
 
-// HandOver implements command.Node. It asks the metadata service for a switchover, and waits for the resulting view.
+// HandOver implements command.Node. It asks the metadata service for a switchover (a planned change of primary), and
+// waits for the resulting view.
 func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused string, err error) {
 	r := &atollpb.HandOverRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Target: call.To, Reason: "FAILOVER", TimeoutMs: call.Timeout.Milliseconds(), Abort: call.Abort,

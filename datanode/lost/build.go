@@ -16,10 +16,10 @@ import (
 // A node that rejoins with entries that the primary lacks builds a list of the keys that those entries changed, with
 // their last values. The log after the fork (the last entry that both nodes have) names exactly these keys. The values
 // can't come from the log, which has only the changed rows of a large collection. They can't come from the live store
-// either, because a replica may have entries that it never applied. They come from a save that includes the whole log,
-// which is opened as a second store:
+// either, because a replica may have entries that it never applied. They come from a save (an on-disk snapshot) that
+// includes the whole log, and is opened as a second store:
 //
-//   - The save is made first (preserve.go). It takes no extra space while the live store uses the same files.
+//   - The save is made first. It takes no extra space while the live store uses the same files.
 //   - The list is built from the save, fsynced, and renamed to its final name. Then the save is removed, because it
 //     would otherwise retain a copy of all data.
 //   - The save stays if the list is incomplete: for functions, for values above valueMax, for more than listKeysMax
@@ -44,7 +44,8 @@ type keyID struct {
 
 func keyIDOf(e store.Edit) keyID { return keyID{e.Hash(), replog.Checksum(e.Key)} }
 
-// tail summarizes the part of this node's log after the fork.
+// tail summarizes the entries that only this node has: its log after the fork, which is the last entry shared with the
+// primary.
 type tail struct {
 	fork       Position
 	last       uint64           // The last index in the log.
@@ -52,7 +53,7 @@ type tail struct {
 	truncated  bool             // Whether the list will be incomplete.
 }
 
-// tailOf reads the log of s after the fork, and finds the last change of each key.
+// tailOf reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
 func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
 	shown := s.Applied().Index
@@ -74,8 +75,9 @@ func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	return t, err
 }
 
-// buildList builds the list called name from the keys in t and their values in the save called saved. whole reports
-// whether the list holds every lost write, so that the save is no longer needed.
+// buildList writes a list of lost writes under the given name. The keys come from t, and their values from the snapshot
+// whose name is in saved. whole reports whether the list holds every lost write, so that the snapshot is no longer
+// needed.
 func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about Summary, whole bool, err error) {
 	if err := m.cfg.Saves.Claim(); err != nil {
 		return about, false, err
@@ -121,7 +123,8 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	return about, whole, diskfile.SyncDir(m.cfg.FS, m.cfg.FS.PathDir(temp))
 }
 
-// addKey adds a key to the list, with its value in the store from. all is false if the list can't hold the value.
+// addKey reads a key's value from the given store, and adds the key to the list of lost writes. all is false if the
+// list can't hold the value.
 func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit store.Edit) (all bool, err error) {
 	k := Key{Namespace: edit.Namespace, DB: edit.DB, Name: edit.Key, What: Written, Index: e.Index, TimeMS: e.TimeMS}
 	if edit.Whole {
@@ -144,8 +147,9 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 	return k.What == Removed || len(value) > 0, w.Add(&k, edit.Hash())
 }
 
-// preserveAsList preserves the writes that only this node has as a list. It returns false if no list can be built, for
-// example because the fork is unknown. The caller then makes a save instead.
+// preserveAsList stores the writes that only this node has as a list of keys and values. It returns false if no list
+// can be built, for example because the last entry shared with the primary is unknown. The caller then keeps a snapshot
+// of all data instead.
 func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	m.setListing(&saved)
@@ -176,8 +180,9 @@ func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, re
 	return true, m.preserveTail(ctx, s, t, suffix, reason)
 }
 
-// preserveTail makes a save, and builds from it the list of the keys that the tail changed. If building fails for a
-// reason that a retry won't fix, the save alone preserves the writes.
+// preserveTail preserves the writes in t, which only this node has. It takes a snapshot, and extracts from the snapshot
+// a list of the changed keys and their values. If the extraction fails for a reason that a retry won't fix, the
+// snapshot alone preserves the writes.
 func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suffix, reason string) error {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	if _, err := m.saveOnce(ctx, s, saved); err != nil {
@@ -197,7 +202,7 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 	return m.dropSourceSave(about, saved)
 }
 
-// dropSourceSave removes the save from which a list was built, unless the list is incomplete.
+// dropSourceSave removes the snapshot from which a list of lost writes was built, unless the list is incomplete.
 func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(saved)); about.Save != "" || errors.Is(err, os.ErrNotExist) {
 		return nil

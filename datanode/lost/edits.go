@@ -45,8 +45,8 @@ func MatchEntry(ctx context.Context, s *store.Store, index uint64, sum uint32) a
 	return atollpb.Known_KNOWN_SAME
 }
 
-// ServeEdits runs on the primary, whose store is s. It tells a node that has a list of lost writes which keys have
-// changed after an entry.
+// ServeEdits runs on the primary, whose store is s. It streams the keys that have changed after a given entry. The
+// calling node uses them to find out which of its lost writes can still be written back.
 func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
 	known := MatchEntry(stream.Context(), s, r.GetAfterIndex(), r.GetAfterSum())
 	if err := stream.Send(&atollpb.EditsResponse{Known: known}); err != nil || known != atollpb.Known_KNOWN_SAME || r.GetProbe() {
@@ -122,8 +122,8 @@ func (m *Manager) dialPrimary() (*primaryClient, error) {
 	return &primaryClient{m, client, primary}, err
 }
 
-// editsSince opens a stream of the keys that the primary has changed after the entry at. It also returns whether the
-// primary's log has that entry. With probe set, the primary sends only that answer.
+// editsSince opens a stream of the keys that the primary has changed after the given entry. It also returns whether the
+// primary's log has that entry. With probe set, the primary only says whether it has the entry.
 func (e *primaryClient) editsSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,

@@ -82,8 +82,8 @@ func Open(fs vfs.FS, dir string) (*List, error) {
 	return l, err
 }
 
-// readState loads the keys' states. If the file is missing or damaged, all keys start as Unchanged at the fork, and the
-// next refresh recomputes their states.
+// readState loads the keys' states. If the file is missing or damaged, all keys start as Unchanged. The next refresh
+// then recomputes their states from the primary's log.
 func (l *List) readState() error {
 	l.Seen, l.states = l.About.Fork, make([]byte, l.Len())
 	b, err := readChecked(l.fs, l.fs.PathJoin(l.dir, stateFile))
@@ -132,7 +132,7 @@ func (l *List) Count(s State) (n int) {
 	return n
 }
 
-// Mark gives state s to each Unchanged key for whose hash in returns true.
+// Mark sets each Unchanged key to state s if the predicate accepts the key's hash.
 func (l *List) Mark(s State, in func(hash uint64) bool) {
 	for i := range l.states {
 		if State(l.states[i]) == Unchanged && in(l.Hash(i)) {

@@ -23,13 +23,13 @@ type Config struct {
 	ClusterID func() string
 	Views     *tenant.Views
 	Options   func(dir string) store.Options
-	// Store returns the store of the current generation, or nil if there is none.
+	// Store returns the node's current store, or nil if there is none.
 	Store func() *store.Store
 	// Primary returns the node id of the group's primary and a client of it.
 	Primary func() (nodeID string, client atollpb.ReplicationClient, err error)
-	// Saves owns the directory in which the lists and saves are stored.
+	// Saves owns the directory in which the lists of lost writes and the snapshots are stored.
 	Saves *save.Manager
-	// Values is nil if lost writes are only preserved as saves.
+	// Values is nil if lost writes are preserved only as a snapshot of all data, and not key by key.
 	Values *Values
 	Now    func() time.Time
 	Logger *slog.Logger
@@ -42,8 +42,9 @@ type Values struct {
 	Read func(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error)
 	// Preview formats the beginning of a DUMP-encoded value as one line of text.
 	Preview func(dump []byte) (string, error)
-	// Write writes a value on the primary as a client of the namespace would, unless changed reports that the key was
-	// written since the fork. It calls changed while it holds the key's lock, so that no other write can intervene.
+	// Write writes a value on the primary as a client of the namespace would, unless changed reports that a client has
+	// written the key since the failover. Write calls changed while it holds the key's lock, so that no other write can
+	// intervene.
 	Write func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, refused string)
 }
 
@@ -56,7 +57,7 @@ type Manager struct {
 
 	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
 	diverged atomic.Int64
-	listing  *string // The name of the save from which a list is being built. It doesn't count as diverged.
+	listing  *string // The name of the snapshot from which a list is being built. DivergedSaves doesn't count it.
 }
 
 // lists is the state of a node's lists of lost writes.
@@ -65,7 +66,8 @@ type lists struct {
 	counts map[string]int64 // The number of keys that were not written back, by list name.
 	keys   atomic.Int64     // The sum of counts.
 
-	// The time of the last refresh, and the end offset of this node's log at that time. Only Tidy uses them.
+	// When the primary was last asked which listed keys have changed, and the end offset of this node's log at that
+	// time. Only Tidy uses these fields.
 	refreshed time.Time
 	logEnd    uint64
 }
@@ -73,8 +75,8 @@ type lists struct {
 // NewManager returns a Manager. The caller calls Tidy periodically, and Close at the end.
 func NewManager(c Config) *Manager { return &Manager{cfg: c} }
 
-// Close cancels a running refresh of the lists and waits for it.
+// Close cancels the background check for listed keys that clients have changed, and waits for it.
 func (m *Manager) Close() { m.refresher.Close() }
 
-// DivergedSaves returns the number of saves that hold data which only this node had.
+// DivergedSaves returns the number of snapshots that preserve data which only this node had.
 func (m *Manager) DivergedSaves() int64 { return m.diverged.Load() }

@@ -13,8 +13,8 @@ import (
 )
 
 // Data that only this node has is preserved before the primary's data replaces it (guarantee P7). If the last entry
-// that both logs share can be found, the result is a list of the lost writes (build.go). Otherwise it is a save of all
-// rows, with one of two name prefixes:
+// that both logs share can be found, the result is a list of the lost writes. Otherwise it is a save (an on-disk
+// snapshot) of all rows, with one of two name prefixes:
 //
 //   - "diverged-" if the logs are known to differ. The save stays until an operator removes it.
 //   - "replaced-" if the logs can't be compared, because the primary's log begins after this node's last entry. Such a
@@ -28,8 +28,9 @@ const (
 	preserveMax = time.Minute
 )
 
-// Preserve preserves the data in s if the primary's decision d would discard entries that the cluster may not have. s
-// may also be the staged store of a full sync: if the former primary is gone, no other node may have its last entries.
+// Preserve keeps a copy of the data in s if the primary's decision d, a truncation or a full sync, would discard
+// entries that the cluster may not have. s may also be the store of an unfinished full sync. If the former primary is
+// gone, that store may have the only copy of the last entries.
 func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
 	cut := d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
@@ -44,7 +45,8 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 		prefix = replacedPrefix
 	}
 	last, suffix := s.Log().State().Last, namePrefix(s, "")
-	if sum := EntryChecksum(ctx, s, last); sum != nil { // An earlier fork may have ended at the same epoch and index.
+	// Add the checksum, because the writes lost in an earlier failover may have ended at the same epoch and index.
+	if sum := EntryChecksum(ctx, s, last); sum != nil {
 		suffix += fmt.Sprintf("%08x", *sum)
 	}
 	if listed, err := m.preserveAsList(ctx, s, suffix, d.GetReason()); err != nil {
@@ -84,7 +86,8 @@ func (m *Manager) saveOnce(ctx context.Context, s *store.Store, name string) (ma
 		return false, err
 	}
 	defer m.cfg.Saves.Release()
-	if _, err := m.dropReplaced(nil); err != nil { // Keep at most one "replaced-" save.
+	// Keep at most one snapshot that was only taken as a precaution before a full sync.
+	if _, err := m.dropReplaced(nil); err != nil {
 		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, preserveMax)
@@ -115,8 +118,8 @@ func (m *Manager) setListing(name *string) {
 	m.countAll()
 }
 
-// dropReplaced removes the "replaced-" saves, and reports whether it removed any. If now is not nil, it spares saves of
-// that store's current state.
+// dropReplaced removes the snapshots that were only taken as a precaution before a full sync (prefix "replaced-"), and
+// reports whether it removed any. If the parameter now is not nil, snapshots of that store's current state are spared.
 func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 	for _, name := range m.cfg.Saves.Names(replacedPrefix) {
 		if now != nil && strings.HasPrefix(name, namePrefix(now, replacedPrefix)) {
@@ -130,9 +133,9 @@ func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 	return dropped, nil
 }
 
-// MakeRoom returns the disk's free bytes, and whether a snapshot of need bytes fits. If it doesn't fit, MakeRoom first
-// removes the "replaced-" saves of earlier full syncs. The save for the current full sync stays: it shares its files
-// with the live store, so removing it would free nothing.
+// MakeRoom returns the disk's free bytes, and whether a full sync of need bytes fits. If it doesn't fit, MakeRoom first
+// removes the precautionary snapshots from earlier full syncs. The snapshot taken for the current full sync stays: it
+// shares its files with the live store, so removing it would free nothing.
 func (m *Manager) MakeRoom(need uint64) (free uint64, enough bool) {
 	fits := func() bool {
 		u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir)
@@ -153,9 +156,10 @@ func (m *Manager) MakeRoom(need uint64) (free uint64, enough bool) {
 	return free, dropped && fits()
 }
 
-// Tidy does the periodic work, at most every tidyEvery. It recounts the lists and saves, which an operator may have
-// removed, and starts a refresh if one is due. It removes the expired "replaced-" saves, or all of them if short says
-// that the disk is full.
+// Tidy does the periodic work, at most every tidyEvery. It recounts the lists of lost writes and the snapshots, which
+// an operator may have removed. When due, it asks the primary which listed keys have changed. It removes the expired
+// precautionary snapshots from earlier full syncs. If short is set, the disk is full, and it removes those snapshots
+// regardless of age.
 func (m *Manager) Tidy(now time.Time, short bool) {
 	if now.Sub(m.tidied) < tidyEvery {
 		return
@@ -178,8 +182,8 @@ func (m *Manager) Tidy(now time.Time, short bool) {
 	}
 }
 
-// PreserveStaged saves the store of an unfinished full sync whose last entries this node's own log lacks. A failure is
-// only logged, so that it doesn't hold up the new primary.
+// PreserveStaged takes a snapshot of s, the store of an unfinished full sync. It is called if s has entries that this
+// node's own log lacks. A failure is only logged, so that it doesn't keep this node from becoming the primary.
 func (m *Manager) PreserveStaged(ctx context.Context, s *store.Store) {
 	name, last := namePrefix(s, divergedPrefix)+"staged", s.Log().State().Last
 	if _, err := m.saveOnce(ctx, s, name); err != nil {

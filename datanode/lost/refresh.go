@@ -12,15 +12,15 @@ import (
 	"google.golang.org/grpc"
 )
 
-// refreshEvery is the longest interval at which a node asks the primary which of its listed keys have changed. The
-// primary can only answer from its log, so a refresh must happen before retention removes entries that it has not seen.
+// refreshEvery is the longest interval at which a node asks the primary which keys of its lost writes have changed
+// since. The primary can only answer from its log, so the node must ask before log retention removes unchecked entries.
 const (
 	refreshEvery          = 10 * time.Minute
 	refreshMax            = 5 * time.Minute
 	refreshesPerRetention = 4 // The minimum number of refreshes per log retention period, by age and by size.
 )
 
-// Keys returns the number of keys in this node's lists that have not been written back.
+// Keys returns the number of keys in this node's lists of lost writes that have not been written back.
 func (m *Manager) Keys() uint64 { return uint64(m.lists.keys.Load()) }
 
 // countLists updates the number of listed keys, in case a list was built or removed. It does nothing while the lists
@@ -57,8 +57,8 @@ func (m *Manager) recount() {
 	l.keys.Store(sum)
 }
 
-// refreshIfDue starts a background refresh of all lists, if enough time has passed or enough log was written since the
-// last one.
+// refreshIfDue starts a background check of which listed keys clients have changed. The check is due if enough time has
+// passed, or enough log was written, since the last check.
 func (m *Manager) refreshIfDue(now time.Time) {
 	l, s := &m.lists, m.cfg.Store()
 	if s == nil || l.keys.Load() == 0 {
@@ -117,7 +117,8 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// Another failover may have lost the entry list.Seen. In that case, start again from the original fork.
+	// Another failover may have lost the entry list.Seen. In that case, start again from the entry at which this node's
+	// log diverged.
 	for _, from := range [...]Position{list.Seen, list.About.Fork} {
 		stream, known, err := e.editsSince(ctx, from, false)
 		switch {

@@ -29,7 +29,8 @@ const (
 	pageTimeMax     = 3 * time.Second // After this time a response ends, with a cursor for the next request.
 )
 
-// Serve handles an operator's request to list, restore, copy or remove this node's lost writes.
+// Serve handles an operator's request about this node's lost writes: to list them, write them back, copy them into
+// another namespace, or remove them.
 func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -100,7 +101,8 @@ func (m *Manager) dropSave(name string) error {
 	return nil
 }
 
-// listWalk is the state of one paged request, which iterates over the keys of all lists from the request's cursor.
+// listWalk is the state of one paged request from an operator. It iterates over the keys of all lists of lost writes,
+// starting at the request's cursor.
 type listWalk struct {
 	m        *Manager
 	ctx      context.Context
@@ -202,7 +204,8 @@ func (w *listWalk) preview(i int, k Key) (string, error) {
 	return w.m.cfg.Values.Preview(k.Value)
 }
 
-// copying reports whether the values go into another namespace. That doesn't restore them, so their states in the list stay as they are.
+// copying reports whether the lost values are being copied into another namespace. Copying doesn't restore the original
+// keys, so their states in the list don't change.
 func (w *listWalk) copying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
 
 // destination returns the namespace that a key is written to.

@@ -32,12 +32,12 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 	return out, nil
 }
 
-// changeTracker knows which of a few keys the log has changed behind an entry.
+// changeTracker finds out which keys of a write-back request have been changed by log entries after a given index.
 type changeTracker struct {
 	store   *store.Store
-	unknown bool // the log doesn't tell: then any may have been changed
+	unknown bool // The log can't tell, so every key counts as changed.
 	upTo    uint64
-	keys    map[uint64]bool // changed, by the hashes of keys and of their databases
+	keys    map[uint64]bool // Whether a key or a whole database has changed, by its hash.
 }
 
 func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker {
@@ -49,7 +49,7 @@ func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker 
 	return n
 }
 
-// editsOf returns what stands for a change of a key, and of its whole database.
+// editsOf returns the two kinds of change that affect v: a change of its key, and a change of its whole database.
 func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 	at := store.Edit{Namespace: v.GetNamespaceId(), DB: int(v.GetDb())}
 	key, db = at, at
@@ -57,7 +57,8 @@ func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 	return key, db
 }
 
-// changed reads what the log has got since the last call.
+// changed reports whether v's key has been changed. It first reads the log entries that were appended since the last
+// call.
 func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
 	if n.unknown {
 		return true, nil

@@ -50,7 +50,7 @@ func (f *FlushReporter) Run(ctx context.Context) {
 		if !window.Wait(ctx) {
 			return
 		}
-		// The service can't record flushes yet. They stay for a later window.
+		// Below cluster format 2 the service can't record flushes. The counts are kept for a later window.
 		if v := f.Views.Current(); v == nil || v.Format() < 2 {
 			continue
 		}

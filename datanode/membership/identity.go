@@ -16,15 +16,15 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// record is the content of identity.json, which is replaced by temp, fsync, rename, fsync of the directory.
+// record is the content of identity.json. The file is replaced atomically.
 type record struct {
 	Format      int             `json:"format"`
 	NodeID      string          `json:"node_id"`
 	Incarnation string          `json:"incarnation"` // Changes whenever the data directory starts out empty.
 	ClusterID   string          `json:"cluster_id,omitempty"`
 	HasData     bool            `json:"has_data,omitempty"`
-	Joined      json.RawMessage `json:"joined,omitempty"` // the last JoinResponse
-	Checksum    string          `json:"checksum"`         // CRC-32C in hex of the record with an empty checksum
+	Joined      json.RawMessage `json:"joined,omitempty"` // The last JoinResponse.
+	Checksum    string          `json:"checksum"`         // CRC-32C in hex, computed with this field empty.
 }
 
 const identityFormat = 1
@@ -43,7 +43,7 @@ var (
 type Identity struct {
 	dir string
 
-	mu      sync.Mutex // guards the file, and the record's fields except the node's id and incarnation
+	mu      sync.Mutex // Guards the file and record. The node id and the incarnation never change, and need no lock.
 	record  record
 	cluster atomic.Pointer[string]
 	joined  atomic.Pointer[atollpb.JoinResponse]

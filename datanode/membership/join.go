@@ -18,25 +18,27 @@ import (
 const (
 	joinRetryMax = time.Second
 	joinTimeout  = 2 * time.Second // How long a node that can serve without the metadata service tries to join at startup.
-	// idInUseTimeout is how long a node waits for the registration of another process with its ID to expire. If it
-	// lasts longer, that process is alive. This node must then give up, or it would take the other's place at its first
-	// brief pause.
+	// idInUseTimeout is how long a node waits if another process is registered under its ID. A registration that lasts
+	// longer belongs to a live process. This node must then give up, or it would displace that process as soon as the
+	// process pauses briefly.
 	idInUseTimeout = 10 * time.Second
 )
 
-// Registration registers the node, its incarnation and its addresses with the metadata service.
+// Registration registers the node with the metadata service: its id, its addresses, and its incarnation (the id of its
+// data directory).
 type Registration struct {
 	Identity    *Identity
 	Client      *Client
 	Views       *tenant.Views
-	ClusterAddr string // The address that Request contains.
+	ClusterAddr string // This node's address for other nodes, as sent in the join request.
 	// Request returns a join request that describes the node's current state and data.
 	Request func() *atollpb.JoinRequest
 	// Enlisted reports whether the view has the node's current registration, including its boot ID.
 	Enlisted func(*tenant.View) bool
 	// KeepJoining makes Arrive retry after a refusal instead of returning it.
 	KeepJoining bool
-	// TimeoutScale multiplies idInUseTimeout, which must outlast the time for which a stopped node counts as live.
+	// TimeoutScale multiplies idInUseTimeout. That timeout must exceed the time that the metadata service takes to
+	// notice a stopped node.
 	TimeoutScale rpc.TimeoutScale
 	Log          *slog.Logger
 }
@@ -98,10 +100,12 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 	}
 }
 
-// Stay watches the view until ctx ends, and joins again if the node's registration is out of date. The view can have a
-// different address because the metadata was restored from before the node moved, or because another process runs on a
-// copy of this data directory, in which case one of the two must exit. The view can also lack the node's boot ID, which
-// the cluster only records once all nodes run a release that reports it.
+// Stay watches the view until ctx ends, and joins again whenever the node's registration is out of date:
+//
+//   - The view has another address for this node. Either the metadata was restored from before the node moved, or
+//     another process runs on a copy of this data directory. In the second case one of the two processes must exit.
+//   - The view lacks the node's boot ID. The cluster records boot IDs only once all nodes run a release that reports
+//     them.
 func (r *Registration) Stay(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
@@ -123,11 +127,11 @@ func (r *Registration) Stay(ctx context.Context) error {
 	return nil
 }
 
-// discardFlag appears in a refusal that is caused by the node's data.
+// discardFlag appears in the error message if the cluster refuses a join because of the node's data.
 const discardFlag = "--discard-data"
 
-// Discardable reports whether a refusal means that the cluster would accept the node without its data. The data must
-// not be discarded for any other refusal.
+// Discardable reports whether err, from a refused join, means that the cluster would accept the node without its data.
+// The data must not be discarded after any other error.
 func Discardable(err error) bool {
 	return status.Code(err) == codes.FailedPrecondition &&
 		(strings.Contains(err.Error(), discardFlag) || strings.Contains(err.Error(), "belongs to another cluster"))

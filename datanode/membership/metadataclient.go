@@ -27,7 +27,7 @@ type Client struct {
 	last string
 }
 
-// NewClient returns a client of the metadata nodes that the view names, and of those at seeds.
+// NewClient returns a client that calls the metadata nodes listed in the view, and the seed addresses.
 func NewClient(conns *Conns, views *tenant.Views, seeds []string) *Client {
 	return &Client{conns: conns, views: views, seeds: seeds}
 }
@@ -160,7 +160,7 @@ type probe struct {
 	reached *bool
 }
 
-// Invoke is grpc.ClientConnInterface.
+// Invoke implements grpc.ClientConnInterface.
 func (p probe) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	var at peer.Peer
 	err := p.ClientConnInterface.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&at))...)

@@ -36,19 +36,20 @@ type Reporter struct {
 	Log       *slog.Logger
 }
 
-// Run sends reports until ctx ends: at once when the view changes, within reportCheck when something changes that a
-// controller may be waiting for, and otherwise every second.
+// Run sends reports until ctx ends. It reports at once when the view changes, and otherwise every second. A change that
+// the metadata leader may be waiting for, as during a failover, is reported within reportCheck.
 func (r *Reporter) Run(ctx context.Context) {
 	tick := time.NewTicker(reportCheck)
 	defer tick.Stop()
 	var told *atollpb.NodeReport
 	var at, summed time.Time
-	failing, begin := false, true // begin tells the leader that its usage figures are from an earlier process.
+	// begin tells the leader that this process is new, so the usage figures that the leader has are outdated.
+	failing, begin := false, true
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
 		if r.urgent(told, report) || time.Since(at) >= reportEvery {
-			// Frequent view changes must not each iterate over all namespaces.
+			// The totals require a pass over all namespaces, so compute them at most once per reportEvery.
 			if told == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
 				summed = time.Now()
@@ -76,7 +77,8 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// urgent reports whether a controller may be waiting for the difference between two reports.
+// urgent reports whether the new report differs from the last one sent in a field that the metadata leader may be
+// waiting for.
 func (r *Reporter) urgent(told, now *atollpb.NodeReport) bool {
 	return told == nil || told.GetViewRevision() != now.GetViewRevision() || told.GetState() != now.GetState() ||
 		told.GetQuiescedRevision() != now.GetQuiescedRevision() || told.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||

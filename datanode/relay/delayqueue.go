@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// delayQueue holds back the messages of one stream that arrive before the write that they announce. A subscriber that
-// gets a keyspace notification should be able to read that write. Later messages of the same namespace queue up behind
-// it to preserve their order, and other namespaces are not delayed. After ageMax a message is delivered regardless.
+// delayQueue holds back keyspace notifications from another node until this node has applied the write that caused
+// them. A notified subscriber can then read that write. Later messages of the same namespace wait too, to preserve
+// their order. Other namespaces are not delayed. After ageMax a message is delivered regardless.
 type delayQueue struct {
 	relay *Relay
 

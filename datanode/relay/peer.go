@@ -100,7 +100,7 @@ func (p *peer) run(ctx context.Context) {
 	for {
 		select {
 		case <-p.ready:
-			p.signal() // Restore the signal for stream.
+			p.signal() // Signal again, because p.stream waits on the same channel.
 		case <-ctx.Done():
 			return
 		}

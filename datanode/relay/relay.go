@@ -36,8 +36,9 @@ type Message struct {
 	Namespace uint64
 	Channel   []byte
 	Payload   []byte
-	Shard     bool // by SPUBLISH
-	// Index is the log entry whose write the message announces, or 0. A subscriber should be able to read that write.
+	Shard     bool // The message was sent with SPUBLISH.
+	// Index is the log index of the write that caused a keyspace notification, or 0. Delivery waits until that write is
+	// applied.
 	Index uint64
 }
 
@@ -50,7 +51,7 @@ type Config struct {
 	NodeID    string
 	ClusterID func() string // empty before the node has joined
 	Views     *tenant.Views
-	// Conn returns a shared connection to a cluster address; the callee keeps it open.
+	// Conn returns a shared connection to a cluster address. The relay must not close the connection.
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// Deliver passes a message from another node to this node's subscribers.
 	Deliver func(m *Message)
@@ -66,9 +67,9 @@ type Config struct {
 // are never forwarded again, so there are no loops.
 type Relay struct {
 	cfg   Config
-	peers atomic.Pointer[[]*peer] // nil: there are none
+	peers atomic.Pointer[[]*peer] // Nil if the group has no other nodes.
 
-	sent, received, dropped atomic.Uint64 // messages
+	sent, received, dropped atomic.Uint64 // Numbers of messages.
 	nextWarning             atomic.Int64  // The earliest time of the next warning about drops, in Unix nanoseconds.
 }
 

@@ -12,8 +12,8 @@ type Acks struct {
 	Changed <-chan struct{}
 }
 
-// Acks counts the replicas that have the entry at index. An index beyond the end of the log comes from an earlier
-// history, and is treated as the last entry.
+// Acks counts the replicas that have the entry at index. An index beyond the end of the log comes from a log that has
+// since been replaced, and is treated as the last entry.
 func (m *Member) Acks(index uint64) Acks {
 	o := m.source
 	o.mu.Lock()

@@ -47,7 +47,8 @@ type comparison struct {
 	sent    atomic.Bool // Whether the request was sent to at least one follower.
 }
 
-// comparer is the primary's side of comparisons. Only its goroutine uses the fields.
+// comparer runs on the primary, and periodically has the replicas compare the checksum of a key range with the
+// primary's. Only its goroutine uses the fields.
 type comparer struct {
 	m         *Member
 	size      uint64       // Size of the next range, in bytes.
@@ -56,8 +57,9 @@ type comparer struct {
 	namespace uint64       // The namespace whose counters were compared last.
 }
 
-// run compares rate bytes per second until ctx ends. A higher rate makes ranges more frequent before it makes them
-// larger, because a snapshot pins write buffers while it is read.
+// run compares the primary's rows with the replicas' until ctx ends, at rate bytes per second. For a higher rate it
+// prefers more key ranges to larger ranges, because each range needs a snapshot, which pins write buffers while it is
+// read.
 func (c *comparer) run(ctx context.Context, rate int64) {
 	if rate == 0 {
 		return
@@ -79,8 +81,8 @@ func (c *comparer) run(ctx context.Context, rate int64) {
 	}
 }
 
-// step compares the next range. It does nothing without followers, or while the previous range's result has yet to be
-// sent to a follower.
+// step compares the checksum of the next key range with the followers. It does nothing without followers, or while the
+// previous range's result has yet to be sent to a follower.
 func (c *comparer) step(ctx context.Context) {
 	o := c.m.source
 	o.mu.Lock()
@@ -112,8 +114,11 @@ func (c *comparer) step(ctx context.Context) {
 	now.result = &atollpb.Compared{Id: now.request.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(snapshot.Counters)}
 }
 
-// snapshot takes a snapshot while the log ends with the last applied entry, so that later entries are sent after the request. The request is published before
-// that is checked, and a follower may get one that is then withdrawn. Each attempt therefore has its own id.
+// snapshot takes a snapshot and publishes the request that asks followers to take theirs at the same index. It retries
+// until the snapshot's entry is the last in the log, so that no later entry can precede the request in a stream.
+//
+// The request is published before that check, so a follower may receive a request from a failed attempt. Each attempt
+// therefore has its own id.
 func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.ChecksumSnapshot, *comparison) {
 	c.namespace = c.nextNamespace()
 	for range compareTries {
@@ -162,8 +167,8 @@ func (c *comparer) nextNamespace() uint64 {
 
 func countersOf(c store.Counters) []int64 { return []int64{c.Keys, c.Bytes, c.Expires, c.Timed} }
 
-// sendComparison sends the current comparison request once the stream has reached the request's index. It sends the
-// primary's result when that is ready, possibly in a later call.
+// sendComparison asks the follower to checksum a key range, once the stream has reached the index at which the primary
+// took its snapshot. It sends the primary's own checksum when that is ready, possibly in a later call.
 func (f *sender) sendComparison(m *Member) error {
 	c := m.source.comparing.Load()
 	if c == nil || f.follower.compared.Load() == c {
@@ -198,7 +203,8 @@ func (f *sender) sendComparison(m *Member) error {
 	return nil
 }
 
-// followerComparer is the replica's side of the comparisons on one log stream.
+// followerComparer runs on a replica. It compares checksums of key ranges with the checksums that the primary sends on
+// one log stream.
 type followerComparer struct {
 	in             *receiver
 	snapshots      chan rangeSnapshot
@@ -207,8 +213,8 @@ type followerComparer struct {
 	lastRequest *atollpb.Comparison // Only the goroutine in receiveMessages uses this field.
 }
 
-// rangeDigest is one side's result for a request. Results are paired by the request and not by its id, since earlier releases repeat a withdrawn request
-// at a later entry under the same id.
+// rangeDigest is the primary's or the replica's checksum of a key range. The two are paired by the request pointer and
+// not by the request's id, because earlier releases may reuse an id for a retry at a later entry.
 type rangeDigest struct {
 	request *atollpb.Comparison
 	result  *atollpb.Compared
@@ -252,8 +258,8 @@ func (c *followerComparer) run(ctx context.Context) {
 	}
 }
 
-// snapshotIfRequested takes a snapshot if the store has reached the index of the pending comparison request. The
-// applier calls it between entries.
+// snapshotIfRequested takes a snapshot if the primary has asked for a checksum of a key range, and the store has
+// reached the requested index. It is called between the application of two entries.
 func (in *receiver) snapshotIfRequested() {
 	in.mu.Lock()
 	request := in.comparison
@@ -287,7 +293,7 @@ func (in *receiver) snapshotIfRequested() {
 	}
 }
 
-// differences records the results of the comparisons on a replica.
+// differences records, on a replica, the key ranges whose checksums differed from the primary's.
 type differences struct {
 	mu          sync.Mutex
 	round       int // Number of ranges that differed in the current pass over all rows.

@@ -15,8 +15,8 @@ type demotedWaiter struct {
 	scale rpc.TimeoutScale
 }
 
-// Kept implements store.CommitWaiter. It reports whether the entry is committed, or the durability level needs no
-// replicas.
+// Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry may be sent: either the
+// entry is committed, or the durability level needs no replicas.
 func (d demotedWaiter) Kept(index uint64, level store.Durability) bool {
 	return level&^store.Seen < store.Replicated || index <= d.store.Log().Committed()
 }
@@ -27,11 +27,12 @@ func (demotedWaiter) Takes() (now, soon bool) { return false, false }
 // Appending implements store.CommitWaiter, and does nothing.
 func (demotedWaiter) Appending(uint64) {}
 
-// Keep implements store.CommitWaiter. It polls Kept, and returns store.ErrMaybe after a timeout, or when the store is
-// closing or changing its role.
+// Keep implements store.CommitWaiter. It polls until a reply that depends on the entry may be sent. It returns
+// store.ErrMaybe (outcome unknown) after a timeout, or when the store is closing or changing its role.
 func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
 	for over := time.Now().Add(d.scale.Of(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
-		// A role change waits for this transaction, and the entry may not be committed before that change.
+		// Give up if a role change is waiting for this transaction, because the entry may only be committed after that
+		// change.
 		if time.Now().After(over) || d.store.Awaited() {
 			return store.ErrMaybe
 		}

@@ -8,8 +8,9 @@
 //   - A replica: follower.go connects to the primary, and follower_stream.go appends and applies its entries.
 //   - Full sync: fullsync_source.go sends a checkpoint, and the other fullsync files download and install it.
 //   - Failover: vote.go, fence.go, liveness.go, switchover.go and the demoted files.
-//   - legacy_primary.go leads a group that has no record, as in clusters of format version 1.
+//   - legacy_primary.go leads a group that has no in-sync set and no automatic failover, as in clusters of format
+//     version 1.
 //
-// Saves are in datanode/internal/save, lost writes in datanode/lost, and the directory layout in
-// datanode/internal/generation. DESIGN.md gives the invariants.
+// Saves (snapshots) are in datanode/internal/save, writes lost in a failover in datanode/lost, and the directory layout
+// in datanode/internal/generation. DESIGN.md gives the invariants.
 package replication

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// drainMax is how long a primary that is about to be fenced waits for its executed writes to be acknowledged.
+	// drainMax is how long a primary waits for its replicas to acknowledge pending writes before its epoch is fenced.
 	drainMax = 500 * time.Millisecond
 )
 
@@ -29,9 +29,9 @@ func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
 	return nil
 }
 
-// Promise fences an epoch: this node durably refuses all further entries of the epoch, and returns the end of its log.
-// If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no write after that.
-// It continues to stream its log to the replicas.
+// Promise fences an epoch before a failover: this node durably refuses all further entries of the epoch, and returns
+// the end of its log. If this node is the epoch's primary, it first lets its pending writes finish, and acknowledges no
+// write after that. A fenced primary continues to stream its log to the replicas.
 func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return nil, err
@@ -80,7 +80,7 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 
 // stopAcknowledging stops acknowledging writes if this node is the primary of the given epoch or an earlier one.
 func (m *Member) stopAcknowledging(epoch uint64) {
-	m.roleMu.Lock() // Keeps the store from passing to a new leaderState before it is stopped.
+	m.roleMu.Lock() // Keeps this node from starting to lead a new epoch before the store is stopped.
 	defer m.roleMu.Unlock()
 	r := m.leader.Load()
 	if r == nil || r.epoch > epoch || r.hasEnded() {

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// sourceState is the primary's state from which decide answers a follower.
+// sourceState is what the primary knows when it decides how a connecting follower catches up.
 type sourceState struct {
 	log   group.Log
 	epoch uint64
@@ -78,9 +78,9 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	return d
 }
 
-// cutOf returns the index after which the follower must truncate its log, or nil if it need not. end is the last index
-// that the two logs share according to their epochs. If truncating can't repair the follower, diverged gives the
-// reason.
+// cutOf returns the index after which the follower must truncate its log, or nil if no truncation is needed. end is the
+// last index that the follower's and the primary's logs share, judging by their epochs. If truncating can't repair the
+// follower, diverged gives the reason.
 func cutOf(s sourceState, h *atollpb.SinkHello, end uint64) (cut *uint64, diverged string) {
 	at, applied := h.GetWritten(), h.GetAppliedIndex()
 	beyond := at.GetIndex() > end

@@ -38,9 +38,9 @@ type follower struct {
 
 	forked    *store.Store // The store that the primary has reported as diverged, if any.
 	installed *store.Store // The store that the last full sync installed.
-	// reopened is the store that reopen returned last. A store is not reopened twice.
+	// reopened is the store that was last reopened to drop uncommitted writes. That is tried only once per store.
 	reopened *store.Store
-	// damageBackoff delays a full sync that replaces the damaged result of the previous one.
+	// damageBackoff delays the next full sync if the previous full sync produced a damaged store.
 	damageBackoff retry.Backoff
 }
 
@@ -149,8 +149,8 @@ func (f *follower) serveWithoutPrimary(err error) {
 	}
 }
 
-// checkHistory calls block if the group's metadata shows that this node has applied entries outside the group's
-// history. The check is needed because a restart forgets that a primary reported the node as diverged.
+// checkHistory marks this node's data as diverged if the group's metadata shows that the node has applied entries that
+// the group never kept. The check is needed because a restart forgets that a primary reported the node as diverged.
 func (f *follower) checkHistory() {
 	s, g := f.m.current.Load(), f.m.placement().Group
 	if s == nil || g.GetHistoryId() == "" {
@@ -171,11 +171,11 @@ func (f *follower) checkHistory() {
 	}
 }
 
-// block marks this node's data as diverged. In a legacy group, which has no record, the node stops serving until a log
-// stream or a full sync has repaired the data.
+// block handles the finding that this node's data has diverged from the primary's.
 //
-// In a group with a record, the node serves its data until the full sync is complete, because replicas may return stale
-// data anyway.
+// In a group with automatic failover (a group with a record), the node serves its data until the full sync is complete,
+// because replicas may return stale data anyway. In a legacy group, the node stops serving until a log stream or a full
+// sync has repaired the data.
 func (f *follower) block(why string) {
 	reason := "this node's data is of another history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
@@ -203,8 +203,9 @@ func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
 	return atollpb.NewReplicationClient(conn), nil
 }
 
-// runStream runs one stream from the primary. The stream downloads a snapshot if one is needed or incomplete. Otherwise
-// it delivers log entries, to the staged store during a full sync and else to the current store.
+// runStream runs one stream from the primary. The stream downloads a snapshot if a full sync is needed or incomplete.
+// Otherwise it delivers log entries. During a full sync, the entries go to the downloaded store instead of the store
+// that is being served.
 func (f *follower) runStream(ctx context.Context) error {
 	f.checkHistory()
 	client, err := f.m.dial(f.primary)
@@ -276,7 +277,7 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 }
 
 // recordSource persists which primary this node follows, if that primary tracks an in-sync set. It does nothing during
-// a full sync, because the node's current log has no entries from that primary until the staged store is installed.
+// a full sync, because the node's log has no entries from that primary until the downloaded store is installed.
 func (f *follower) recordSource() error {
 	if f.source == (group.Member{}) || f.staged != nil {
 		return nil
@@ -287,8 +288,8 @@ func (f *follower) recordSource() error {
 	return nil
 }
 
-// cut truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch, because the
-// node has then reported the end of its log as final.
+// cut truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch (promised to
+// accept no more of its entries), because the node has then reported the end of its log as final.
 func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	cut := func() error {
 		if err := s.Log().Cut(d.GetCutIndex()); err != nil {
@@ -302,7 +303,8 @@ func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	return f.m.votes.unlessFenced(d.GetEpoch(), cut)
 }
 
-// applyDecision carries out the primary's answer to the follower's hello: continue, truncate, or take a full sync.
+// applyDecision carries out the primary's answer to the follower's first message: continue, truncate, or take a full
+// sync.
 func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
@@ -319,7 +321,9 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
 		f.m.cfg.Logger.Info("follows the primary", "primary", f.primary, "after", s.Log().State().Last)
 	case atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT:
-		if f.staged != nil { // The decision is about the staged store. The next stream asks about the current store.
+		// The primary has rejected the store of the full sync in progress. The next stream asks about the store that is
+		// being served.
+		if f.staged != nil {
 			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
 			if err := f.m.lost.Preserve(ctx, f.staged.store, d); err != nil {
 				return err

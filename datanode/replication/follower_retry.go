@@ -13,8 +13,8 @@ import (
 const (
 	followBackoffMin = 20 * time.Millisecond
 	followBackoffMax = time.Second
-	// A follower with a full disk would fail on the same entry again, and both nodes log every attempt, so it backs off
-	// longer.
+	// fullBackoffMax is the longest backoff of a follower with a full disk. It is long because each retry would fail on
+	// the same entry, and both nodes log every attempt.
 	fullBackoffMax = 10 * time.Second
 	roomBackoffMax = 32 // Longest backoff when a snapshot doesn't fit, as a multiple of Config.SnapshotIdle.
 	roomEvery      = time.Second
@@ -47,8 +47,8 @@ func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Durati
 	return b.Next()
 }
 
-// awaitRoom is like pause, but also returns as soon as the disk has need bytes free. It still returns after d, because
-// the next snapshot may be smaller.
+// awaitRoom waits until the disk has need bytes free, or the primary's address changes. It waits at most d, because the
+// primary's next snapshot may be smaller.
 func (f *follower) awaitRoom(ctx context.Context, d time.Duration, address string, need uint64) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()

@@ -22,14 +22,15 @@ type receiver struct {
 	store  *store.Store
 
 	mu           sync.Mutex
-	changed      chan struct{}       // Closed and replaced after each log chunk and heartbeat, to wake the applier.
-	needs        []viewNeed          // The entries that need a newer view than all entries before them, in log order.
-	highest      uint64              // The highest view revision that a received entry needs.
-	epoch        uint64              // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
-	leaseGranted atomic.Int64        // The timestamp of the primary's last lease request that this node granted.
-	syncs        chan struct{}       // Signals that the primary waits for an fsync of this node's log.
-	sourceCommit uint64              // The highest commit index that the primary has sent.
-	comparison   *atollpb.Comparison // The pending comparison request. The applier stops at its index until a snapshot is taken.
+	changed      chan struct{} // Closed and replaced after each log chunk and heartbeat, to wake the applier.
+	needs        []viewNeed    // The entries that need a newer view than all entries before them, in log order.
+	highest      uint64        // The highest view revision that a received entry needs.
+	epoch        uint64        // The primary's epoch, or 0 if the primary doesn't track an in-sync set.
+	leaseGranted atomic.Int64  // The timestamp of the primary's last lease request that this node granted.
+	syncs        chan struct{} // Signals that the primary waits for an fsync of this node's log.
+	sourceCommit uint64        // The highest commit index that the primary has sent.
+	// The primary's pending request for a checksum. Applying pauses at its index until a snapshot is taken.
+	comparison *atollpb.Comparison
 
 	comparer *followerComparer
 }
@@ -60,7 +61,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		errAck = in.acknowledge(ctx, acks)
 	})
 	wg.Go(func() { in.sync(ctx, acks) })
-	var comparing sync.WaitGroup // The comparer outlives the applier, so that it closes every snapshot.
+	var comparing sync.WaitGroup // The checksum goroutine must outlive the applying goroutine, so that it closes every snapshot.
 	compareCtx, stop := context.WithCancel(context.WithoutCancel(ctx))
 	comparing.Go(func() { in.comparer.run(compareCtx) })
 	defer func() {
@@ -78,8 +79,8 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	return errRecv
 }
 
-// receiveMessages handles the primary's messages until the stream ends. It never waits for the applier, because the
-// applier may be waiting for a view that comes later in the stream.
+// receiveMessages handles the primary's messages until the stream ends. It never waits for entries to be applied,
+// because an entry may need a view that comes later in the stream.
 func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struct{}) error {
 	var u recordDecoder
 	var views tenant.Assembler
@@ -192,8 +193,8 @@ func (in *receiver) append(rec []byte) error {
 	return in.f.m.votes.unlessFenced(in.epoch, func() error { return in.store.Append(rec) })
 }
 
-// grantLease grants the lease request with the timestamp asked, unless the epoch is fenced. The next acknowledgement
-// carries the grant to the primary.
+// grantLease extends the primary's lease, unless this node has fenced the primary's epoch. asked is the timestamp of
+// the primary's request. The next acknowledgement carries the grant to the primary.
 func (in *receiver) grantLease(asked int64) {
 	if asked > in.leaseGranted.Load() && in.f.m.votes.grantLease(in.epoch) {
 		in.leaseGranted.Store(asked)
@@ -216,7 +217,8 @@ func (in *receiver) sync(ctx context.Context, acks chan<- struct{}) {
 	}
 }
 
-// handleComparison processes the comparison request or result in a heartbeat, if there is one.
+// handleComparison processes the part of a heartbeat that checks this replica's data: a request to checksum a key
+// range, or the primary's own checksum.
 func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 	if h.GetCompare() != nil {
 		in.mu.Lock()
@@ -251,8 +253,8 @@ func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 	defer in.mu.Unlock()
 	st := in.store.Log().State()
 	index = st.Committed
-	// The checkpoint may contain rows of all entries up to ToIndex, so apply those even if uncommitted. No client reads
-	// the staged store.
+	// During a full sync, the checkpoint may contain rows of all entries up to ToIndex, so apply those entries even if
+	// they are uncommitted. No client reads the downloaded store yet.
 	if staged := in.f.staged; staged != nil && staged.store == in.store {
 		index = max(index, staged.header.GetToIndex())
 	}
@@ -274,7 +276,7 @@ func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 }
 
 // apply applies the entries in order, each only after this node's view has reached the entry's minimum revision
-// (guarantee P1). It also installs the staged store of a full sync once that store has caught up.
+// (guarantee P1). During a full sync, it also switches the node to the downloaded store once that store has caught up.
 func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	r, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
 	if err != nil {
@@ -319,7 +321,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 		changed := in.f.m.cfg.Views.Changed()
 		st := in.store.Log().State()
 		a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
-		// A staged store's entries don't count for commits, because a restart may discard them.
+		// Entries of an unfinished full sync don't count for commits, because a restart may discard them.
 		if in.store == in.f.m.current.Load() {
 			a.Epoch = in.epoch
 		}

@@ -26,7 +26,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 )
 
-// staging is a full sync in progress. Its files are in the directory of the next generation, which is not current yet.
+// staging is a full sync in progress. Its files form a new store in a separate directory, which is not served yet.
 type staging struct {
 	number   uint64
 	header   *atollpb.SnapshotHeader // Nil until the first frame has arrived.
@@ -58,7 +58,7 @@ func (f *follower) pebbleDir() string {
 	return store.PebbleDir(f.stagedDir(), f.m.cfg.FS.PathJoin)
 }
 
-// closeStaged closes the staged store. Its files stay, so that the full sync can resume later.
+// closeStaged closes the store that a full sync has downloaded. Its files stay, so that the full sync can resume later.
 func (f *follower) closeStaged() {
 	if f.staged != nil && f.staged.store != nil {
 		if err := f.staged.store.Close(); err != nil {
@@ -106,7 +106,7 @@ func (f *follower) resumeStaging() error {
 	return nil
 }
 
-// openStaged opens the staged store, if its download is complete and it isn't open yet.
+// openStaged opens the store that a full sync is downloading, if the download is complete and the store isn't open yet.
 func (f *follower) openStaged() error {
 	if !f.staged.complete || f.staged.store != nil {
 		return nil
@@ -176,8 +176,8 @@ func (f *follower) writeManifest() error {
 	return nil
 }
 
-// fetch downloads a snapshot, or the missing part of one, into the staged directory. On success it returns errAgain, so
-// that the log stream starts at once.
+// fetch downloads the primary's snapshot for a full sync, or the part that is still missing. On success it returns
+// errAgain, which makes the caller open the log stream at once.
 func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -273,8 +273,8 @@ func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame])
 	}
 }
 
-// begin handles the snapshot's header. If it describes another snapshot than the partly downloaded one, the download
-// starts from scratch.
+// begin handles the snapshot's header. If the header doesn't match the partly downloaded snapshot, the download starts
+// from scratch.
 func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	f := t.f
 	total, err := checkHeader(h)

@@ -10,11 +10,11 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// errForked rejects a staged store whose checkpoint and log don't belong together. This happens if the primary's disk
-// lost written pages between sending the checkpoint and sending the log.
+// errForked rejects a full sync whose checkpoint and log don't belong together. This happens if the primary's disk lost
+// written pages between sending the checkpoint and sending the log.
 var errForked = errors.New("the primary's log doesn't match the staged snapshot")
 
-// errOlder rejects a staged store that is older than the data that this node already serves, such as a store left by an
+// errOlder rejects a full sync that is older than the data that this node already serves, such as a download left by an
 // earlier process. The check is skipped if the served data is diverged or damaged.
 var errOlder = errors.New("the staged snapshot is older than this node's data")
 
@@ -24,12 +24,13 @@ func older(a, b store.Applied) bool {
 	return a.History == b.History && (a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Index < b.Index)
 }
 
-// installStaged makes the staged store current, atomically both for readers and across a crash. It does nothing until
-// the store has applied every entry whose rows the checkpoint may contain, and it waits for the view that the data
-// needs.
+// installStaged ends a full sync by switching to the downloaded store. The switch is atomic, both for readers and
+// across a crash. It does nothing until that store has applied every entry whose rows the checkpoint may contain. It
+// waits for the view that the data needs.
 //
-// committed is the primary's commit index. A store that has applied more is still installed, so that the node's
-// acknowledgements count towards committing those entries. The node then serves nothing until they are committed.
+// committed is the primary's commit index. A store that has applied entries beyond it is still installed, so that the
+// node's acknowledgements count towards committing those entries. The node then serves nothing until they are
+// committed.
 func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if f.staged == nil || f.staged.store == nil || f.staged.store.Applied().Index < f.staged.header.GetToIndex() {
 		return nil
@@ -76,7 +77,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	return f.recordSource()
 }
 
-// retire closes the store of a replaced generation after its last transaction has ended, and deletes its files.
+// retire closes a store that a full sync has replaced, after its last transaction has ended, and deletes its files.
 func (m *Member) retire(old *store.Store, number uint64) {
 	err := old.Close()
 	if err = errors.Join(err, m.disk.Remove(number)); err != nil {

@@ -59,7 +59,8 @@ func (c *checkpoint) drop(m *Member) {
 }
 
 // janitor drops idle and expired checkpoints until ctx ends. On a full disk it drops all checkpoints, because they hold
-// on to sstables that compactions have replaced. It also drives the periodic cleanup of lost writes.
+// on to sstables that compactions have replaced. It also triggers the periodic upkeep of the writes that were preserved
+// after a failover.
 func (o *source) janitor(ctx context.Context) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
@@ -127,9 +128,9 @@ func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoi
 	return c, nil
 }
 
-// share adds a reader to an existing checkpoint, or returns nil. It skips a checkpoint that the log doesn't continue,
-// because the primary has begun another history or has dropped an unreadable segment. A follower that took such a
-// checkpoint would be refused, and would come back for the same one.
+// share adds a reader to an existing checkpoint, or returns nil. It skips a checkpoint that the current log doesn't
+// continue, which happens if the primary has started over or dropped an unreadable segment. A follower that downloaded
+// such a checkpoint would be refused, and would then download the same checkpoint again.
 func (o *source) share(s *store.Store, id string) *checkpoint {
 	served, first := s.Applied().History, s.Log().State().First
 	serves := func(c *checkpoint) bool {

@@ -26,9 +26,9 @@ const (
 	metadataTimeout = 2 * time.Second // Timeout of a call to the metadata service.
 )
 
-// leaderState is the state of this node as the primary of one epoch, in a group with a record. It feeds
-// acknowledgements and lease grants into group.Primary, the protocol's state machine, and derives from it which replies
-// may be sent. It is the store's CommitWaiter.
+// leaderState is the state of this node as the primary of one epoch, in a group with an in-sync set. It feeds the
+// replicas' acknowledgements and lease grants into group.Primary, the protocol's state machine. That state machine
+// determines which replies may be sent. leaderState is the store's CommitWaiter.
 type leaderState struct {
 	m     *Member
 	store *store.Store
@@ -46,7 +46,8 @@ type leaderState struct {
 	ended          bool
 	changed        chan struct{} // Closed by recompute and by end; nil while nothing waits.
 
-	// Copies of the state in p, which Kept and Takes read without the lock. Times are readings of clock.
+	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
+	// leaseEnd is when its lease expires. Both are readings of clock.
 	opensAt, leaseEnd atomic.Int64
 	written, synced   atomic.Uint64 // The highest indexes that all awaited replicas have written and fsynced.
 	// The in-sync set is below its minimum size, so `replicated` and `durable` writes aren't acknowledged.
@@ -107,8 +108,10 @@ func (r *leaderState) Appending(index uint64) {
 }
 
 // Kept implements store.CommitWaiter. It reports whether a reply that depends on the entry at index may be sent now.
-// Reads and asynchronous writes need a valid lease. A `replicated` or `durable` write doesn't, because the next primary
-// is one of the members that must acknowledge the entry, and it fences this epoch before it takes over.
+//
+// Reads and asynchronous writes need a valid lease. A `replicated` or `durable` write needs no lease. The next primary
+// will be one of the replicas that must acknowledge the entry, and that replica stops acknowledging this epoch before
+// it takes over.
 func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	now, level, seen := int64(r.clock()), d&^store.Seen, d&store.Seen != 0
 	switch {
@@ -130,8 +133,8 @@ func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	return index <= r.written.Load()
 }
 
-// Keep implements store.CommitWaiter. It waits until Kept is true, and returns store.ErrMaybe if commitWaitMax passes
-// or the leaderState ends first.
+// Keep implements store.CommitWaiter. It waits until a reply that depends on the entry at index may be sent. It returns
+// store.ErrMaybe (outcome unknown) if commitWaitMax passes or this node stops leading first.
 func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
@@ -171,7 +174,7 @@ func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
 	r.recompute()
 }
 
-// updateRecord installs a newer revision of the group's record for this epoch.
+// updateRecord installs a newer revision of the group's record, which holds the in-sync set of this epoch.
 func (r *leaderState) updateRecord(record group.Record) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -187,7 +190,8 @@ func (r *leaderState) updateRecord(record group.Record) error {
 	return nil
 }
 
-// end stops run and wakes the waiting replies. Replies whose entries aren't committed fail with store.ErrMaybe.
+// end stops renewing the lease, and wakes the waiting replies. Replies whose entries aren't committed fail with
+// store.ErrMaybe (outcome unknown).
 func (r *leaderState) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,8 +260,8 @@ func (r *leaderState) run(ctx context.Context) {
 	}
 }
 
-// checkMembers marks the members that have been silent for silentAfter. It also persists the fact that the previous
-// primary's lease has expired, so that a restart need not wait for that again.
+// checkMembers marks the replicas that have been silent for silentAfter. Once the previous primary's lease has expired,
+// it also persists that fact, so that a restarted process need not wait out the lease again.
 func (r *leaderState) checkMembers() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -337,7 +341,7 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 		r.m.cfg.Logger.Debug("the in-sync set stays as it is", "node_id", c.Member.Node, "change", kind.String(), "reason", reply.GetRefused())
 	default:
 		r.m.cfg.Logger.Info("changed the in-sync set", "node_id", c.Member.Node, "change", kind.String(), "revision", reply.GetRevision())
-		// Without the new record, the next tick would request the same change.
+		// Wait for the view with the new in-sync set, or the next tick would request the same change.
 		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision())
 		if err == nil && v != nil {
 			if record, ok := group.RecordOf(v.Group(r.m.cfg.GroupID)); ok {
@@ -349,9 +353,9 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 	}
 }
 
-// beginLeaseRequest returns the timestamp for a lease request to a follower, or 0 if this node doesn't lead. awaited
-// reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up to
-// date.
+// beginLeaseRequest returns the timestamp for a lease request to a follower, or 0 if this node isn't the primary.
+// awaited reports whether the primary is waiting for followers to fsync. The call also brings the log's commit index up
+// to date.
 func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
 	r := m.leader.Load()
 	if r == nil {

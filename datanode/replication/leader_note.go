@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// leaderFile stores the group.Note that a primary needs to continue its epoch after a process restart without a reboot.
-// Legacy groups, which have no record, use primary.json instead.
+// leaderFile stores the state (group.Note) that a primary needs to continue its epoch after a process restart without a
+// reboot. Legacy groups, which have no in-sync set, use primary.json instead.
 const (
 	leaderFile   = "lead.json"
 	leaderFormat = 1
@@ -39,8 +39,9 @@ func (m *Member) writeLeaderNote(n group.Note) error {
 	return nil
 }
 
-// readLeaderNote returns the zero Note if the file is missing or damaged. The primary then waits only for the recorded
-// in-sync set, and delays serving as a new primary does.
+// readLeaderNote reads the state that the primary persisted for a restart. It returns the zero Note if the file is
+// missing or damaged. The primary then waits only for the in-sync set in the metadata, and delays serving as a new
+// primary does.
 func (m *Member) readLeaderNote() (n group.Note, err error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(leaderFile))
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 // legacyFile records the epoch and the machine's boot id with which this node was last the primary of a legacy group. A
-// legacy group has no record with an in-sync set, and no automatic failover.
+// legacy group has no in-sync set and no automatic failover.
 const (
 	legacyFile   = "primary.json"
 	legacyFormat = 1
@@ -45,7 +45,8 @@ func (n legacyNote) seal() ([]byte, error) { return json.Marshal(sealedLegacyNot
 // another node has still newer data.
 const reasonNewerData = "the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote 1 NODE --accept-loss)"
 
-// legacyLead makes this node the primary of a legacy group's current epoch, or takes one step towards that.
+// legacyLead makes this node the primary of the current epoch, or takes one step towards that. It is for legacy groups,
+// which have no automatic failover.
 func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.View) error {
 	if g.GetPrimaryIncarnation() != m.cfg.Incarnation {
 		m.stepDown() // Another data directory has joined under this node's id.
@@ -78,7 +79,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	if s.Role() != store.Replica {
 		s.Stop(store.Replica)
 	}
-	// The epoch may belong to another process at the registered address.
+	// If this node's id is registered at another address, the epoch may belong to the process at that address.
 	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr {
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at "+n.GetClusterAddr()+", and joins again")
 		return nil
@@ -102,8 +103,8 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 	return m.legacyStayPrimary(ctx, s, g, v)
 }
 
-// legacyStayPrimary maintains a legacy primary's steady state: it accepts writes, or is quiesced while another node is
-// being promoted.
+// legacyStayPrimary keeps this node the primary of a group without automatic failover. The node accepts writes, except
+// while another node is being promoted.
 func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atollpb.Group, v *tenant.View) error {
 	m.blocked.Store(nil)
 	p := g.GetPromotion()
@@ -168,15 +169,16 @@ func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atol
 	return nil // The new epoch arrives with the next view.
 }
 
-// legacyNoteOf returns the note that must match the stored one for a restarted process to continue its epoch. It
-// includes the metadata's history id, because metadata that was restored from a backup may not know of later primaries.
+// legacyNoteOf returns the expected content of primary.json. A restarted process continues its epoch only if the file
+// matches. The content includes the metadata's history id, because metadata that was restored from a backup may not
+// know of later primaries.
 func (m *Member) legacyNoteOf(epoch uint64, v *tenant.View) legacyNote {
 	boot := m.cfg.BootID + " " + v.Cluster().GetMetadataHistoryId()
 	return legacyNote{Format: legacyFormat, Epoch: epoch, BootID: boot, Incarnation: m.cfg.Incarnation}
 }
 
-// readLegacyNote returns the zero note if the file is missing or damaged. The node then requests a new epoch, which is
-// always safe.
+// readLegacyNote reads primary.json. It returns the zero value if the file is missing or damaged. The node then
+// requests a new epoch, which is always safe.
 func (m *Member) readLegacyNote() (legacyNote, error) {
 	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(legacyFile))
 	if err != nil {
@@ -196,8 +198,8 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	if err != nil {
 		return legacyNote{}, err
 	}
-	// A newer format may compute its checksum differently. If the checksum matches once the format number is reset, the
-	// file has this format and the number is damaged.
+	// A newer format may compute its checksum differently. But if the checksum matches with the current format number,
+	// the file is in the current format and only its format number is damaged.
 	if format > legacyFormat && n.sum() != n.Checksum {
 		return legacyNote{}, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, legacyFile, format, legacyFormat)
 	}
@@ -207,8 +209,8 @@ func parseLegacyNote(b []byte) (legacyNote, error) {
 	return n.legacyNote, nil
 }
 
-// legacyForgetBoot removes the boot id from the note if the log has lost its tail, which forces a new epoch. Continuing
-// the old epoch would reuse indexes that a replica may have.
+// legacyForgetBoot forces a new epoch if the log has lost its last entries, by removing the boot id from primary.json.
+// Continuing the old epoch would reuse indexes that a replica may have.
 func (m *Member) legacyForgetBoot(s *store.Store) error {
 	if !s.Log().State().Torn {
 		return nil

@@ -10,9 +10,9 @@ import (
 // livenessEvery is the longest pause between two messages of the liveness stream.
 const livenessEvery = time.Second
 
-// Attend serves the liveness stream. It sends this node's state to the metadata leader at once, when the node's vote
-// changes or it begins to shut down, and every livenessEvery. The stream breaks when the process dies, which lets the
-// metadata leader detect that quickly.
+// Attend serves the liveness stream, on which this node sends its state to the metadata leader. It sends the state at
+// once, then every livenessEvery, and whenever the node fences an epoch, follows a new primary or begins to shut down.
+// The stream breaks when the process dies, so the metadata leader detects a crash quickly.
 func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
 		return err

@@ -9,21 +9,23 @@ import (
 	"google.golang.org/grpc"
 )
 
-// stagedMax is how long a new primary may take to preserve an unfinished full sync.
+// stagedMax is how long a new primary may spend on saving the data of a full sync that it had begun as a replica.
 const stagedMax = 5 * time.Second
 
-// LostKeys returns the number of keys in this node's lists of lost writes that were not written back.
+// LostKeys returns the number of keys whose writes a failover has lost, and which this node has preserved and nobody
+// has written back.
 func (m *Member) LostKeys() uint64 { return m.lost.Keys() }
 
-// DivergedSaves returns the number of saves that hold data which only this node had.
+// DivergedSaves returns the number of snapshots that preserve data which only this node had, as after a failover.
 func (m *Member) DivergedSaves() int64 { return m.lost.DivergedSaves() }
 
-// Lost answers an operator's request about this node's lists of lost writes.
+// Lost answers an operator's request about the writes that a failover has lost and this node has preserved.
 func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	return m.lost.Serve(ctx, r)
 }
 
-// Edits tells a node that has a list of lost writes which keys this primary has changed after an entry.
+// Edits streams the keys that this primary has changed after a given entry. The calling node uses them to find out
+// which of its writes that a failover has lost can still be written back.
 func (m *Member) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
 	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
@@ -32,7 +34,7 @@ func (m *Member) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServe
 	return lost.ServeEdits(s, r, stream)
 }
 
-// PutBack writes a node's lost writes back on this primary.
+// PutBack applies, on this primary, writes that a failover has lost and that the calling node has preserved.
 func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
 	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
@@ -48,9 +50,9 @@ func (m *Member) dialPrimary() (string, atollpb.ReplicationClient, error) {
 	return primary, client, err
 }
 
-// preserveStaged saves an unfinished full sync that a new primary is about to drop, if it has entries that this node's
-// own log lacks. An operator may have promoted this node because the former primary is gone, and then no other node has
-// those entries.
+// preserveStaged is called before a new primary drops a full sync that it had begun as a replica. It makes a snapshot
+// of the downloaded data if that data has entries that this node's own log lacks. The former primary may be gone for
+// good, and then no other node has those entries.
 func (m *Member) preserveStaged(ctx context.Context, number uint64) {
 	f, current := &follower{m: m, staged: &staging{number: number}}, m.current.Load()
 	if f.readManifest() != nil || !f.staged.complete { // An incomplete download can't be opened.

@@ -32,13 +32,14 @@ type Config struct {
 	Incarnation string
 	ClusterAddr string        // The address that this node registers with the metadata service.
 	ClusterID   func() string // Returns "" until the node has joined a cluster.
-	// Identifies the machine's boot and the directory. While it is unchanged, writes that were not fsynced are intact.
+	// BootID identifies the machine's current boot and the data directory. While it is unchanged, even writes that were
+	// not fsynced are intact.
 	BootID  string
 	HadData bool // Whether NoteData was ever called. If so, a missing store is damage and not a first start.
 	Views   *tenant.Views
 	Options func(dir string) store.Options
-	// Peers returns the placement that the node received when it joined. It is used until the node has a view that is
-	// at least as new.
+	// Peers returns the group and its nodes, as this node received them when it joined. The result is used until the
+	// node has a view that is at least as new.
 	Peers func() Placement
 	// NoteData durably records that the node has a store. It is called before the store is served.
 	NoteData func() error
@@ -64,7 +65,8 @@ type Config struct {
 	// AutoSavesEvery is the interval between scheduled saves; 0 turns them off. AutoSavesKept is the number to retain.
 	AutoSavesEvery time.Duration
 	AutoSavesKept  int
-	Lost           *lost.Values // If nil, lost writes are preserved only as saves, and not as lists of keys.
+	// If nil, writes that a failover has lost are preserved only as a snapshot of all data, and not key by key.
+	Lost *lost.Values
 	// TimeoutScale multiplies the timeouts after which the member gives up on a slow peer.
 	TimeoutScale rpc.TimeoutScale
 	Now          func() time.Time
@@ -86,10 +88,10 @@ type Member struct {
 	disk generation.Dir
 
 	current atomic.Pointer[store.Store]
-	number  uint64 // The number of the current generation. Only Run's goroutine and the follower use it.
+	number  uint64 // The number of the current store's directory. Only Run's goroutine and the follower use it.
 	blocked atomic.Pointer[string]
-	// starting and uncommitted are reasons that blocked can point to; they are recognized by their address. starting
-	// applies until the primary or the view has settled this node's role.
+	// starting and uncommitted are reasons for not serving data. blocked can point to them, and they are recognized by
+	// their address. starting applies until the primary or the view has settled this node's role.
 	starting      string
 	uncommitted   string     // Applies after a full sync, until its last entries are committed.
 	expelledBlock *string    // The reason that stopServing stored in blocked. Only Run's goroutine uses it.
@@ -97,15 +99,16 @@ type Member struct {
 	purged        purgedView // Only Run's goroutine uses it.
 	unpurged      bool       // Whether the purge of a deleted namespace must be retried. Only Run's goroutine uses it.
 	votes         voteStore
-	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with a record.
+	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
 	roleMu        sync.Mutex                  // Held while a leaderState is being ended.
 	stopping      stopNotice
 	source        *source
 	follow        *follower
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
-	silent     atomic.Pointer[string]
-	roster     atomic.Pointer[[]*atollpb.RosterEntry] // The last roster that a heartbeat from the primary contained.
-	background sync.WaitGroup                         // The goroutines that Run waits for before it returns.
+	silent atomic.Pointer[string]
+	// The primary and its connected replicas, as of the primary's last heartbeat.
+	roster     atomic.Pointer[[]*atollpb.RosterEntry]
+	background sync.WaitGroup // The goroutines that Run waits for before it returns.
 	fullSyncs  syncCounts
 	saves      *save.Manager
 	lost       *lost.Manager
@@ -150,8 +153,8 @@ func NewMember(c Config) *Member {
 // GroupID returns the id of the member's group.
 func (m *Member) GroupID() uint32 { return m.cfg.GroupID }
 
-// Store returns the store of the current generation, or nil if there is none yet. A full sync may close the store at
-// any time, so callers must check the result of its Enter method.
+// Store returns the node's current store, or nil if there is none yet. A full sync may close the store at any time, so
+// callers must check the result of Store.Enter.
 func (m *Member) Store() *store.Store { return m.current.Load() }
 
 // Blocked returns the reason why the node must not serve its data, or nil if it may.
@@ -164,7 +167,7 @@ func (m *Member) Silent(primary string) bool {
 	return silent != nil && *silent == primary
 }
 
-// Status returns the member's state. A blocked node reports LOADING and not SERVING, since that is how it answers
+// Status returns the member's state. A node that must not serve its data reports LOADING, since that is how it answers
 // commands.
 func (m *Member) Status() Status {
 	m.mu.Lock()
@@ -186,7 +189,7 @@ func (m *Member) setState(state atollpb.NodeState, note string) {
 	m.update(func(s *Status) { s.State, s.Note = state, note })
 }
 
-// Open opens the generation that the node was serving, if it has one.
+// Open opens the store that the node was last serving, if any.
 func (m *Member) Open() error {
 	if err := m.disk.Prepare(); err != nil {
 		return fmt.Errorf("prepare %s: %w", m.cfg.Dir, err)
@@ -219,15 +222,15 @@ func (m *Member) Open() error {
 	if err := errors.Join(m.legacyForgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	// This node was the primary last, so its store may have applied uncommitted entries.
+	// This node was the last primary that it knows of, so its store may have applied uncommitted entries.
 	if m.votes.vote.Source.Node == m.cfg.NodeID {
 		s.KeptBy(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()
 }
 
-// sweepGenerations removes the generations that are older than the current one. Newer generations are full syncs that
-// can be resumed.
+// sweepGenerations removes the directories of stores that a full sync has replaced. Directories with a higher number
+// than the current store's are unfinished full syncs, and stay so that they can be resumed.
 func (m *Member) sweepGenerations() error {
 	list, err := m.disk.List()
 	for _, n := range list {
@@ -238,8 +241,8 @@ func (m *Member) sweepGenerations() error {
 	return err
 }
 
-// makeCurrent points CURRENT at a generation, and then records that the node has data. In the opposite order, a crash
-// between the two steps would look like a missing store.
+// makeCurrent points the file CURRENT at store directory n, and then records that the node has data. In the opposite
+// order, a crash between the two steps would look like a missing store.
 func (m *Member) makeCurrent(n uint64) error {
 	if err := m.disk.SetCurrent(n); err != nil {
 		return spaceOrLocal(err)
@@ -317,8 +320,8 @@ func spaceOrLocal(err error) error {
 	return fmt.Errorf("%w: %w", errLocal, err)
 }
 
-// placement returns the newest known state of this node's group. That is the view's, unless the reply to the node's
-// join request was newer.
+// placement returns the newest known state of this node's group. The state comes from the view, unless the reply to the
+// node's join request was newer.
 func (m *Member) placement() Placement {
 	v, p := m.cfg.Views.Current(), m.cfg.Peers()
 	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
@@ -375,9 +378,9 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	return nil
 }
 
-// expulsionReason returns why this node no longer belongs to the cluster, or "" if it does. Either the node was
-// removed, or another data directory has joined under its id. Namespace changes such as token revocations no longer
-// wait for an expelled node, so it must not serve (guarantee P3).
+// expulsionReason returns why this node no longer belongs to the cluster, or "" if it still does. Either the node was
+// removed, or another data directory has joined under its id. An expelled node must not serve, because it might accept
+// a revoked token: revocations no longer wait for it (guarantee P3).
 func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	if p.Revision == 0 || v == nil || v.Revision() < p.Revision {
 		return ""

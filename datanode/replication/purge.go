@@ -5,14 +5,15 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// purgedView records that store has purged all namespaces that are deleted in view.
+// purgedView records that a store has erased the rows of all namespaces that a view lists as deleted.
 type purgedView struct {
 	store *store.Store
 	view  *tenant.View
 }
 
-// purge writes a purge entry to the log for each deleted namespace in the view that isn't purged yet. It skips a
-// damaged store. A failure doesn't keep the node from leading: it is logged once, and Run retries.
+// purge erases the rows of the view's deleted namespaces, by writing one log entry for each namespace that isn't erased
+// yet. It skips a damaged store. A failure doesn't keep the node from being the primary: the error is logged once, and
+// Run retries.
 func (m *Member) purge(s *store.Store, v *tenant.View) {
 	failed := m.unpurged
 	m.unpurged = false

@@ -59,7 +59,8 @@ func (m *Member) serveAsReplica(why string) {
 // already has it.
 func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
 	if s := m.current.Load(); s != nil && m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
-		s.Stop(store.Quiesced) // A legacy group has just got its record. Writes pause briefly, and the followers reconnect.
+		// The group has just been upgraded to automatic failover. Writes pause briefly, and the followers reconnect.
+		s.Stop(store.Quiesced)
 		m.source.demote()
 	} else {
 		m.stepDown()
@@ -83,7 +84,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
 		m.cfg.Logger.Error("the end of this node's log has changed since the node was chosen as the primary", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
 		ok = false
-		if err := m.votes.fence(r.Epoch); err != nil { // The fence tells the metadata service to choose a primary again.
+		if err := m.votes.fence(r.Epoch); err != nil { // Fencing its own epoch makes the metadata service choose a primary again.
 			return err
 		}
 	}
@@ -99,7 +100,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.applyRemaining(ctx, s); err != nil {
 		return err
 	}
-	// Write the note first, because the new vote overwrites which primary this node followed.
+	// Persist the primary's state first, because the next call overwrites the record of which primary this node
+	// followed.
 	if err := m.writeLeaderNote(p.Note()); err != nil {
 		return err
 	}
@@ -109,8 +111,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
-	// Hold the vote lock, so that a concurrent Promise either comes first and keeps this node from leading, or comes
-	// later and finds the leaderState to end.
+	// Hold the lock that fencing needs. A concurrent fence request (Promise) then either comes first and keeps this
+	// node from leading, or comes later and ends its leadership.
 	if err := m.votes.unlessFenced(r.Epoch, func() error {
 		if !first {
 			s.Resume()
@@ -132,7 +134,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	return nil
 }
 
-// announcePrimary opens a new primary to followers and clients, and starts renewing its lease.
+// announcePrimary lets a new primary accept followers and clients, and starts renewing its lease.
 func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
 	m.differences.reset()
@@ -141,8 +143,8 @@ func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.background.Go(func() { r.run(ctx) })
 }
 
-// stopLeading ends the leaderState, if there is one. It fails the replies that wait for replicas first, because the
-// store can only change its role once all transactions have ended.
+// stopLeading ends this node's term as the primary, if it is the primary. It first fails the replies that wait for
+// replicas, because the store can only change its role once all transactions have ended.
 func (m *Member) stopLeading() {
 	m.roleMu.Lock()
 	defer m.roleMu.Unlock()
@@ -157,8 +159,8 @@ func (m *Member) stopLeading() {
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
 }
 
-// recordOf returns the record of this node's group. It returns false if the group has none, or this node needs a newer
-// view first.
+// recordOf returns the group's record: its epoch, primary and in-sync set. It returns false for a legacy group, which
+// has no record, and if this node needs a newer view first.
 func (m *Member) recordOf(p Placement, v *tenant.View) (group.Record, bool) {
 	if v == nil || v.Revision() < p.Group.GetModifiedRevision() && p.Group.GetPrimary() == m.cfg.NodeID {
 		return group.Record{}, false
@@ -166,8 +168,9 @@ func (m *Member) recordOf(p Placement, v *tenant.View) (group.Record, bool) {
 	return group.RecordOf(p.Group)
 }
 
-// Enlisted reports whether the group's record lists this node with its current boot id. If not, the node must register
-// again. Without a record the result is true, except on the primary of a group that is due to get one.
+// Enlisted reports whether the group's metadata lists this node with its current boot id. If not, the node must
+// register again. A legacy group records no boot ids, so the result is true there. The exception is the primary of a
+// legacy group that is due for the upgrade to automatic failover.
 func (m *Member) Enlisted(v *tenant.View) bool {
 	if v.Cluster().GetFormatVersion() < 2 {
 		return true
@@ -188,8 +191,8 @@ func (m *Member) Boot() string {
 }
 
 // applyRemaining applies the entries in a new primary's log that aren't applied yet. A broken stream or a restart can
-// leave such entries. In a group without a record, all entries in the primary's log count as committed. In a group with
-// a record, reads wait until the replicas have acknowledged the entries.
+// leave such entries. In a group with an in-sync set, reads then wait until the replicas have acknowledged the entries.
+// In a legacy group, all entries in the primary's log count as committed.
 func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
 		return fmt.Errorf("prepare the log for a primary: %w", err)
@@ -228,10 +231,10 @@ func (m *Member) dropStaged(ctx context.Context) error {
 	return nil
 }
 
-// stepDown stops accepting writes and serving followers. It reports whether it demoted a legacy primary; stopLeading
-// handles and logs the other case.
+// stepDown stops accepting writes and serving followers. It returns true only if the node was the primary of a legacy
+// group, which has no in-sync set. In other groups, stopLeading does the demotion and logs it.
 func (m *Member) stepDown() bool {
-	m.unpurged = false // Pending purges are left to the next primary.
+	m.unpurged = false // Erasing deleted namespaces is left to the next primary.
 	m.stopLeading()
 	s := m.current.Load()
 	if s == nil || s.Role() == store.Replica {

@@ -41,11 +41,13 @@ type source struct {
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	closed      bool
 	acked       chan struct{} // Closed at the next acknowledgement; nil while nothing waits.
-	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key is from diskOf.
+	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
+	// follower's data directory.
 	ackedByDisk map[string]uint64
-	// logLimiters rate-limit the log messages about followers that reconnect repeatedly. The key is from diskOf.
+	// logLimiters rate-limit the log messages about followers that reconnect repeatedly. The key identifies the
+	// follower's data directory.
 	logLimiters map[string]*outage.Teller
-	// comparing is the latest comparison of a key range with the followers.
+	// comparing is the latest check that the followers have the same checksum for a key range.
 	comparing   atomic.Pointer[comparison]
 	comparisons atomic.Uint64 // The id of the last comparison request.
 }
@@ -158,8 +160,8 @@ func (m *Member) Followers() []FollowerStatus {
 
 type followStream = grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]
 
-// Follow serves one follower's log stream. It answers the follower's hello with a decision, and then sends entries,
-// views and heartbeats, unless the follower is refused or needs a full sync.
+// Follow serves one follower's log stream. It first tells the follower how to catch up. Then it sends entries, views
+// and heartbeats, unless the follower is refused or needs a full sync.
 func (m *Member) Follow(stream followStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -280,7 +282,7 @@ func (o *source) remove(k *followerState) {
 	defer o.mu.Unlock()
 	delete(o.followers, k)
 	select {
-	case <-k.demoted: // demote has cleared ackedByDisk, and it must stay clear.
+	case <-k.demoted: // This node was demoted, so the acknowledged indexes are no longer valid.
 	default:
 		k.mu.Lock()
 		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
@@ -392,7 +394,8 @@ func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 		for len(f.buf) < chunkMax {
 			body, err := r.Next()
 			if err == nil || errors.Is(err, io.EOF) {
-				if err := f.sendComparison(m); err != nil { // This must come after Next; see comparer.snapshot.
+				// Check for a checksum request after Next, so that the request is sent before any later entry.
+				if err := f.sendComparison(m); err != nil {
 					return err
 				}
 			}
@@ -472,8 +475,8 @@ func (f *sender) sendView(m *Member, need uint64) error {
 	return nil
 }
 
-// heartbeat sends a heartbeat with the roster. It first sends the current view if the follower lacks it, because the
-// follower may be cut off from the metadata service.
+// heartbeat sends a heartbeat, which lists the primary and its connected replicas. It first sends the current view if
+// the follower lacks it, because the follower may be cut off from the metadata service.
 func (f *sender) heartbeat(m *Member) error {
 	if v := m.cfg.Views.Current(); v != nil {
 		if err := f.sendView(m, v.Revision()); err != nil {

@@ -25,8 +25,8 @@ type VerifyConfig struct {
 	Check   store.Check
 }
 
-// Verify checks CURRENT, primary.json and the current store of a stopped node, without changing them. It skips later
-// generations: those are unfinished full syncs, which the node discards if they are damaged. Findings go to c.Check; an
+// Verify checks the files CURRENT and primary.json and the current store of a stopped node, without changing them. It
+// skips the stores of unfinished full syncs, which the node discards if they are damaged. Findings go to c.Check. An
 // error means that the check itself failed.
 func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	d := generation.Dir{FS: c.FS, Root: c.Dir}
@@ -76,7 +76,8 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	return store.Verify(ctx, c.Options(dir), c.Check)
 }
 
-// Owns reports whether a name in a data node's directory belongs to this package, including generations and saves.
+// Owns reports whether a name in a data node's directory belongs to this package, including the directories of stores
+// and snapshots.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
 	case generation.StoresDir, generation.CheckpointsDir, generation.CurrentFile, legacyFile, voteFile, leaderFile:
@@ -85,5 +86,6 @@ func Owns(name string) bool {
 	return save.Owns(strings.TrimSuffix(name, ".tmp"))
 }
 
-// IsSaves reports whether a name in a data node's directory is the directory of the requested saves.
+// IsSaves reports whether a name in a data node's directory is the directory of the snapshots that SAVE and BGSAVE
+// make.
 func IsSaves(name string) bool { return name == save.RequestedDir }

@@ -16,8 +16,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// voteStore holds this node's persisted vote: the epochs that it has fenced, and the primary that it follows. It also
-// holds the node's identity in the group, which consists of its node id, incarnation and boot id.
+// voteStore holds this node's persisted vote: the epochs that it has fenced (promised to accept no more entries of),
+// and the primary that it follows. It also holds the node's identity in the group: its node id, data directory id
+// (incarnation) and boot id.
 //
 // A replica appends entries and grants leases only while it holds mu. So once fence has returned, the log gets no more
 // entries from the fenced epoch's primary, and the end of the log can be reported as final.
@@ -33,8 +34,9 @@ type voteStore struct {
 	changed chan struct{} // Closed when the vote changes; nil while nothing waits.
 }
 
-// voteFile stores the vote. It also counts, as Losses, how often the disk may have lost written data during the current
-// boot. The count is appended to the boot id, so that the group treats the node as a new member after each loss.
+// voteFile stores which epochs the node has fenced and which primary it follows. Its field Losses counts how often the
+// disk may have lost written data during the current boot. The count is appended to the boot id, so that the group
+// treats the node as a new member after each loss.
 const (
 	voteFile   = "vote.json"
 	voteFormat = 1
@@ -116,7 +118,7 @@ func (b *voteStore) open(c *Config, lost bool) error {
 	return b.write(b.vote)
 }
 
-// write persists a vote, and then makes it the current one. The caller holds b.mu, or is open.
+// write persists a vote, and then makes it the current vote. The caller must hold b.mu, except during startup.
 func (b *voteStore) write(v group.Vote) error {
 	machine := b.self.Boot
 	if b.losses > 0 {

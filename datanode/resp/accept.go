@@ -57,14 +57,15 @@ func (s *Server) start(l Listener, nc net.Conn) {
 	}
 	s.wg.Add(1)
 	if c.trusted {
-		// This may block on a PUBLISH in that namespace, so it must happen outside admit's server-wide lock.
+		// Joining the barrier that orders PUBLISH after SUBSCRIBE may block, so it must happen outside admit's
+		// server-wide lock.
 		c.joinBarrier(s.openNamespace())
 	}
 	go c.begin()
 }
 
-// admit registers a new connection. At MaxClients it makes room by picking an unauthenticated connection, which the
-// caller must close. If there is none, c is nil.
+// admit registers a new connection. At MaxClients it picks an unauthenticated connection to displace, which the caller
+// must close. If no connection can be displaced, c is nil.
 func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,9 +97,9 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	return c, displaced
 }
 
-// oldestAnonymous removes and returns the oldest connection that still has to authenticate, or nil if there is none.
-// Closing it for a new client keeps peers without a token from locking tenants out. Connections that have authenticated
-// are dropped from the list on the way, so the search stays cheap when the server is full.
+// oldestAnonymous removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new
+// client keeps peers without a token from locking tenants out. The search also drops connections that have since
+// authenticated from the list, so it stays cheap when the server is full.
 func (s *Server) oldestAnonymous() *conn {
 	for e := s.anonymous.Front(); e != nil; e = s.anonymous.Front() {
 		c := s.anonymous.Remove(e).(*conn)

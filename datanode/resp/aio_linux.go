@@ -44,7 +44,7 @@ type aioBatcher struct {
 	pinned []socketIO
 }
 
-// socketIO is one read or write of a batch. n and err are its result, as the function transfer would return it.
+// socketIO is one socket read or write in a batch. n and err hold the result.
 type socketIO struct {
 	fd  int
 	b   []byte // Not empty, and at most rawSyscallBytes long.

@@ -45,8 +45,8 @@ func freeBuffer(b []byte) {
 	}
 }
 
-// pieceMax is the number of bytes that one copy may move. A goroutine can't be preempted inside copy, so a long one
-// would stall every goroutine during a GC pause. The limit is small because each page may also fault.
+// pieceMax is the number of bytes that one call of copy may move. A goroutine can't be preempted inside copy, so a long
+// copy would stall every goroutine during a GC pause. The limit is small because each page may also fault.
 const pieceMax = 128 << 10
 
 // copyPieces is like copy, but works in pieces of pieceMax bytes and calls between after each piece except the last.

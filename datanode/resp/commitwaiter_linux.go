@@ -8,9 +8,11 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 )
 
-// commitWaiter holds back replies until their log entries are fsynced or replicated, and then sends them. Its loop
-// keeps executing in the meantime, and those writes share the next fsync. It runs a goroutine only while it has
-// replies. A loop has one per durability level, so that no namespace waits for another's stricter level.
+// commitWaiter holds back replies until their log entries are fsynced or replicated, and then sends the replies. The
+// event loop keeps executing commands in the meantime, and those commands share the next fsync. The waiter's goroutine
+// runs only while replies are pending.
+//
+// Each event loop has one commitWaiter per durability level, so that no namespace waits for another's stricter level.
 type commitWaiter struct {
 	mu      sync.Mutex
 	replies []reply
@@ -54,8 +56,8 @@ func (s *commitWaiter) run(l *loop) {
 			}
 			failed = u.Settled()
 		}
-		// answerInDoubt waits for the next epoch, and that epoch waits for the store handles of the entries that are
-		// queued here in the meantime. So it needs its own goroutine.
+		// answerInDoubt needs its own goroutine to avoid a deadlock. It waits for the next epoch, which can't begin
+		// until this goroutine has processed the entries that are queued later, and so released the store.
 		if failed != nil {
 			doubted, all := slices.Clone(replies), slices.Clone(entries)
 			l.workers.Go(func() { l.answerInDoubt(doubted, all, failed) })
@@ -68,8 +70,9 @@ func (s *commitWaiter) run(l *loop) {
 	}
 }
 
-// answerInDoubt handles replies whose commit has failed. It sends them after all if the next epoch commits their
-// entries. Otherwise it replaces them with errors, or closes the connection where that isn't possible.
+// answerInDoubt handles replies whose log entries could not be confirmed as committed. If the next epoch commits the
+// entries, the replies are sent unchanged. Otherwise each client gets errors instead, or is disconnected if its replies
+// can't be replaced.
 func (l *loop) answerInDoubt(replies []reply, entries []*command.PendingCommit, failed error) {
 	if !command.SurviveEpochChange(entries) {
 		replies = slices.DeleteFunc(replies, func(r reply) bool {

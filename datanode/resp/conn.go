@@ -18,7 +18,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// parkAfter is the number of pipelines for which a connection keeps its goroutine after it has needed one.
+// parkAfter is the number of pipelines for which a connection stays on its own goroutine before it may return to an
+// event loop.
 const parkAfter = 64
 
 // conn is a client connection. It is served either by its own goroutine, which reads a pipeline, executes it and writes
@@ -27,24 +28,24 @@ type conn struct {
 	server  *Server
 	mu      sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
 	raw     net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
-	fd      int        // The socket's descriptor while the connection is parked, and otherwise 0.
+	fd      int        // The socket's descriptor while an event loop serves the connection, and otherwise 0.
 	ended   bool
 	nc      net.Conn      // Either raw, or a TLS connection over it.
 	tls     *tlsTransport // Nil without TLS.
 	session *command.Session
 	reader  *Reader
-	trusted bool // The client is local, and may use an open default namespace without a token.
+	trusted bool // The client is local, and may use the default namespace without a token if the cluster allows that.
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 
-	// The state of a parked connection.
+	// The state of a connection that is parked, which means served by an event loop.
 	loop            *loop
 	tenant          *loopTenant
-	cost            int          // Estimated from the last pipeline: see iterationCost.
+	cost            int          // Scheduling cost of the last pipeline: its number of commands plus connCost.
 	state           atomic.Int32 // One of the state constants below.
 	hup             atomic.Bool  // Epoll has reported that the client closed the connection or its sending side.
-	shrinkRequested atomic.Bool  // The sweep has asked the connection to shrink its buffers.
-	parkDelay       int          // Number of pipelines left before the connection may be parked.
+	shrinkRequested atomic.Bool  // The server's periodic check has asked the connection to shrink its buffers.
+	parkDelay       int          // Number of pipelines left before the connection may move to an event loop.
 
 	in     socketReader
 	out    sender
@@ -58,16 +59,16 @@ type conn struct {
 	busy    atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
 }
 
-// The values of conn.state, which say who serves the connection.
+// The values of conn.state, which say whether a goroutine or an event loop serves the connection.
 const (
-	stateUnparked = iota // It has its own goroutine, or is closed.
-	stateIdle            // It is parked and waits for an event.
-	stateClaimed         // It is parked, and a worker of its loop is serving it.
+	stateUnparked = iota // The connection has its own goroutine, or is closed.
+	stateIdle            // The connection is in an event loop and waits for an event.
+	stateClaimed         // A worker of the event loop is serving the connection.
 	stateAgain           // Like stateClaimed, but another event has arrived in the meantime.
 )
 
-// claim tries to take an idle parked connection for the calling worker. If another worker has it, claim records the
-// event, so that the other worker reads the socket again.
+// claim tries to give the calling event loop worker exclusive use of the connection. If another worker is serving the
+// connection, claim records the event, so that the other worker reads the socket again.
 func (c *conn) claim() bool {
 	for {
 		switch c.state.Load() {
@@ -96,8 +97,8 @@ func (c *conn) begin() {
 	c.serve(nil)
 }
 
-// serve runs the connection on the calling goroutine until it closes or is parked. It first sends any replies that a
-// loop has left, and executes cmds, which may be empty.
+// serve runs the connection on the calling goroutine until the connection closes or moves to an event loop. It first
+// sends any replies that an event loop has left unsent, and executes cmds, which may be empty.
 func (c *conn) serve(cmds []redcon.Command) {
 	parked := false
 	defer func() {
@@ -126,7 +127,9 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if c.mem.evicted.Load() {
 			c.busy.Store(false)
 			c.trySendError(errMemory)
-			return // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
+			// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
+			// commands.
+			return
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.executed()
@@ -138,7 +141,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			continue
 		}
 		if c.reader.large() {
-			c.parkDelay = parkAfter // A client that sends large commands would delay a loop's other connections.
+			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
 		}
 		if parked = c.park(); parked {
 			return
@@ -160,7 +163,8 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 				c.hangUp()
 				return nil, false
 			}
-			if p := c.session.Pushes(); p != nil { // Another session may have created the push queue and woken this one.
+			// Another session may have created this session's push queue and interrupted the read.
+			if p := c.session.Pushes(); p != nil {
 				p.Release()
 				c.startPushes()
 			}
@@ -181,7 +185,7 @@ func (c *conn) endPipeline() bool {
 		c.finishSending() // Deliver the replies of earlier pipelines.
 		return false
 	}
-	if closing { // This includes a connection that was evicted for its last reply, which an error has replaced.
+	if closing { // The session also closes if its last reply exceeded the memory limit and was replaced by an error.
 		_, err := c.send()
 		c.busy.Store(false)
 		if err == nil {
@@ -323,9 +327,10 @@ func (c *conn) hangUp() {
 	}
 }
 
-// hangUpMidCommand is hangUp for a command that was rejected before it had fully arrived. Most clients read no reply
-// until they have sent the whole command, and would see a broken pipe instead of the error. From an unauthenticated
-// client it reads only about rest bytes, the remainder of the current argument.
+// hangUpMidCommand closes the connection gracefully after a command was rejected before it had fully arrived. It
+// discards the remaining input, because most clients read no reply until they have sent the whole command, and would
+// see a broken pipe instead of the error. For an unauthenticated client it discards only the current argument, of which
+// about rest bytes remain.
 func (c *conn) hangUpMidCommand(rest int) {
 	switch {
 	case !c.finishSending():
@@ -397,7 +402,7 @@ func (c *conn) stuck(now time.Time) string {
 	return ""
 }
 
-// overdue returns the reason why the sweep must close the connection, or "" if it may stay open.
+// overdue returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
 func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
 	if c.session.Waiting() && c.gone() {
@@ -406,7 +411,8 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	if view != nil && !c.session.Holds(view, now.UnixMilli()) {
 		return "its token or namespace is gone"
 	}
-	// This applies to busy connections too: a client that guesses tokens is nearly always waiting for a delayed reply.
+	// The timeout applies to busy connections too. Replies to a failed AUTH are delayed, so a client that guesses
+	// tokens is nearly always busy.
 	since, anonymous := c.session.AnonymousSince()
 	if anonymous && !c.trusted && !c.session.UsesSentinel() && view != nil && now.Sub(since) > limits.AuthTimeout {
 		return "it did not authenticate"

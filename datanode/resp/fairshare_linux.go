@@ -7,7 +7,7 @@ type loopTenant struct {
 	iteration uint64  // The last iteration that served any of its connections.
 	cost      int     // Total cost of the connections served in that iteration.
 	worker    *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
-	waiting   []*conn // Claimed connections that wait until that worker is done.
+	waiting   []*conn // Ready connections that wait until that worker is done.
 }
 
 // If several namespaces share a loop, an iteration serves each namespace's connections only up to a cost of
@@ -49,11 +49,12 @@ func (l *loop) unregister(fd int) {
 	l.conns[fd] = nil
 }
 
-// schedule decides which of w's claimed connections this iteration serves, and requeues the others. A connection's cost
+// schedule decides which of w's ready connections this iteration serves, and requeues the others. A connection's cost
 // isn't known before it is read, so the cost of its previous pipeline is used. l.mu must be held.
 //
-// Only one worker serves a namespace at a time. Two batches of hundreds of keys nearly always share a lock. A second
-// worker would just block on it, count as stalled and start a third, and such convoys cause high tail latency.
+// Only one worker serves a namespace at a time, because two batches of hundreds of keys nearly always need a common key
+// lock. A second worker would block on that lock and count as stalled, which would start a third worker. Such convoys
+// cause high tail latency.
 func (l *loop) schedule(w *worker) {
 	l.iteration++
 	served := w.claimed[:0]
@@ -78,8 +79,8 @@ func (l *loop) schedule(w *worker) {
 	w.claimed = served
 }
 
-// release lets other workers serve the namespaces of w's iteration, which has ended or stalled. It reports whether any
-// connections were waiting for that. l.mu must be held.
+// release lets other workers serve the namespaces that w was serving, after w's iteration has ended or stalled. It
+// reports whether any connections were waiting for w. l.mu must be held.
 func (l *loop) release(w *worker) (waited bool) {
 	for _, t := range w.tenants {
 		waited = waited || len(t.waiting) > 0

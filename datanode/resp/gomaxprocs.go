@@ -10,8 +10,9 @@ import (
 // processorsEvery is the interval at which GOMAXPROCS is adjusted.
 const processorsEvery = 10 * time.Second
 
-// reserveProcessor raises GOMAXPROCS to one more than the number of loops if necessary, and reports whether it did. A
-// loop that blocks in epoll_wait can keep its P for up to 20 ms, so all other goroutines need one that no loop uses.
+// reserveProcessor raises GOMAXPROCS to one more than the number of event loops if necessary, and reports whether it
+// did. A loop that blocks in epoll_wait can keep its P (Go scheduler processor) for up to 20 ms, so the other
+// goroutines need a spare P.
 func reserveProcessor(loops int) (raised bool) {
 	if raised = runtime.GOMAXPROCS(0) <= loops; raised {
 		runtime.GOMAXPROCS(loops + 1)
@@ -19,9 +20,9 @@ func reserveProcessor(loops int) (raised bool) {
 	return raised
 }
 
-// followProcessors keeps GOMAXPROCS in line with the container's CPU limit and the machine's processors. Go stops doing
-// that itself once a program has set the value. It also keeps one P free of loops if the limit drops. A GOMAXPROCS
-// environment variable is never replaced by Go's default.
+// followProcessors keeps GOMAXPROCS in line with the container's CPU limit and the machine's processors. The Go runtime
+// stops adjusting GOMAXPROCS once a program has set it. If the limit drops, GOMAXPROCS still stays above the number of
+// event loops. A value from the GOMAXPROCS environment variable is never replaced by Go's default.
 func (s *Server) followProcessors(ctx context.Context) {
 	tick := time.NewTicker(processorsEvery)
 	defer tick.Stop()

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// logEvery is the minimum interval between log lines of a kind that clients can provoke. Without it they could fill the
-// disk.
+// logEvery is the minimum interval between log lines of a kind that clients can provoke. Without this limit, clients
+// could fill the disk.
 const logEvery = time.Minute
 
 // logLimiter allows one log line per logEvery, and counts the lines that it suppresses.

@@ -20,10 +20,12 @@ const (
 	loopEvents = 128
 	// An iteration stops reading once it has iterationCommands commands, which take a few milliseconds to execute.
 	iterationCommands = 4096
-	// lateAfter is how long an iteration may execute before another worker takes over the loop. It is longer than the
-	// kernel usually keeps a thread waiting for a processor, because another worker would only prolong that wait.
+	// lateAfter is how long an iteration may execute before another worker goroutine takes over the event loop. The
+	// value exceeds the usual wait of a runnable thread for a CPU, because an extra worker would only prolong such a
+	// wait.
 	lateAfter = 20 * time.Millisecond
-	// stallAfter replaces lateAfter once a batch announces that it is about to block.
+	// stallAfter is the shorter timeout that is used instead of lateAfter once a batch announces that it is about to
+	// block.
 	stallAfter = 500 * time.Microsecond
 	// yieldEvery is the number of iterations after which a worker lets other goroutines run.
 	yieldEvery = 8
@@ -37,11 +39,12 @@ const (
 	edgeTriggered = syscall.EPOLLET & 0xffffffff
 )
 
-// loop is an epoll event loop that serves parked connections.
+// loop is an epoll event loop. The connections that it serves are called parked.
 //
 // The simple design, a goroutine per connection, pays for a wakeup, an extra read and a commit with every command of a
-// client that doesn't pipeline. A loop instead waits for many connections at once. Each iteration reads all that are
-// ready, executes their commands in cross-connection batches (command.Batcher), and writes the replies.
+// client that doesn't pipeline. A loop instead waits for many connections at once. Each iteration reads all ready
+// connections, executes their commands in cross-connection batches (command.Batcher), and writes the replies.
+// Iterations run on goroutines called workers.
 //
 // A loop must never block for long, because all its connections would wait. The rules are:
 //
@@ -50,8 +53,8 @@ const (
 //   - Work that is known to block is moved to a goroutine (conn.unpark): blocking or slow commands, large requests, and
 //     replies that the socket doesn't accept at once.
 //   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
-//   - If an iteration stalls anyway, a timer starts another worker. That worker executes the batches that the first one
-//     has not started, and then polls.
+//   - If an iteration stalls anyway, a timer starts another worker. The new worker executes the batches that the
+//     stalled worker has not started, and then polls.
 //
 // Epoll is edge-triggered, so an event is reported only once. A connection may become idle only after its socket and
 // its buffer have been drained (loop.unclaim).
@@ -62,7 +65,8 @@ type loop struct {
 	ep     int
 	wakeFD int // An eventfd in the epoll set, which wakes the polling worker.
 
-	// Writes have their own batcher, because commit waiters send replies while a worker reads.
+	// Reads and writes have separate batchers, because another goroutine may send committed replies while a worker
+	// reads.
 	reads, writes *aioBatcher
 
 	lastIteration atomic.Int64 // Start of the last iteration, in nanoseconds since Server.started.
@@ -71,14 +75,14 @@ type loop struct {
 	tenants       map[uint64]*loopTenant
 	iteration     uint64  // Number of the last iteration that schedule has planned.
 	posted        []*conn // Connections to serve although they have no event.
-	requeued      []*conn // Connections that are still claimed, and need another iteration.
+	requeued      []*conn // Connections that need another iteration. They stay in stateClaimed.
 	polling       bool
 	blocked       bool // The polling worker is blocked in epoll_wait.
 	signaled      bool // wakeFD has been signaled for that wait.
 	closed        bool
 	cold          int       // Number of consecutive batches that had to read from disk.
 	spares        []*worker // Idle workers, kept for their buffers.
-	standIn       *worker   // The worker that Yield has started, or nil.
+	standIn       *worker   // The extra worker that Server.Yield has started, or nil.
 	workers       sync.WaitGroup
 	commitWaiters [command.Levels]commitWaiter // Indexed by durability level.
 }
@@ -106,7 +110,8 @@ func newLoops(s *Server) []*loop {
 	return loops
 }
 
-// openBatchers gives each loop its batchers. It stops at the first error, and the remaining loops work without.
+// openBatchers gives each loop its batchers for socket I/O. It stops at the first error, and the remaining loops use
+// one system call per transfer.
 func openBatchers(loops []*loop) (err error) {
 	for _, l := range loops {
 		if l.reads, err = openBatcher(l.server.Log); err != nil {
@@ -183,7 +188,7 @@ func (l *loop) wakePoller() {
 	}
 }
 
-// post queues an unclaimed connection for the next iteration, as if it had an event.
+// post queues a connection for the next iteration, as if epoll had reported an event for it.
 func (l *loop) post(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -191,7 +196,8 @@ func (l *loop) post(c *conn) {
 	l.wakePoller()
 }
 
-// requeue queues a connection that the caller has claimed for the next iteration, and passes the claim on.
+// requeue queues a connection that the caller is serving for the next iteration. The caller must not touch it
+// afterwards.
 func (l *loop) requeue(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -199,8 +205,8 @@ func (l *loop) requeue(c *conn) {
 	l.wakePoller()
 }
 
-// park tries to move the connection from its goroutine to an event loop. Only an authenticated or local connection
-// without TLS and without unsent replies can be parked. If park returns true, the caller must not touch c again.
+// park tries to move the connection from its goroutine to an event loop. The connection must be authenticated or local,
+// and have no TLS and no unsent replies. If park returns true, the caller must not touch c again.
 func (c *conn) park() bool {
 	s := c.server
 	if c.parkDelay > 0 || !c.out.idle() {
@@ -255,8 +261,9 @@ func dup(fd uintptr) (int, error) {
 	return int(r), nil
 }
 
-// detach removes a claimed connection from its loop, and returns its descriptor. The caller must hold c.mu until the
-// connection has a new descriptor or is closed, so that other goroutines never see it without one.
+// detach removes the connection from its event loop, and returns its descriptor. Only the worker that is serving the
+// connection may call it. The caller must hold c.mu until the connection has a new descriptor or is closed, so that
+// other goroutines never see a connection without a descriptor.
 func (c *conn) detach() int {
 	fd := c.fd
 	c.state.Store(stateUnparked)
@@ -266,7 +273,8 @@ func (c *conn) detach() int {
 	return fd
 }
 
-// unpark moves a claimed connection from its loop to a new goroutine, which starts by executing cmds.
+// unpark moves the connection from its event loop to a new goroutine, which starts by executing cmds. Only the worker
+// that is serving the connection may call it.
 func (c *conn) unpark(cmds []redcon.Command) {
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
@@ -277,7 +285,7 @@ func (c *conn) unpark(cmds []redcon.Command) {
 	go c.serve(cmds)
 }
 
-// toGoPoller moves a claimed connection's socket back to Go's poller.
+// toGoPoller moves the connection's socket from its event loop back to the Go runtime's network poller.
 func (c *conn) toGoPoller() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -296,7 +304,7 @@ func (c *conn) toGoPoller() error {
 	return nil
 }
 
-// drop closes a claimed connection.
+// drop closes a connection that the calling event loop worker is serving.
 func (c *conn) drop() {
 	c.mu.Lock()
 	_ = syscall.Close(c.detach())
@@ -305,14 +313,14 @@ func (c *conn) drop() {
 	c.finish()
 }
 
-// shutdownParked shuts down a parked connection's socket, which makes its loop close it. c.mu must be held, or the
-// descriptor might already belong to another connection.
+// shutdownParked shuts down the socket of a connection that an event loop serves. The loop then closes the connection.
+// c.mu must be held, or the descriptor might already belong to another connection.
 func (c *conn) shutdownParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
 
-// errAgain means that a parked connection's socket has no more data.
+// errAgain means that a non-blocking read in an event loop found no data.
 var errAgain = errors.New("nothing to read")
 
-// errReadLimit means that a parked connection has used its one read of this iteration.
+// errReadLimit means that the event loop has already read from the connection in this iteration.
 var errReadLimit = errors.New("already read in this iteration")
 
 func (c *conn) readParked(b []byte) (int, error) {
@@ -338,7 +346,7 @@ func (c *conn) readParked(b []byte) (int, error) {
 	}
 }
 
-// poll waits until connections are ready, and claims them for w. It returns false if w should exit, because another
+// poll waits until connections are ready, and assigns them to w. It returns false if w should exit, because another
 // worker is polling or the loop is closed.
 func (l *loop) poll(w *worker) bool {
 	l.mu.Lock()
@@ -375,7 +383,8 @@ func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
 	return max(n, 0)
 }
 
-// claim claims for w the queued connections, and those of the first n events in w.events. l.mu must be held.
+// claim assigns connections to w for one iteration: the queued connections, and the connections that the first n events
+// in w.events refer to. l.mu must be held.
 func (l *loop) claim(w *worker, n int) {
 	w.claimed = append(w.claimed[:0], l.requeued...)
 	clear(l.requeued)

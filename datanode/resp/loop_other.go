@@ -31,10 +31,11 @@ func (c *conn) readParked([]byte) (int, error) { return 0, errors.ErrUnsupported
 
 func (c *conn) shutdownParked() {}
 
-// gone always returns false here, so a blocked command doesn't notice that its client has disconnected.
+// gone reports whether the client has disconnected. It is always false on this platform, so a blocked command keeps
+// waiting.
 func (c *conn) gone() bool { return false }
 
-// publishBarrier never waits here, so a PUBLISH may overtake another connection's SUBSCRIBE.
+// publishBarrier never waits on this platform, so a PUBLISH may overtake another connection's SUBSCRIBE.
 func (c *conn) publishBarrier() func(context.Context) { return nil }
 
 func (*barrierMember) setMarked(bool) {}
@@ -49,14 +50,17 @@ func (s *Server) openNamespace() uint64 { return 0 }
 
 func (s *Server) sweepBarriers(bool) {}
 
-// control never calls its argument here, so an evicted connection is closed without an error reply.
+// control never calls its argument on this platform. A connection that is evicted to free memory therefore gets no
+// error reply.
 func (c *conn) control(func(fd int)) {}
 
-// vanished always returns false here. TCP's own timeout eventually closes such a connection.
+// vanished reports whether the client's host has stopped responding. It is always false on this platform, where TCP's
+// own timeout eventually closes such a connection.
 func (c *conn) vanished(time.Duration) bool { return false }
 
-// unread can't ask the kernel here, and assumes that the client keeps sending.
+// unread reports whether the socket has unread input. This platform can't tell, so it assumes that the client keeps
+// sending.
 func (c *conn) unread() bool { return true }
 
-// watchPeer does nothing here: see gone.
+// watchPeer does nothing on this platform, so a blocked command doesn't notice that its client has disconnected.
 func (c *conn) watchPeer() func() { return func() {} }

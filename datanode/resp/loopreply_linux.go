@@ -8,7 +8,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// reply refers to a claimed connection whose replies are ready in its session's output buffer.
+// reply refers to an event loop's connection whose replies are ready in its session's output buffer.
 type reply struct {
 	conn *conn
 	rest []redcon.Command // Commands that were read but not executed.
@@ -42,7 +42,7 @@ func harmless(err error) bool {
 	return err == nil || errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR)
 }
 
-// answer writes the replies of claimed connections. Short replies are written in batches, to save system calls.
+// answer writes the replies of the given connections. Short replies are written in batches, to save system calls.
 func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
@@ -75,8 +75,8 @@ func (c *conn) mayAnswer() bool {
 	return true
 }
 
-// answered handles the result of writing a connection's replies, of which the socket took n bytes. The connection stays
-// with the loop unless something is left that may block.
+// answered handles the result of writing a connection's replies. n is the number of bytes that the socket accepted. If
+// the remaining work may block, the connection moves from the event loop to its own goroutine.
 func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	c := r.conn
 	defer c.recoverPanic()
@@ -93,7 +93,8 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.busy.Store(false)
 	if out.Reset(keepOutput) {
-		_ = c.account() // Usage has only shrunk. If the connection was evicted, the evictor closes it.
+		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
+		_ = c.account()
 	}
 	if p := c.session.Pushes(); p != nil {
 		p.Release()

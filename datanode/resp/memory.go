@@ -13,8 +13,8 @@ import (
 const (
 	// Unauthenticated connections may together hold 1/anonymousShare of the memory limit.
 	anonymousShare = 8
-	// While evicted connections of other namespaces still fill the memory, a connection may grow to 1/bystanderShare of
-	// the limit.
+	// Evicted connections keep their memory until their running command ends. While such connections fill the memory, a
+	// connection of another namespace may still grow to 1/bystanderShare of the limit.
 	bystanderShare = 16
 	// A connection that holds more than shrinkBytes frees its unused buffers after being idle for shrinkAfter.
 	shrinkAfter = 2 * time.Second
@@ -33,10 +33,10 @@ type memoryAccount struct {
 	anonymous int // The part of total that unauthenticated connections hold.
 	// backlogs sums up the unsent replies by namespace.
 	backlogs map[uint64]*backlog
-	// lingering is held by connections that were evicted while executing. Their memory is freed only when the command
-	// ends, which may take a while if it waits for a lock.
+	// lingering is the memory of connections that were evicted while executing a command. That memory is freed only
+	// when the command ends, which may take a while if the command waits for a lock.
 	lingering int
-	// lingeringIn is lingering by namespace. It has no zero entries.
+	// lingeringIn breaks the field lingering down by namespace. It has no zero entries.
 	lingeringIn map[uint64]int
 }
 
@@ -91,8 +91,8 @@ func (s *Server) charge(c *conn, size int, anonymous bool) error {
 	return err
 }
 
-// enforceMemoryLimit evicts connections if a limit is exceeded. The sweep calls it, because push messages and tracked
-// keys grow without a call of charge.
+// enforceMemoryLimit evicts connections if a limit is exceeded. It must be called periodically, because push messages
+// and the keys of CLIENT TRACKING grow without triggering a check.
 func (s *Server) enforceMemoryLimit() {
 	var evicted []eviction
 	s.memory.mu.Lock()
@@ -133,15 +133,16 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	switch namespace, spared := c.session.Owner(); {
 	case !grown:
 	case m.lingering > 0 && m.total+m.lingering > bound && size > shrinkBytes && !spared && (m.lingeringIn[namespace] > 0 || size > bound/bystanderShare):
-		// Evicting a connection that is executing frees nothing at once, so evicting others could go on until none is
-		// left. Evict the growing connection instead. Connections no larger than an idle one are still served, and so
-		// are ordinary commands of other namespaces.
+		// Evicting a connection that is executing frees nothing at once, so evicting other connections could go on
+		// until none is left. Evict the growing connection instead. This spares connections with minimal buffers, and
+		// ordinary commands of other namespaces.
 		evicted = append(evicted, s.evict(c))
 	case m.total+s.Sessions.Aside() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.reclaim()
 	}
 	if c.mem.evicted.Load() {
-		// Buffers are charged before they are allocated, so the refused growth doesn't linger.
+		// Buffers are counted before they are allocated. The refused growth never happens, so don't count it as memory
+		// that the evicted connection still holds.
 		if refused := c.mem.lingering - before; refused > 0 {
 			m.addLingering(c.mem.lingeringIn, -refused)
 			c.mem.lingering = before
@@ -169,8 +170,8 @@ func (m *memoryAccount) drop(c *conn) {
 	m.set(c, 0, 0, false)
 }
 
-// addUnsent adds more bytes, which may be negative, to c's unsent replies. Until those are all sent, they count for the
-// namespace that c was in when the first of them was queued.
+// addUnsent adjusts the size of c's unsent replies by more, which may be negative. Until all of the replies are sent,
+// they count for the namespace that c was in when the first reply was queued.
 func (m *memoryAccount) addUnsent(c *conn, more int) {
 	if more == 0 {
 		return
@@ -197,7 +198,7 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 	}
 }
 
-// addUnsent adds more bytes, which may be negative, to c's unsent replies.
+// addUnsent adjusts the size of c's unsent replies by more, which may be negative.
 func (s *Server) addUnsent(c *conn, more int) {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
@@ -229,7 +230,7 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	return c.mem.unsent, d.bytes <= part || c.mem.unsent <= part/d.conns
 }
 
-// addLingering adds more bytes, which may be negative, to the memory that a namespace's evicted connections still hold.
+// addLingering adjusts the memory that a namespace's evicted connections still hold by more, which may be negative.
 func (m *memoryAccount) addLingering(namespace uint64, more int) {
 	if m.lingeringIn == nil {
 		m.lingeringIn = make(map[uint64]int)
@@ -240,7 +241,7 @@ func (m *memoryAccount) addLingering(namespace uint64, more int) {
 	}
 }
 
-// release removes a connection from the account for good, including its lingering memory.
+// release stops counting a connection's memory for good, including any memory that it still held after an eviction.
 func (s *Server) release(c *conn) {
 	m := &s.memory
 	m.mu.Lock()
@@ -254,8 +255,8 @@ func (s *Server) release(c *conn) {
 // reclaim evicts connections until usage is an eighth below the limit that was exceeded. The margin keeps every small
 // growth from causing another scan of all connections. s.memory.mu must be held.
 //
-// Redis evicts the largest connection. Here it is the largest connection of the largest namespace, so that a tenant
-// with many small connections can't get another tenant's only connection evicted.
+// Redis evicts the largest connection. Atoll evicts the largest connection of the namespace that uses the most memory,
+// so that a tenant with many small connections can't get another tenant's only connection evicted.
 func (s *Server) reclaim() (evicted []eviction) {
 	m := &s.memory
 	by := make(map[uint64][]*conn)
@@ -281,7 +282,8 @@ func (s *Server) reclaim() (evicted []eviction) {
 			evicted = append(evicted, s.evict(c))
 		}
 	}
-	pushed := s.Sessions.Aside() // Tracked locally, because an evicted connection frees its push messages only later.
+	// Bytes of push messages and tracked keys. Kept in a variable, because an eviction frees that memory only later.
+	pushed := s.Sessions.Aside()
 	if m.total+pushed <= bound {
 		return evicted
 	}
@@ -315,8 +317,8 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// pushBytes returns the size of the push messages that are queued for c. Shared messages count in full for each
-// recipient.
+// pushBytes returns the size of the push messages that are queued for c. A message with several recipients counts in
+// full for each recipient.
 func (c *conn) pushBytes() int {
 	if p := c.session.Pushes(); p != nil {
 		return p.Held()
@@ -327,8 +329,9 @@ func (c *conn) pushBytes() int {
 // memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
 func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.pushBytes() }
 
-// evict marks c as evicted and removes it from the account. If c is executing, its buffers count as lingering.
-// s.memory.mu must be held, and the caller must close c after unlocking.
+// evict marks c as evicted and removes it from the account. If c is executing a command, its buffers can't be freed
+// yet, and are counted in memoryAccount.lingering. s.memory.mu must be held, and the caller must close c after
+// unlocking.
 func (s *Server) evict(c *conn) eviction {
 	e := eviction{c, c.memoryBytes()}
 	lingering := c.mem.held
@@ -359,14 +362,15 @@ func (s *Server) shrinkIdle(list []*conn, now time.Time) {
 	}
 }
 
-// resumeAfterWake checks whether a read error was caused by wake. If so, it frees unused buffers and reports whether
-// the connection can continue.
+// resumeAfterWake checks whether a read error only means that conn.wake interrupted the read. If so, it frees unused
+// buffers and reports whether the connection can continue.
 func (c *conn) resumeAfterWake(err error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) || c.server.draining.Load() {
 		return false
 	}
 	c.shrinkRequested.Store(false)
-	// Clearing the deadline may undo the wake of a shutdown, so the caller must check draining again.
+	// Clearing the deadline may cancel the wakeup for a server shutdown, so the caller must check Server.draining
+	// again.
 	return c.raw.SetReadDeadline(time.Time{}) == nil && c.shrink() == nil
 }
 
@@ -377,9 +381,9 @@ func (c *conn) shrink() error {
 	return c.account()
 }
 
-// abandon frees all memory of an evicted connection, and does nothing for any other. An evicted connection is no longer
-// in the account, but may stay open for a while so that the client can read the error. Its replies must have been
-// passed to the sender.
+// abandon frees all memory of c if c was evicted. An evicted connection's memory is no longer counted, but the socket
+// may stay open for a while so that the client can read the error. The session's replies must already be queued for
+// sending.
 func (c *conn) abandon() {
 	if c.mem.evicted.Load() {
 		c.reader.discard()

@@ -3,8 +3,8 @@ package resp
 import "time"
 
 // startPushes starts the goroutine that sends the session's push messages, if the session has a push queue and the
-// goroutine isn't running. It reports whether the session is a subscriber or a monitor. Those receive messages all the
-// time, and are never parked.
+// goroutine isn't running. It reports whether the session is a subscriber or a monitor. Such sessions receive messages
+// all the time, and never move to an event loop.
 func (c *conn) startPushes() bool {
 	p := c.session.Pushes()
 	if p == nil {

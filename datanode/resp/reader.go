@@ -43,9 +43,9 @@ const (
 	// startBytes is the buffer size of a new or idle connection. A buffer above keepBytes is freed after its pipeline.
 	startBytes = 4 << 10
 	keepBytes  = 64 << 10
-	// A full buffer doubles, or grows by a quarter from largeBytes on. If the size of the current argument is known,
-	// the buffer may grow by up to growMost times at once. For an argument of at least wideBytes it gets extra space
-	// for the arguments that follow.
+	// A full buffer doubles, or grows by a quarter once it has reached largeBytes. If the size of the current argument
+	// is known, the buffer may grow by a factor of up to growMost. For an argument of at least wideBytes, the buffer
+	// gets extra space for the arguments that follow.
 	largeBytes = 64 << 20
 	growMost   = 4
 	wideBytes  = 1 << 20
@@ -156,7 +156,8 @@ func (r *Reader) fill() error {
 // calling readBuffer and then advance.
 func (r *Reader) needsInput() bool { return !r.capped && r.err == nil }
 
-// postpone records that the data passed to advance won't be parsed right away. needsInput is false until it has been.
+// postpone records that the data just read won't be parsed right away. needsInput is false until that data has been
+// parsed.
 func (r *Reader) postpone() { r.capped = true }
 
 // unparsed returns the buffered bytes that aren't part of a returned command.

@@ -130,7 +130,8 @@ func (c *conn) flushNoWait() (unsent bool, err error) {
 		return false, err
 	}
 	if c.session.Out.Reset(keepOutput) {
-		_ = c.account() // Usage has only shrunk. If the connection was evicted, the evictor closes it.
+		// Memory use has only shrunk. If the connection was evicted, the goroutine that evicted it also closes it.
+		_ = c.account()
 	}
 	return unsent, nil
 }
@@ -299,9 +300,9 @@ func (c *conn) write(b []byte) error {
 	return nil
 }
 
-// awaitRoom applies backpressure while too many replies are queued. Above aheadBytes it waits as long as the client
-// keeps reading. If the memory account allows no more, it waits until it does. The sweep closes a connection that makes
-// no progress for too long.
+// awaitRoom applies backpressure while too many replies are queued. With more than aheadBytes queued, it waits as long
+// as the client keeps reading. If the server's memory limit allows no more queuing, it waits until there is room. The
+// server's periodic check closes a connection that makes no progress for too long.
 func (c *conn) awaitRoom() error {
 	o := &c.out
 	var t *time.Timer
@@ -344,8 +345,8 @@ func (c *conn) awaitRoom() error {
 	}
 }
 
-// finishSending waits until all queued replies are sent, and returns false if that fails. An evicted connection waits
-// only for hangUpWait, because its queue takes memory that the account no longer counts.
+// finishSending waits until all queued replies are sent, and returns false if that fails. A connection that was evicted
+// to free memory waits at most hangUpWait, because its queue no longer counts toward the memory limit.
 func (c *conn) finishSending() bool {
 	o := &c.out
 	var late <-chan time.Time

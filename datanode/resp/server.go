@@ -78,18 +78,19 @@ type Server struct {
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	draining atomic.Bool
-	// anonymous lists the connections that may still have to authenticate, oldest first. See oldestAnonymous.
+	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
+	// closed to make room.
 	anonymous    list.List
 	wg           sync.WaitGroup          // Counts the open connections.
-	loops        atomic.Pointer[[]*loop] // Nil until the first connection is parked.
+	loops        atomic.Pointer[[]*loop] // The event loops. Nil until the first connection moves to a loop.
 	raised       atomic.Bool             // GOMAXPROCS was raised for the loops.
 	startLoops   sync.Once
 	started      time.Time
-	noYieldUntil atomic.Int64    // In nanoseconds since started. See yieldThread.
-	parked       atomic.Uint32   // Counts calls of park, to pick loops round-robin.
+	noYieldUntil atomic.Int64    // Yield doesn't call sched_yield before this time, in nanoseconds since started.
+	parked       atomic.Uint32   // Counts moves of connections to event loops, to pick loops round-robin.
 	barriers     sync.Map        // Maps a namespace id to its *subscribeBarrier.
-	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited at a barrier.
-	commands     context.Context // The context of all commands. It outlasts Run's by up to DrainTimeout.
+	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited for a pending SUBSCRIBE.
+	commands     context.Context // The context of all commands. It ends up to DrainTimeout after the context of Run.
 
 	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
 }

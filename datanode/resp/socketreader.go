@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// socketReader reads from a socket, and marks the connection for its subscribeBarrier right before each read system
-// call. A PUBLISH that finds the socket empty then still notices a SUBSCRIBE that was read but not yet executed.
+// socketReader reads from a socket. Right before each read system call, it flags the connection as possibly holding a
+// SUBSCRIBE. A concurrent PUBLISH waits for flagged connections, so it can't overtake a SUBSCRIBE that was read but not
+// yet executed.
 type socketReader struct {
 	barrier *barrierMember
 	raw     syscall.RawConn // Nil if the connection is not a socket.

@@ -19,10 +19,11 @@ const (
 	// sleep between checks.
 	barrierWaitMax = time.Second
 	barrierSpins   = 50
-	// peekBytes is how much of a socket's unread data is searched for a SUBSCRIBE. A PUBLISH doesn't wait for one that
-	// is further back.
+	// peekBytes is how much of a socket's unread data is searched for a SUBSCRIBE. A PUBLISH doesn't wait for a
+	// SUBSCRIBE beyond that offset.
 	peekBytes = 16 << 10
-	// barrierIdleSweeps is the number of sweeps without a PUBLISH after which a namespace's barrier is removed.
+	// barrierIdleSweeps is the number of periodic checks without a PUBLISH after which a namespace's barrier is
+	// removed.
 	barrierIdleSweeps = 60
 	marksBlock        = 256
 )
@@ -180,7 +181,8 @@ func (b *subscribeBarrier) add(c *conn) {
 	key := b.free[len(b.free)-1]
 	c.control(func(fd int) {
 		e := syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}
-		// The registration follows the socket, so it survives the change of descriptor when the connection is parked.
+		// An epoll registration belongs to the socket, so it survives the change of descriptor when the connection
+		// moves to an event loop.
 		if syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &e) != nil {
 			return
 		}
@@ -234,9 +236,9 @@ type pendingSubscribe struct {
 	rounds uint32 // The connection's barrierMember.rounds when the SUBSCRIBE was found.
 }
 
-// wait blocks the publisher by until the SUBSCRIBEs that other connections have received so far are executed, or until
-// barrierWaitMax has passed. A connection that keeps subscribing is waited for through two pipelines only: the one that
-// it had already read, and the one that was in its socket.
+// wait blocks the publishing connection (by) until the other connections have executed the SUBSCRIBEs that they have
+// received so far, or until barrierWaitMax has passed. For a connection that keeps subscribing, wait covers at most two
+// pipelines: the pipeline already read, and the pipeline still in the socket.
 func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 	by.barrier.waitOrder.Store(by.server.barrierWaits.Add(1))
 	defer by.barrier.waitOrder.Store(0)
@@ -255,12 +257,12 @@ func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 	}
 }
 
-// scan returns the connections other than by that may have a pending SUBSCRIBE.
+// scan returns the connections that may have a pending SUBSCRIBE. It leaves out the publisher's own connection (by).
 func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	before := b.scans.Load()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed || b.clean > before { // A scan that started after this call did has found nothing.
+	if b.closed || b.clean > before { // Another scan, which started after this call, found no SUBSCRIBE.
 		return nil
 	}
 	look, found := b.scans.Add(1), false
@@ -301,9 +303,9 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	return list
 }
 
-// excused reports whether the publisher by should not wait for c. That is so if c is blocked in a command, has been
-// stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting publishers only
-// the later one waits for the other, which prevents a deadlock.
+// excused reports whether the publishing connection (by) should skip waiting for c. It should if c is blocked in a
+// command, has been stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting
+// publishers, only the later waits for the earlier, which prevents a deadlock.
 func (c *conn) excused(by *conn) bool {
 	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.out.blockedSince.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)

@@ -27,7 +27,8 @@ func namesSubscribe(b []byte) bool {
 	return false
 }
 
-// mentionsSubscribe reports whether any line of the raw input b starts with the name of such a command.
+// mentionsSubscribe reports whether any line of the raw input b starts with the name of a command of the SUBSCRIBE
+// family.
 func mentionsSubscribe(b []byte) bool {
 	for {
 		if namesSubscribe(b) {

@@ -139,5 +139,6 @@ func (c *conn) handshake() error {
 		return err
 	}
 	c.tls.left = -1
-	return c.raw.SetDeadline(time.Time{}) // This may undo the wake of a shutdown, so the caller checks draining.
+	// This may cancel the wakeup for a server shutdown, so the caller checks Server.draining.
+	return c.raw.SetDeadline(time.Time{})
 }

@@ -21,7 +21,7 @@ type worker struct {
 	scratch    command.BatchScratch
 	events     [loopEvents]syscall.EpollEvent
 	claimed    []*conn
-	tenants    []*loopTenant // The namespaces of the claimed connections. Guarded by the loop's mutex.
+	tenants    []*loopTenant // The namespaces of the connections that this worker serves. Guarded by the loop's mutex.
 	replies    []reply
 	io         ioBatch
 	conns      []*conn // The connections whose commands were added to batcher, in that order.
@@ -44,7 +44,8 @@ func newWorker(l *loop) *worker {
 	return w
 }
 
-// shortenAlarm is called when a batch is about to block. It makes the alarm fire after stallAfter.
+// shortenAlarm is called when a batch is about to block. It shortens the stall timer to stallAfter, so that another
+// worker takes over the event loop sooner.
 func (w *worker) shortenAlarm() {
 	if !w.alarmShort {
 		w.alarmShort = true
@@ -52,10 +53,11 @@ func (w *worker) shortenAlarm() {
 	}
 }
 
-// replace is the alarm's callback. It starts another worker, because w has stalled.
+// replace starts another worker for the event loop. The stall timer (w.alarm) calls it when w's iteration takes too
+// long.
 func (w *worker) replace() {
 	w.mu.Lock()
-	of := w.of // If w is itself a helper, the new worker helps the same original worker.
+	of := w.of // If w was executing another stalled worker's batches, the new worker continues with the same batches.
 	w.mu.Unlock()
 	l := w.loop
 	l.mu.Lock()
@@ -91,7 +93,8 @@ func (l *loop) spare(w *worker) {
 	}
 }
 
-// run runs iterations until it finds that another worker is polling. If stuck isn't nil, it first helps that worker.
+// run runs iterations of the event loop until another worker is polling. If stuck isn't nil, run first executes the
+// remaining batches of that stalled worker.
 func (w *worker) run(stuck *worker) {
 	l := w.loop
 	defer l.workers.Done()
@@ -112,7 +115,7 @@ func (w *worker) run(stuck *worker) {
 	}
 }
 
-// end returns the worker to the loop's spares. Under load, a worker may be needed as often as every other iteration.
+// end keeps the finished worker for reuse. Under load, a new worker may be needed as often as every other iteration.
 func (w *worker) end() {
 	w.alarm.Stop()
 	w.mu.Lock()
@@ -142,8 +145,8 @@ func (w *worker) help(stuck *worker) {
 	w.serve(stuck)
 }
 
-// iterate is one iteration of the loop. It reads the claimed connections, executes their commands, and sends the
-// replies.
+// iterate is one iteration of the event loop. It reads from the worker's ready connections, executes their commands,
+// and sends the replies.
 func (w *worker) iterate() {
 	now := time.Now()
 	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
@@ -192,7 +195,8 @@ func (w *worker) execute() {
 	w.helpers.Wait()
 }
 
-// serve executes those batches of the worker of that nobody has started, and sends their replies. of may be w.
+// serve executes the batches that no worker has started yet, and sends their replies. The parameter "of" is the worker
+// that collected the batches, which may be w itself.
 func (w *worker) serve(of *worker) {
 	of.batcher.Execute(&w.scratch, w.stalls, func(r command.BatchResult) {
 		now := time.Now()
@@ -231,8 +235,8 @@ func (w *worker) read(conns []*conn) (n int) {
 	return n
 }
 
-// prepareRead starts a connection's iteration, and returns the buffer for a batched read. It returns nil if the
-// connection should be left to collect.
+// prepareRead resets the connection's state for a new iteration, and returns the buffer for a batched read. It returns
+// nil if the connection should skip the batched read and be handled by worker.collect alone.
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
@@ -247,8 +251,8 @@ func (c *conn) prepareRead() []byte {
 	return room
 }
 
-// postpone leaves a connection that was read, but doesn't fit into this iteration, for the next one. It clears the
-// subscribeBarrier's mark unless the input may contain a SUBSCRIBE.
+// postpone defers a connection to the next iteration, because this iteration is full. Unless the connection's input may
+// contain a SUBSCRIBE, PUBLISH commands stop waiting for the connection.
 func (c *conn) postpone() {
 	if c.hasRead {
 		c.reader.postpone()
@@ -281,7 +285,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 			_ = c.shrink() // Usage can only shrink, so this evicts nothing.
 		}
 		if p := c.session.Pushes(); p != nil {
-			p.Leave() // Another session may have created the push queue. Make it wake this loop.
+			p.Leave() // Another session may have created the push queue. Make new messages wake this event loop.
 			if c.session.TakePushes() {
 				w.loop.answer([]reply{{conn: c}}, &w.io, now)
 				return
@@ -303,7 +307,9 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	case c.mem.evicted.Load():
 		c.busy.Store(false)
 		c.trySendError(errMemory)
-		c.drop() // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
+		// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
+		// commands.
+		c.drop()
 	case ready && w.batcher.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)
 		w.commands += len(cmds)
@@ -314,7 +320,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	}
 }
 
-// recoverPanic is deferred by code that serves a claimed connection, so that a panic closes only that connection.
+// recoverPanic is deferred by event loop code that serves one connection, so that a panic closes only that connection.
 func (c *conn) recoverPanic() {
 	if r := recover(); r != nil {
 		c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
@@ -324,14 +330,15 @@ func (c *conn) recoverPanic() {
 	}
 }
 
-// unclaim makes a served connection idle, or requeues it if it may have more input.
+// unclaim ends a worker's use of a connection. The connection becomes idle, or is requeued if it may have more input.
 func (l *loop) unclaim(c *conn) {
 	if !c.reader.more() {
 		if !c.hup.Swap(false) && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 			return
 		}
-		// Resetting stateAgain is safe here, because the next iteration reads the socket until it is empty. If that
-		// iteration only parses buffered input, stateAgain must stay, because epoll reports each event only once.
+		// stateAgain records that an event arrived while the connection was being served. Clearing it is safe here,
+		// because the next iteration reads the socket until it is empty. If that iteration only parses buffered input,
+		// stateAgain must stay, because epoll reports each event only once.
 		c.state.Store(stateClaimed)
 	}
 	l.requeue(c)

@@ -31,12 +31,12 @@ func (s *Server) Yield() {
 	runtime.Gosched() // Run the workers that were just started.
 }
 
-// yieldThread lets the kernel run another thread, if a loop was active recently. A thread that waits for this processor
-// may have received a client's event or hold a lock that a command needs, and the kernel would otherwise switch only at
-// its next tick.
+// yieldThread lets the kernel run another thread, if an event loop was active recently. A thread that waits for this
+// CPU may have received a client's event, or hold a lock that a command needs. Without a yield, the kernel would switch
+// only at its next tick.
 //
-// The processor may instead go to another program for milliseconds. So that long work still progresses, all yields are
-// skipped afterwards for half of the time that this one took, up to noYieldMax.
+// The kernel may instead give the CPU to another program for milliseconds. So that the caller still makes progress,
+// further yields are skipped for half of the time that this yield took, up to noYieldMax.
 func (s *Server) yieldThread(last int64) {
 	began := time.Since(s.started)
 	if began-time.Duration(last) > activeFor || began < time.Duration(s.noYieldUntil.Load()) {
@@ -47,9 +47,9 @@ func (s *Server) yieldThread(last int64) {
 	s.noYieldUntil.Store(int64(now + min((now-began)/2, noYieldMax)))
 }
 
-// startStandIn starts an extra worker if the loop has ready connections and no worker is collecting them. The polling
-// worker may have been woken but still be waiting for a processor, as may one that just finished an iteration. A loop
-// has at most one stand-in at a time.
+// startStandIn starts an extra worker, called a stand-in, if the loop has ready connections and no worker is collecting
+// them. This happens when the regular worker is runnable but still waits for a processor. A loop has at most one
+// stand-in at a time.
 func (l *loop) startStandIn() {
 	if !l.mu.TryLock() {
 		return // A worker is active.
@@ -68,13 +68,14 @@ func (l *loop) startStandIn() {
 	go w.runStandIn()
 }
 
-// pollerActive reports whether a stand-in is unnecessary, because the polling worker is running or the loop is closed.
-// l.mu must be held.
+// pollerActive reports whether the loop needs no extra worker, because the polling worker is running or the loop is
+// closed. l.mu must be held.
 func (l *loop) pollerActive() bool { return l.closed || l.polling && !l.blocked }
 
-// tryPoll is like poll, but doesn't block. It reports whether it has claimed any connections. l.mu must be held.
+// tryPoll is like poll, but doesn't block. It reports whether it has assigned any connections to w. l.mu must be held.
 func (l *loop) tryPoll(w *worker) bool {
-	// A raw system call keeps the Go processor, so l.mu isn't held while waiting to get one back.
+	// An ordinary system call could lose the Go processor, and then wait for a new processor with l.mu held. A raw call
+	// can't.
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
 	l.claim(w, max(int(n), 0)) // n is -1 after EINTR.
 	l.signaled = false         // This call may have consumed the event of wakeFD, so allow another signal.
@@ -82,7 +83,8 @@ func (l *loop) tryPoll(w *worker) bool {
 	return len(w.claimed) > 0
 }
 
-// runStandIn runs iterations until no connection is ready, or another worker takes over.
+// runStandIn is the body of the extra worker that Yield starts. It runs iterations until no connection is ready, or
+// another worker takes over.
 func (w *worker) runStandIn() {
 	l := w.loop
 	defer l.workers.Done()
@@ -93,11 +95,13 @@ func (w *worker) runStandIn() {
 	}
 }
 
-// continueStandIn claims connections for the stand-in's next iteration. It returns false if the stand-in should exit.
+// continueStandIn assigns ready connections to w, the extra worker that Yield has started. It returns false if w should
+// exit.
 func (l *loop) continueStandIn(w *worker) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	polled := l.release(w) // If connections were waiting, the polling worker has claimed them, so it is running again.
+	// Connections that waited for w were queued by the regular polling worker, which must therefore be running again.
+	polled := l.release(w)
 	if l.standIn != w {
 		return false // w had stalled, and was replaced.
 	}

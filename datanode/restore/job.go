@@ -34,11 +34,13 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
-	if o.request.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
+	// Without a target id, the request only checks a restore into a namespace that will be created afterwards.
+	if o.request.GetTargetId() != 0 {
 		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the target namespace is deleted")
 		}
-		if o.store.Namespace(o.target.ID).Held() { // the commit would be refused, but only after all rows are copied
+		// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
+		if o.store.Namespace(o.target.ID).Held() {
 			return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
 		}
 		if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
@@ -49,7 +51,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if errors.Is(err, save.ErrNotRestorable) {
 		if stored, failed := o.jobs.cfg.Stored(ctx, o.at); failed != nil {
 			return refusal(errors.Join(err, failed))
-		} else if stored { // The download may be slow, so run does it.
+		} else if stored { // A backup covers the time. Its download may be slow, so it is left to the background job.
 			return nil
 		}
 	}
@@ -85,9 +87,10 @@ func (o *restoreJob) fetch(ctx context.Context) error {
 	return nil
 }
 
-// sourceID returns the ID of the namespace to restore from. That is the namespace that has the name today, if it
-// existed at the requested time, and otherwise the one that had the name then. Names can be reused, so the latter is a
-// different tenant, whose data must not replace that of today's namespace.
+// sourceID returns the ID of the namespace to restore from. It prefers the namespace that has the requested name today,
+// if that namespace existed at the requested time. Otherwise it picks the namespace that had the name at that time.
+// Names can be reused, so this older namespace may belong to another tenant, and its data must not replace the data of
+// today's namespace.
 func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 	name := o.request.GetSource()
 	if n := o.view.NamespaceByName(name); n != nil && (o.at.IsZero() || n.CreatedMS <= o.at.UnixMilli()) {
@@ -164,8 +167,8 @@ func (o *restoreJob) step(name string) {
 	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
-// checkLimits fails if the restored data would exceed the target's hard limits. The target keeps its own functions, and
-// only a copy gets those of the source.
+// checkLimits fails if the restored data would exceed the target's hard limits. The target's function libraries always
+// count. The source's libraries count only in a restore into a new namespace, which copies them.
 func (o *restoreJob) checkLimits(rows *store.Store) error {
 	from := rows.Namespace(o.source)
 	had := from.Counters()
@@ -184,7 +187,8 @@ func (o *restoreJob) checkLimits(rows *store.Store) error {
 	return nil
 }
 
-// copyRows copies the source's rows into staged keyspaces, which clients can't see yet.
+// copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see
+// yet.
 func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
 	stage := o.store.Stage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
@@ -204,7 +208,8 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.St
 	return stage, nil
 }
 
-// adopt switches the target's databases to the staged keyspaces, in one log entry.
+// adopt makes the copied rows visible. One log entry switches all databases of the target over to the staged key
+// ranges.
 func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	in := o.store.Enter()
 	if in == nil {
@@ -224,8 +229,8 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	return tx.Commit(durabilityOf(o.target))
 }
 
-// durabilityOf returns the durability for the final entry. A completed restore survives a failover if the namespace's
-// ordinary writes do.
+// durabilityOf returns the durability level for the log entry that completes a restore. It is the namespace's own
+// level, so a restore survives a failover if ordinary writes do.
 func durabilityOf(n *tenant.Namespace) store.Durability {
 	switch n.Durability {
 	case atollpb.Durability_DURABILITY_REPLICATED:

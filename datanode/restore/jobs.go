@@ -21,24 +21,24 @@ import (
 // Config holds the dependencies of Jobs. Every field except Fetch must be set.
 type Config struct {
 	Past func(ctx context.Context, at time.Time) (*save.PointInTime, error)
-	// Stored reports whether a backup covers a time that Past can't provide locally. Download fetches that backup, and
-	// reports its progress in bytes.
+	// Stored reports whether a backup covers a time that the node's local snapshots and log don't. Download fetches
+	// that backup, and reports its progress in bytes.
 	Stored   func(ctx context.Context, at time.Time) (bool, error)
 	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error)
-	// Fetch is used where Download is nil.
+	// Fetch is used if Download is nil.
 	//
-	// Deprecated: it can't report the total. Set Download.
+	// Deprecated: Fetch can't report the total size. Set Download.
 	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*save.PointInTime, error)
 	Views *tenant.Views
 	// Write overwrites one key, as a client of the namespace would.
 	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
-	// Copy does the same for a large key, row by row, and returns why the write was refused.
+	// Copy overwrites one large key, row by row. If the write is refused, it returns the reason.
 	Copy   func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string)
 	Now    func() time.Time
 	Logger *slog.Logger
 }
 
-// formatNeeded is the first cluster format version in which every node supports staged keyspaces.
+// formatNeeded is the first cluster format version in which every node can replace a namespace's data atomically.
 const formatNeeded = 2
 
 // Jobs runs a node's restores, one at a time.

@@ -92,8 +92,9 @@ func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte
 	return list, nil
 }
 
-// writeKey restores one key, unless it has expired. A refusal that only concerns this key is counted. Any other
-// refusal, such as a switchover or a full disk, is an error, because it would hit the remaining keys too.
+// writeKey restores one key, unless it has expired. If the write is refused for a reason that only concerns this key,
+// the key is counted as refused and the restore continues. Any other reason, such as a switchover or a full disk, is an
+// error, because it would hit the remaining keys too.
 func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
 	var tx store.Tx
 	n.Begin(&tx, store.TxOptions{})
@@ -137,7 +138,7 @@ func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, r
 	}
 }
 
-// Refusals that concern one key.
+// Reasons for a refused write that concern only one key, and so don't stop the restore.
 const (
 	tooLarge     = "the write is too large"
 	keptChanging = "clients kept writing the key"

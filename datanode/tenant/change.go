@@ -22,9 +22,9 @@ var (
 )
 
 const (
-	// frameBytes is about how large the frames of Change.Frames get; the protocol's bound is 1 MiB.
+	// frameBytes is the approximate size of the frames that Change.Frames yields. The protocol's limit is 1 MiB.
 	frameBytes = 256 << 10
-	// changeItemsMax bounds the records of one change.
+	// changeItemsMax limits the number of records in one change.
 	changeItemsMax = 32 << 20
 )
 
@@ -34,7 +34,7 @@ type Change struct {
 	From     uint64 // A delta applies to views whose revision is in [From, Revision).
 	Revision uint64
 
-	cluster           *atollpb.ClusterInfo // nil: unchanged
+	cluster           *atollpb.ClusterInfo // Nil if unchanged.
 	namespaces        []*Namespace
 	removedNamespaces []uint64
 	tokens            []*Token
@@ -187,7 +187,7 @@ func (v *View) apply(c *Change) (*View, error) {
 	return v.with(c), nil
 }
 
-// with returns v changed by c.
+// with returns a new view that is v with c applied.
 func (v *View) with(c *Change) *View {
 	out := *v
 	out.revision = c.Revision
@@ -246,7 +246,7 @@ func (v *View) changeNamespaces(c *Change) {
 	v.deleted = v.deleted.update(deleted, undeleted, compareID)
 }
 
-// changeTokens does the same for the tokens.
+// changeTokens applies the added and removed tokens of c to a view that isn't published yet.
 func (v *View) changeTokens(c *Change) {
 	var gone []*Token
 	for _, id := range c.removedTokens {

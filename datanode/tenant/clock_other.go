@@ -4,5 +4,6 @@ package tenant
 
 import "time"
 
-// uptime is by the wall clock, which goes on while a machine is suspended.
+// uptime returns a clock reading for measuring intervals. It uses the wall clock, which advances while the machine is
+// suspended.
 func uptime() time.Duration { return time.Duration(time.Now().UnixNano()) }

@@ -6,19 +6,20 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
-// The reserve file only occupies disk space. It is deleted when a view can't be written because the disk is full.
-// Without it, a change of a single token would stop the process on a full disk, and the process could not start again.
+// The reserve file is a ballast file: it only occupies disk space. It is deleted to make room when a view can't be
+// written because the disk is full. Without a reserve, any metadata change on a full disk would stop the process and
+// keep it from restarting.
 const (
 	reserveName     = "view.spare"
 	reserveExtra    = 256 << 10 // Space for the change itself.
 	reserveWriteMin = 4 << 10   // A smaller write isn't worth retrying.
 )
 
-// reserveBytes returns the space that a new base may need. That is the size of the current base and log, which stay
-// until the new base is complete, plus the change.
+// reserveBytes returns the space needed to rewrite view.base, the file with the full view. The new file may be as large
+// as the current view.base and view.log together, plus the new change.
 func (s *Views) reserveBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + reserveExtra }
 
-// HoldRoom reserves disk space for future views, and keeps the reserve filled from then on.
+// HoldRoom creates a ballast file that reserves disk space for future views, and keeps the file filled from then on.
 func (s *Views) HoldRoom() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -27,9 +28,9 @@ func (s *Views) HoldRoom() {
 	}
 }
 
-// fillReserve grows the reserve file to its target size, or as far as the disk allows. The next call tries again. The
-// content is meaningless, so it isn't fsynced and errors are ignored. It is random so that a filesystem can't compress
-// it.
+// fillReserve grows the ballast file to its target size, or as far as the disk allows. Errors are ignored, because the
+// next call tries again. The content is meaningless and isn't fsynced. Random bytes keep a filesystem from compressing
+// the file.
 func (s *Views) fillReserve() {
 	if s.reserved >= s.reserveBytes() {
 		return
@@ -57,7 +58,7 @@ func (s *Views) fillReserve() {
 	}
 }
 
-// releaseReserve deletes the reserve file if err means that the disk is full, and reports whether a retry may succeed.
+// releaseReserve deletes the ballast file if err means that the disk is full, and reports whether a retry may succeed.
 func (s *Views) releaseReserve(err error) bool {
 	if !diskfile.IsNoSpace(err) {
 		return false

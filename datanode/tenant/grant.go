@@ -2,11 +2,12 @@ package tenant
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// Grant is a session's authorization: a namespace, a role, and the token that conferred it. It is only valid for the
-// view that it came from, and View.Renew checks it against a newer one. The zero Grant allows nothing.
+// Grant is a session's authorization: a namespace, a role, and the token that the session authenticated with. A grant
+// is only valid for the view that it came from. View.Renew checks it against a newer view. The zero Grant allows
+// nothing.
 type Grant struct {
 	NamespaceID uint64
-	// TokenID is the token's public id; empty for the open default namespace.
+	// TokenID is the token's public id. It is empty for a session that uses the default namespace without a token.
 	TokenID string
 	Role    atollpb.Role
 	// ExpiresMS is the token's expiry in Unix milliseconds, or 0 if it never expires.

@@ -10,20 +10,22 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// Bounds of the history in memory. Older steps are folded into its base view.
+// Limits of the in-memory history of view changes. Beyond them, the oldest changes are merged into the history's
+// starting view.
 const (
 	historySteps = 16 << 10
 	historyItems = 128 << 10
-	historyAge   = 25 * time.Hour // more than the longest interval at which the log is stored
+	historyAge   = 25 * time.Hour // Longer than the longest interval between log uploads to a backup.
 
-	historyFormat = 3 // the cluster's format version that stores the history
+	historyFormat = 3 // The first cluster format version whose backups include this history.
 	stepsMagic    = "ATOLVHIS"
 )
 
-// Step is one install of changes, with the time at which they happened. Times are Unix milliseconds of the node's clock.
+// Step holds the view changes that the node installed together, and when they happened. Times are Unix milliseconds of
+// the node's clock.
 type Step struct {
-	// SinceMS equals AtMS while the node follows the metadata service. After an outage it is the last time at which the node's view
-	// was known to be current: the changes happened at some time between the two.
+	// The changes happened between SinceMS and AtMS. The two are equal while the node is connected to the metadata
+	// service. After an outage, SinceMS is the last time at which the node's view was known to be current.
 	SinceMS, AtMS int64
 	Changes       []*Change
 }
@@ -35,20 +37,20 @@ func (s Step) items() (n int) {
 	return n
 }
 
-// history holds the recent changes of the view, for backups. Every node records it while a backup schedule exists, so
-// that a node that takes over the backups can store the changes that the previous node missed.
+// history holds the recent changes of the view, for backups. Every node records the changes while a backup schedule
+// exists. A node that takes over the backups can then upload the changes that its predecessor missed.
 type history struct {
-	base        *View // nil: nothing is recorded
+	base        *View // The view before the first step. Nil if nothing is recorded.
 	baseMS      int64
 	steps       []Step
 	items       int
-	confirmedMS int64 // when the view was last known to be current; 0: not since the start
+	confirmedMS int64 // When the view was last known to be current, or 0 if not since the process started.
 }
 
-// record notes that changes have led to v.
+// record appends the changes that have produced the view v.
 func (h *history) record(v *View, changes []*Change, nowMS int64) {
 	if h.base == nil || !keepsHistory(v) {
-		*h = history{confirmedMS: h.confirmedMS} // Recording starts with the next confirm.
+		*h = history{confirmedMS: h.confirmedMS} // Recording starts when the view is next confirmed to be current.
 		return
 	}
 	step := Step{SinceMS: nowMS, AtMS: nowMS, Changes: changes}
@@ -77,7 +79,7 @@ func (h *history) trim(nowMS int64) {
 		oldest := h.steps[0]
 		base, err := h.base.Apply(oldest)
 		if err != nil {
-			panic(err) // Install has applied the same changes to the same view
+			panic(err) // Unreachable: Install has applied the same changes to the same view.
 		}
 		h.steps[0] = Step{}
 		h.base, h.baseMS, h.steps, h.items = base, oldest.AtMS, h.steps[1:], h.items-oldest.items()
@@ -91,16 +93,17 @@ func (s *Views) confirm() {
 	s.history.confirm(s.Current(), time.Now().UnixMilli())
 }
 
-// History is a sequence of steps that includes every change up to UntilMS.
+// History is a sequence of view changes with their times. It includes every change up to UntilMS.
 type History struct {
 	Whole    bool // The first step is a full view. Otherwise the steps continue from the requested revision.
 	Steps    []Step
-	Revision uint64 // after the last step
+	Revision uint64 // The view's revision after the last step.
 	UntilMS  int64
 }
 
-// History returns the steps after a revision that an earlier call has returned. For revision 0, or one that is no longer retained, it
-// begins with the oldest view that is. ok is false unless the cluster has a backup schedule and format version 3.
+// History returns the view changes after revision, which must come from an earlier call. If revision is 0 or no longer
+// retained, the result begins with the oldest retained view in full. ok is false unless the cluster has a backup
+// schedule and at least format version 3.
 func (s *Views) History(revision uint64) (h History, ok bool) {
 	s.mu.Lock()
 	all := s.history
@@ -119,7 +122,8 @@ func (s *Views) History(revision uint64) (h History, ok bool) {
 	return h, true
 }
 
-// Apply returns the view after a step. v may be nil if the step is a whole view. Errors are ErrGap, ErrOtherCluster and ErrIncomplete.
+// Apply returns the view that results from applying the step's changes to v. v may be nil if the step holds a full
+// view. The errors are ErrGap, ErrOtherCluster and ErrIncomplete.
 func (v *View) Apply(step Step) (_ *View, err error) {
 	for _, c := range step.Changes {
 		if v, err = v.apply(c); err != nil {
@@ -129,8 +133,8 @@ func (v *View) Apply(step Step) (_ *View, err error) {
 	return v, nil
 }
 
-// SameTenants reports whether two views of one cluster have the same namespaces, tokens and settings. Nodes and groups may differ: a
-// restored cluster doesn't take those over.
+// SameTenants reports whether two views of one cluster have the same namespaces, tokens and settings. It ignores nodes
+// and groups, because a restored cluster gets its own.
 func (v *View) SameTenants(other *View) bool {
 	settings := func(c *atollpb.ClusterInfo) *atollpb.ClusterInfo {
 		c = proto.CloneOf(c)
@@ -143,8 +147,9 @@ func (v *View) SameTenants(other *View) bool {
 		slices.EqualFunc(a.tokens, b.tokens, func(x, y *Token) bool { return x.ID == y.ID && x.ModifiedRevision == y.ModifiedRevision })
 }
 
-// EncodeSteps returns the stored form of steps: the header of a view's files; for each step SinceMS and AtMS, 8 bytes each, and a record
-// of its frames. The caller protects the times by a checksum.
+// EncodeSteps serializes steps for a backup. The result starts with the same kind of header as view.log. Each step
+// follows as SinceMS and AtMS, 8 bytes each, and one record with the step's frames. The times have no checksum, so the
+// caller must add one.
 func EncodeSteps(steps []Step) (b []byte, err error) {
 	le := binary.LittleEndian
 	b = appendHeader(nil, stepsMagic)

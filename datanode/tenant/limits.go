@@ -19,7 +19,7 @@ type Limits struct {
 	ValueBytes  Limit // The size of the largest argument of a write.
 }
 
-// ConnectionsMax is the hard limit of the namespace's connections; 0 is none.
+// ConnectionsMax returns the hard limit on the namespace's connections, or 0 if there is no limit.
 func (n *Namespace) ConnectionsMax() uint64 {
 	if n.Limits == nil {
 		return 0

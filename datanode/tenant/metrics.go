@@ -9,7 +9,7 @@ import (
 
 // reading is the data for one scrape of the metrics.
 type reading struct {
-	view    *View // nil before the first one
+	view    *View // Nil until the node has received a view.
 	silence time.Duration
 }
 

@@ -6,7 +6,7 @@ import (
 	"sort"
 )
 
-// chunkItems is the most items of one chunk: 4 KiB of pointers.
+// chunkItems is the maximum number of items in a chunk, which makes 4 KiB of pointers.
 const chunkItems = 512
 
 // index is a persistent (copy-on-write) ordered set of pointers, stored as a slice of sorted chunks. It needs eight
@@ -134,7 +134,7 @@ func mergeChunk[T any](c, put, drop []*T, compare func(a, b *T) int) []*T {
 			drop = drop[1:]
 		}
 		switch {
-		case len(put) > 0 && compare(put[0], v) == 0: // put replaces it
+		case len(put) > 0 && compare(put[0], v) == 0: // The new item replaces v.
 		case len(drop) > 0 && compare(drop[0], v) == 0:
 		default:
 			out = append(out, v)

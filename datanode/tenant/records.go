@@ -18,9 +18,9 @@ type Namespace struct {
 	ModifiedRevision uint64
 	CreatedMS        int64 // Unix milliseconds
 	ModifiedMS       int64
-	DeletedRevision  uint64   // 0 unless deleted
-	PurgedBy         []string // node id '/' incarnation
-	Limits           *Limits  // nil: none
+	DeletedRevision  uint64   // The revision that deleted the namespace, or 0.
+	PurgedBy         []string // The nodes that have erased the deleted namespace's rows, each as "node id/incarnation".
+	Limits           *Limits  // Nil if there are no limits.
 	Suspended        bool     // New sessions are refused, and existing ones are closed.
 	ReadOnly         bool     // writes are refused
 	Notify           keyevent.Classes
@@ -48,7 +48,7 @@ func (n *Namespace) InGrace() bool { return n.State == atollpb.NamespaceState_NA
 // named reports whether the namespace still owns its name.
 func (n *Namespace) named() bool { return !n.Deleted() && !n.InGrace() }
 
-// Deleted reports whether the namespace is a tombstone.
+// Deleted reports whether the namespace is permanently deleted. Its record remains as a tombstone.
 func (n *Namespace) Deleted() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_DELETED }
 
 // Token is a credential of a namespace, as the view keeps it. It is immutable.
@@ -57,11 +57,11 @@ type Token struct {
 	NamespaceID      uint64
 	Role             atollpb.Role
 	Label            string
-	ExpiresMS        int64 // Unix milliseconds; 0 is never
+	ExpiresMS        int64 // Unix milliseconds, or 0 if the token never expires.
 	CreatedMS        int64
 	ModifiedRevision uint64
 	hash             [hashBytes]byte
-	replacedBy       string // token id
+	replacedBy       string // The id of the token that replaces this token.
 }
 
 // compareID orders namespaces by id.
@@ -90,7 +90,7 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 		DeletedRevision: m.GetDeletedRevision(), PurgedBy: m.GetPurgedBy(),
 		Limits: fromLimits(m.GetLimits()), Suspended: m.GetSuspended(), ReadOnly: m.GetReadOnly(), IgnoreSelect: m.GetIgnoreSelect(),
 	}
-	n.Notify, _ = keyevent.Parse(m.GetNotifyEvents()) // the state machine has checked it
+	n.Notify, _ = keyevent.Parse(m.GetNotifyEvents()) // The metadata service has validated the string.
 	if len(m.GetLabels()) > 0 || m.GetPurgeAtMs() != 0 {
 		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs()}
 	}
@@ -111,7 +111,7 @@ func (n *Namespace) proto() *atollpb.Namespace {
 	return m
 }
 
-// fromToken copies a record out of a message. A hash of another length never matches a secret.
+// fromToken copies a token record out of a protobuf message. A hash of the wrong length never matches a secret.
 func fromToken(m *atollpb.Token) *Token {
 	t := &Token{
 		ID: m.GetId(), NamespaceID: m.GetNamespaceId(), Role: m.GetRole(),

@@ -41,9 +41,9 @@ func (v *View) Revision() uint64 { return v.revision }
 // Cluster returns the cluster-wide settings.
 func (v *View) Cluster() *atollpb.ClusterInfo { return v.cluster }
 
-// Format returns the cluster's format version, which is at least 1. Every node can read that version, so any node may
-// write it. It only increases, except for a while after the metadata is restored from an older backup. Data that was
-// already written stays readable then.
+// Format returns the cluster's data format version, which is at least 1. Every node can read this format, so any node
+// may write it. The version only increases, except that restoring the metadata from an older backup lowers it for a
+// while. Data in the newer format stays readable during that time.
 func (v *View) Format() uint64 { return max(v.cluster.GetFormatVersion(), 1) }
 
 // Node returns the node of that id, or nil.
@@ -66,11 +66,11 @@ func (v *View) Group(id uint32) *atollpb.Group { return v.groups[id] }
 // firstGroup is the ID of the group that every cluster starts with. A record without a group ID refers to it.
 const firstGroup = 1
 
-// GroupOf returns the group that the namespace of that id is in, or nil before there is one. The record of a namespace can't name a group
-// yet, so every namespace is in the first one.
+// GroupOf returns the replication group that stores a namespace, or nil if no group exists yet. Namespaces can't be
+// assigned to groups yet, so all of them are in the first group.
 func (v *View) GroupOf(_ uint64) *atollpb.Group { return v.groups[firstGroup] }
 
-// GroupID returns the id of a group's record. A node that has not joined yet has no record, and will be in the first group.
+// GroupID returns the id of g. For a nil g, as on a node that has not joined yet, it returns the id of the first group.
 func GroupID(g *atollpb.Group) uint32 { return max(g.GetId(), firstGroup) }
 
 // Namespace returns the namespace or tombstone with that ID, or nil. Nil means that the ID is unknown to this view, and
@@ -107,8 +107,8 @@ func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 // Tombstones yields the deleted namespaces in the order of their ids.
 func (v *View) Tombstones() iter.Seq[*Namespace] { return v.deleted.all() }
 
-// SameTombstones reports in constant time whether other has the same tombstones. It may return false although they are
-// equal.
+// SameTombstones reports in constant time whether both views have the same deleted namespaces. It may return false for
+// equal sets, but never true for different sets.
 func (v *View) SameTombstones(other *View) bool { return other != nil && v.deleted.same(other.deleted) }
 
 // Len returns the number of namespaces that Namespaces yields.
@@ -214,7 +214,7 @@ func (v *View) Renew(g Grant, nowMS int64) (renewed Grant, ok bool) {
 func (v *View) grant(t *Token) Grant {
 	g := Grant{NamespaceID: t.NamespaceID, TokenID: t.ID, Role: t.Role, ExpiresMS: t.ExpiresMS, hash: t.hash}
 	if g.Role == atollpb.Role_ROLE_ADMIN && t.NamespaceID != v.cluster.GetDefaultNamespaceId() {
-		g.Role = atollpb.Role_ROLE_READ_ONLY // admin tokens exist in the default namespace only
+		g.Role = atollpb.Role_ROLE_READ_ONLY // Admin tokens exist only in the default namespace.
 	}
 	return g
 }

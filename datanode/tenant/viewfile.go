@@ -22,11 +22,14 @@ var (
 	ErrFormat = errors.New("the stored view has an unknown format")
 )
 
-// A view is kept in two files: view.base, a whole view, and view.log, the changes after it. Both start
-// with a header of 16 bytes: a name (8), the format (4), the CRC-32C of these (4). Records follow: the
-// length of the body (4), its CRC-32C (4), the CRC-32C of these eight bytes (4), the body. A body is a
-// sequence of frames, each behind its length as a varint. Numbers are little endian. A record of the
-// log is one fsync: the base is complete or absent, and only the log's last record can be torn.
+// A view is stored in two files: view.base holds a full view, and view.log holds the later changes. Numbers are little
+// endian, and sizes are in bytes:
+//
+//   - Both files start with a header: magic string (8), format version (4), CRC-32C of those two fields (4).
+//   - Records follow: body length (4), CRC-32C of the body (4), CRC-32C of those two fields (4), body.
+//   - A body is a sequence of frames, each prefixed with its length as a varint.
+//
+// view.base is replaced atomically, and each record of view.log is fsynced. So only the log's last record can be torn.
 const (
 	baseName = "view.base"
 	logName  = "view.log"
@@ -36,7 +39,7 @@ const (
 	fileFormat   = 1
 	headerBytes  = 16
 	recordBytes  = 12
-	recordsMax   = 1 << 30 // bytes of one body
+	recordsMax   = 1 << 30 // The maximum size of a record's body, in bytes.
 	diskCategory = vfs.WriteCategoryUnspecified
 )
 
@@ -165,7 +168,7 @@ func decodeBase(b []byte) (*View, error) {
 	return v, nil
 }
 
-// replay applies the log's changes to v, and skips those that the base already includes.
+// replay applies the changes in b, the content of view.log, to v. It skips the changes that v already includes.
 func replay(v *View, b []byte) (*View, error) {
 	if err := checkHeader(b, logMagic, logName); err != nil {
 		return nil, err
@@ -176,7 +179,7 @@ func replay(v *View, b []byte) (*View, error) {
 			if wholeRecordIn(b[at+1:]) {
 				return nil, fmt.Errorf("%w: %s at offset %d", ErrDamage, logName, at)
 			}
-			return v, nil // The last write was torn, so its revision was never reported.
+			return v, nil // The last write was torn. Its view never became current, so dropping it is safe.
 		}
 		var a Assembler
 		err := frames(body, func(f *atollpb.ViewFrame) error {
@@ -195,8 +198,8 @@ func replay(v *View, b []byte) (*View, error) {
 	return v, nil
 }
 
-// wholeRecordIn reports whether a valid record starts anywhere in b. Each record is fsynced before the next is written,
-// so a valid later record proves that the invalid one is damage and not a torn write.
+// wholeRecordIn reports whether a valid record starts anywhere in b. Each record is fsynced before the next is written.
+// So a valid record after an invalid record proves corruption, and rules out a torn write.
 func wholeRecordIn(b []byte) bool {
 	for i := range b {
 		if body, _, ok := record(b[i:]); ok && len(body) > 0 {
@@ -227,7 +230,7 @@ func readFile(fsys vfs.FS, name string) ([]byte, error) {
 	return b, nil
 }
 
-// writeBase replaces the base by v, and returns its size.
+// writeBase atomically replaces view.base with the full view v, and returns the file's size.
 func writeBase(fsys vfs.FS, dir string, v *View) (int64, error) {
 	size := int64(headerBytes)
 	f, err := diskfile.Replace(fsys, fsys.PathJoin(dir, baseName), func(w io.Writer) error {
@@ -254,7 +257,7 @@ func writeBase(fsys vfs.FS, dir string, v *View) (int64, error) {
 	return size, f.Close()
 }
 
-// newLog replaces the log by an empty one, open for appending.
+// newLog replaces view.log with an empty log, and returns the file open for appending.
 func newLog(fsys vfs.FS, dir string) (vfs.File, error) {
 	return diskfile.Replace(fsys, fsys.PathJoin(dir, logName), func(w io.Writer) error {
 		_, err := w.Write(appendHeader(nil, logMagic))
@@ -268,7 +271,8 @@ func WriteView(fsys vfs.FS, dir string, v *View) error {
 	return err
 }
 
-// ReadView reads the stored view and changes nothing; nil when there is none. Errors are those of OpenViews.
+// ReadView reads the stored view without modifying any file. It returns nil if no view is stored. The errors are
+// ErrDamage, ErrFormat and filesystem errors.
 func ReadView(fsys vfs.FS, dir string) (*View, error) {
 	v, _, err := load(fsys, dir)
 	return v, err

@@ -20,8 +20,8 @@ const (
 	ringItems   = 64 << 10
 )
 
-// Views holds the node's current view. A view is on disk, fsynced, before it becomes current, and no
-// older one is ever installed.
+// Views holds the node's current view. A view is fsynced to disk before it becomes current, and the revision never goes
+// back.
 type Views struct {
 	fs  vfs.FS
 	dir string
@@ -48,8 +48,7 @@ type viewState struct {
 	changed chan struct{} // closed when the next state is installed
 }
 
-// OpenViews reads the stored view in dir, which exists. Errors are ErrDamage, ErrFormat and the
-// filesystem's.
+// OpenViews reads the stored view in dir, which must exist. The errors are ErrDamage, ErrFormat and filesystem errors.
 func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 	v, dirty, err := load(fsys, dir)
 	if err != nil {
@@ -91,7 +90,7 @@ func (s *Views) Hear() { s.heard.Store(int64(s.clock())) }
 // which the machine was suspended.
 func (s *Views) Silence() time.Duration { return max(0, s.clock()-time.Duration(s.heard.Load())) }
 
-// Current returns the view, nil before there is one. It is one atomic load.
+// Current returns the current view, or nil if the node has not received a view yet. It costs one atomic load.
 func (s *Views) Current() *View { return s.state.Load().view }
 
 // Changed returns a channel that is closed when the next view is installed. To miss no change, call Changed before
@@ -114,8 +113,10 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 }
 
 // Install applies changes in order, writes and fsyncs the result, and makes it the current view. It skips changes that
-// are not newer than the view. If a change doesn't apply, nothing is modified. After a disk error, other than a full
-// disk that the reserve from HoldRoom could absorb, Views is broken and the process should exit.
+// are not newer than the view. If a change doesn't apply, nothing is modified.
+//
+// On a full disk, Install deletes the ballast file of HoldRoom and retries. After any remaining disk error, Views is
+// broken and the process should exit.
 func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +141,8 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	}
 	err := s.persist(v, full, fresh)
 	if err != nil && s.releaseReserve(err) {
-		err = s.persist(v, true, fresh) // Write a new base, because the first attempt may have left a partial record.
+		// Rewrite the full view, because the first attempt may have left a partial record in the log.
+		err = s.persist(v, true, fresh)
 	}
 	if err != nil {
 		s.broken = fmt.Errorf("install view %d: %w", v.revision, err)
@@ -156,7 +158,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	return v, nil
 }
 
-// persist makes v durable, by appending the changes to the log or by writing a new base.
+// persist makes v durable, by appending the changes to view.log or by rewriting the full view in view.base.
 func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	if !full && s.logBytes < max(s.baseBytes, logBytesMin) {
 		return s.append(changes)
@@ -164,7 +166,7 @@ func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	return s.startLog(v, true)
 }
 
-// startLog starts an empty log. If base is set, it first writes v as the new base.
+// startLog starts an empty view.log. If base is set, it first writes v to view.base.
 func (s *Views) startLog(v *View, base bool) (err error) {
 	if base {
 		if s.baseBytes, err = writeBase(s.fs, s.dir, v); err != nil {
@@ -220,7 +222,7 @@ func changeFrames(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
 	}
 }
 
-// remember keeps the changes for Since.
+// remember keeps recent deltas in memory, so that Since and Touched can use them.
 func (s *Views) remember(old *View, changes []*Change) {
 	for _, c := range changes {
 		if c.Full || old == nil {
@@ -267,9 +269,9 @@ func (s *Views) Broken() error {
 	return s.broken
 }
 
-// Touched returns the current view, and the IDs of the namespaces whose record or tokens have changed after the view
-// since. The IDs are unsorted and may repeat. ok is false if the changes are no longer in memory, in which case any
-// namespace may have changed.
+// Touched returns the current view, and the IDs of the namespaces whose record or tokens have changed since the given
+// older view. The IDs are unsorted and may repeat. ok is false if the changes are no longer in memory, in which case
+// any namespace may have changed.
 func (s *Views) Touched(since *View) (now *View, ids []uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -295,7 +297,8 @@ func (s *Views) Touched(since *View) (now *View, ids []uint64, ok bool) {
 			}
 			ids = append(ids, t.NamespaceID)
 		}
-		for _, id := range c.removedTokens { // A token that was added after since is already covered by its addition.
+		// A token that the older view lacks was added later, and that addition has already listed its namespace.
+		for _, id := range c.removedTokens {
 			if old := since.Token(id); old != nil {
 				ids = append(ids, old.NamespaceID)
 			}

@@ -21,21 +21,21 @@ const (
 	watchBackoffMin = 50 * time.Millisecond
 	watchBackoffMax = 2 * time.Second
 	// watchSilenceMax is how long a stream may be silent before the next metadata node is tried. Heartbeats come every
-	// second. It is short because the metadata node may share its machine with a failed primary, which this node may
-	// have to replace.
+	// second. The timeout is short because the metadata node may have failed together with the primary, and this node
+	// must then learn quickly whether it is promoted.
 	watchSilenceMax = 2500 * time.Millisecond
 	// watchBuffer is the number of frames that can queue up during an install.
 	watchBuffer = 256
 )
 
-// Watcher follows the metadata nodes and installs what they send.
+// Watcher streams view changes from a metadata node, and installs them in Views.
 type Watcher struct {
 	Views       *Views
 	NodeID      string
 	Incarnation string
 	// ClusterID is the cluster that the node has joined. It is only used until there is a view.
 	ClusterID string
-	// Seeds are cluster addresses of metadata nodes, tried beside those that the view names.
+	// Seeds are cluster addresses of metadata nodes. They are tried in addition to the addresses in the view.
 	Seeds []string
 	// Dial opens a connection to a cluster address.
 	Dial func(address string) (*grpc.ClientConn, error)

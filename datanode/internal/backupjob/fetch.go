@@ -37,7 +37,7 @@ type FetchResult struct {
 	// Broken is the gap or damaged object that ended the replay of the log or of the metadata early, if any.
 	Broken error
 	// UnknownNamespaces lists the ids of namespaces that have data but no metadata record. A cluster that is restored
-	// from the save creates records for them: see datanode.Save.Adopted.
+	// from this backup creates records for these namespaces (datanode.Save.Adopted).
 	UnknownNamespaces []uint64
 }
 
@@ -70,8 +70,9 @@ func (f *Fetch) Progress() (log bool, done, total int64) {
 	return false, f.files.Done.Load(), f.files.Total.Load()
 }
 
-// Run fetches into dir, which must exist and be either empty or left over from an interrupted Run. If the error is nil,
-// dir holds a usable save. The save may be older than the requested time, so the caller must check the result.
+// Run downloads into dir, which must exist and be either empty or left over from an interrupted Run. If the error is
+// nil, dir holds a usable snapshot. The snapshot may be older than the requested time, so the caller must check the
+// result.
 func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error) {
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
@@ -112,8 +113,8 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	}
 }
 
-// forkedInTime reports whether the stored log had already replaced the last entry of b at the requested time. If it
-// hadn't, b may contain writes that were valid at that time and that the log lacks.
+// forkedInTime reports whether the stored log had already diverged from backup b at the requested time. If it diverged
+// only later, b may contain writes that were valid at that time and that the log lacks.
 func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
 	if f.At.IsZero() {
 		return true
@@ -153,8 +154,8 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()
 	}
-	// The cluster may still be writing, so the metadata is listed both before and after the log is read. The first
-	// listing records a log end that the log we read has reached. The second has the views that this log needs.
+	// The cluster may still be uploading, so the metadata is listed twice. The listing before the log is read only
+	// describes entries that the read will find. The listing afterwards has all views that those entries need.
 	before, err := repo.Metadata(ctx, b.Made.UnixMilli())
 	if err != nil {
 		return got, err
@@ -163,7 +164,8 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 	if err != nil {
 		return got, err
 	}
-	// Nothing may fail between the download and Advance, or dir would be left as a valid save that lacks the log.
+	// Nothing may fail between the download and Advance, or dir would look complete although the log was never
+	// replayed.
 	if got, err = f.download(ctx, repo, b, dir); err != nil {
 		return got, err
 	}
@@ -244,8 +246,8 @@ func dataUntil(r save.Replayed, series []backup.Series, toMS int64) int64 {
 }
 
 // missingTail returns an error if the stored metadata shows that the cluster kept writing long after endMS, where the
-// stored log ends. Then the log's last objects were deleted, or their upload kept failing. A short lead is normal,
-// because each upload stores the metadata before the log.
+// stored log ends. Then the log's last objects were deleted, or their upload kept failing. The metadata is normally a
+// little ahead, because each upload stores the metadata before the log.
 func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) error {
 	const leadMax = 10 * time.Minute
 	if endMS >= toMS {

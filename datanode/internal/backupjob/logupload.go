@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// placeRetry is the longest delay before the log upload retries a place that couldn't be opened or isn't this
-// cluster's.
+// placeRetry is the longest delay before the log upload retries a backup location that couldn't be opened, or that
+// belongs to another cluster.
 const placeRetry = 5 * time.Second
 
 // errLogAhead means that the primary can't append to the stored log, which has entries beyond the primary's last one.
@@ -24,7 +24,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 	defer tick.Stop()
 	var w *logWriter
 	var next time.Time
-	var place string // The place that w and next refer to.
+	var place string // The backup location that w and next refer to.
 	defer func() { w.close() }()
 	for {
 		select {
@@ -47,7 +47,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			}
 			if err != nil {
 				b.logFailed(s.Place, err)
-				// Let the backup run, so that it reports the error too.
+				// Full backups wait for the log upload to start. Let them run, so that they report the error too.
 				b.update(func(*atollpb.BackupState) { b.logPlace = s.Place })
 				next = time.Now().Add(min(b.cfg.LogEvery, placeRetry))
 				continue
@@ -74,7 +74,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 	}
 }
 
-// logWriter uploads the log entries of one store, and the node's metadata views, to one place.
+// logWriter uploads the log entries of one store, and the node's metadata views, to one backup location.
 type logWriter struct {
 	node    Node
 	repo    *backup.Repo
@@ -82,7 +82,7 @@ type logWriter struct {
 	entries *backup.Shipper
 	limit   uint64 // Index of the last entry that the current step may upload.
 
-	series   *backup.SeriesWriter // If nil, the next step starts a new series.
+	series   *backup.SeriesWriter // Uploads the node's sequence of views. If nil, the next step starts a new sequence.
 	revision uint64               // Revision of the last view in series.
 }
 
@@ -98,10 +98,11 @@ func (w *logWriter) close() {
 	}
 }
 
-// step uploads the new views and entries, and reports whether the stored log has a gap. It fixes the end of the log
-// first, and uploads the views before the entries. Whenever the node stops, the storage therefore has the views that
-// its entries need (P1). The entries are uploaded even if the views couldn't be, because a restore creates records for
-// unknown namespaces.
+// step uploads the new views and log entries, and reports whether the stored log has a gap.
+//
+// It first picks the last entry to upload, then uploads the views, and then the entries. So whenever the node stops,
+// the backup has the views that its entries need (guarantee P1). The entries are uploaded even if the views couldn't
+// be, because a restore creates records for unknown namespaces.
 func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 	end := w.logEnd()
 	w.limit = end.Index

@@ -13,15 +13,18 @@ import (
 )
 
 const (
-	// An operator is waiting for the test of a new place, so it times out and retries sooner than a backup does.
+	// An operator waits for the test of a new backup location, so the test times out and retries sooner than a backup
+	// does.
 	trialWait  = 20 * time.Second
 	trialPause = 100 * time.Millisecond
 
-	// lateClaimFor is how long after the schedule was set a node may claim the place itself. See mayClaim.
+	// lateClaimFor is how long after the backup schedule was set a node may mark an unowned backup location as this
+	// cluster's.
 	lateClaimFor = 5 * time.Minute
 )
 
-// tryPlace probes, claims or unclaims a place that is not in the schedule yet.
+// tryPlace handles a request about a backup location that is not in the schedule yet. It tests access to the location,
+// marks the location as this cluster's, or removes that mark.
 func (b *Scheduler) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	repo, err := openRepo(b.cfg, r.Place)
 	if err != nil {
@@ -48,7 +51,8 @@ func (b *Scheduler) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*a
 	return out, nil
 }
 
-// checkPlace returns nil if the schedule's place is claimed by this cluster, so that this node may write to it.
+// checkPlace returns nil if the schedule's backup location is marked as this cluster's, so that this node may write to
+// it.
 func (b *Scheduler) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
 	err := repo.Check(ctx)
 	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
@@ -59,14 +63,14 @@ func (b *Scheduler) checkPlace(ctx context.Context, repo *backup.Repo, s *atollp
 	return inPlace(s.Place, err)
 }
 
-// mayClaim reports whether this node may claim an unclaimed place itself. That is only so right after the schedule was
-// set in a cluster below format version 3, which doesn't claim places in advance. At any other time an unclaimed place
-// is a mistake, such as an empty mount point.
+// mayClaim reports whether this node may mark an unowned backup location as this cluster's. It may only right after the
+// schedule was set, and only below cluster format 3, which doesn't mark locations in advance. Otherwise a missing mark
+// indicates a mistake, such as an empty mount point.
 func (b *Scheduler) mayClaim(s *atollpb.BackupSchedule) bool {
 	return b.node.Views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
-// inPlace prefixes a non-nil error with the place.
+// inPlace prefixes a non-nil error with the backup location.
 func inPlace(place string, err error) error {
 	if err == nil {
 		return nil

@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save"
 )
 
-// backupBefore returns the newest backup that was made no later than at. repo is nil if there is none.
+// backupBefore returns the newest backup that was made no later than the given time. repo is nil if there is no such
+// backup.
 func (b *Scheduler) backupBefore(ctx context.Context, at time.Time) (repo *backup.Repo, found backup.Backup, err error) {
 	schedule := b.schedule()
 	if schedule == nil {
@@ -27,7 +28,7 @@ func (b *Scheduler) backupBefore(ctx context.Context, at time.Time) (repo *backu
 	return repo, found, err
 }
 
-// newestBefore returns the newest backup in repo that was made no later than at.
+// newestBefore returns the newest backup in repo that was made no later than the given time.
 func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backup.Backup, ok bool, err error) {
 	list, err := repo.List(ctx)
 	for _, one := range list {
@@ -38,14 +39,14 @@ func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backu
 	return b, ok, err
 }
 
-// HasBackupBefore reports whether there is a backup from which a point-in-time restore to at can start.
+// HasBackupBefore reports whether there is a backup from which a restore to the given time can start.
 func (b *Scheduler) HasBackupBefore(ctx context.Context, at time.Time) (bool, error) {
 	repo, _, err := b.backupBefore(ctx, at)
 	return repo != nil, err
 }
 
-// FetchPointInTime downloads that backup into the data directory, and prepares to replay the stored log up to at. It
-// calls progress once a second with the bytes downloaded.
+// FetchPointInTime downloads the newest backup before the given time into the data directory, and prepares to replay
+// the backed-up log up to that time. It calls progress once a second with the bytes downloaded.
 func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
 	repo, found, err := b.backupBefore(ctx, at)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // viewWait is how long a request waits for this node to receive the metadata revision that the request names.
 const viewWait = 5 * time.Second
 
-// errNoSchedule refuses requests that need a backup place before one is configured.
+// errNoSchedule refuses requests that need a backup location before one is configured.
 var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup place is configured: use atoll backup schedule")
 
 // Handle answers a request from the metadata leader. Its errors are gRPC statuses.

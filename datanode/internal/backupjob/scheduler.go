@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	assignmentTTL  = 30 * time.Second // How long an assignment lasts unless the metadata leader renews it.
+	// How long a node stays assigned to make backups, unless the metadata leader renews the assignment.
+	assignmentTTL  = 30 * time.Second
 	pollInterval   = time.Second
 	backupRetry    = 30 * time.Second // The first backoff after a failed backup.
 	backupRetryMax = time.Hour
@@ -44,15 +45,15 @@ type Scheduler struct {
 
 	mu    sync.Mutex
 	repo  *backup.Repo
-	place string // The place that repo refers to.
+	place string // The backup location that repo refers to.
 	state *atollpb.BackupState
 
-	assignedUntil  time.Time        // When the current assignment expires.
+	assignedUntil  time.Time        // When this node's assignment to make backups expires.
 	requests       uint64           // Number of requests for an immediate backup so far.
-	requestsServed uint64           // Number of those that were made before the start of a backup that has now ended.
+	requestsServed uint64           // Number of requests that a finished backup has satisfied.
 	progress       *backup.Progress // Progress of the running backup, or nil.
 
-	logPlace   string // The place to which the log upload was last attempted.
+	logPlace   string // The backup location of the last attempt to upload the log.
 	logError   string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
 	logErrorMs int64
 }
@@ -82,7 +83,8 @@ func (b *Scheduler) Run(ctx context.Context) {
 	b.makeBackups(ctx)
 }
 
-// assignedSchedule returns the cluster's backup schedule, or nil if there is none or this node isn't assigned to it.
+// assignedSchedule returns the cluster's backup schedule. It returns nil if there is no schedule, or this node isn't
+// assigned to make backups.
 func (b *Scheduler) assignedSchedule() *atollpb.BackupSchedule {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -100,7 +102,7 @@ func (b *Scheduler) schedule() *atollpb.BackupSchedule {
 	return nil
 }
 
-// open returns the repository at the schedule's place. Opening a new place resets the reported state.
+// open returns the repository at the schedule's backup location. Opening a new location resets the reported state.
 func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -124,7 +126,8 @@ func (b *Scheduler) update(f func(s *atollpb.BackupState)) {
 	f(b.state)
 }
 
-// failed logs an error, and records it in the reported state unless the schedule has moved to another place since.
+// failed logs an error. It also records the error in the reported state, unless the backup location has changed in the
+// meantime.
 func (b *Scheduler) failed(place, what string, err error) {
 	b.node.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
@@ -134,8 +137,8 @@ func (b *Scheduler) failed(place, what string, err error) {
 	})
 }
 
-// logFailed is like failed for the log upload. Its error is kept separately, so that a successful backup doesn't clear
-// it.
+// logFailed logs and records an error of the log upload. The error is kept apart from backup errors, so that a
+// successful backup doesn't clear it.
 func (b *Scheduler) logFailed(place string, err error) {
 	b.node.Log.Error("can't store the log", "err", err)
 	b.mu.Lock()
@@ -161,7 +164,8 @@ func (b *Scheduler) State() *atollpb.BackupState {
 	if s.Tends = time.Now().Before(b.assignedUntil); b.progress != nil {
 		s.Running, s.Files, s.FilesDone, s.Bytes = true, uint64(b.progress.Files.Load()), uint64(b.progress.FilesDone.Load()), uint64(b.progress.Bytes.Load())
 	}
-	// A client that requested a backup must wait for one that starts after its request.
+	// A requested backup counts as running before it starts, so that the client waits for a backup that is newer than
+	// its request.
 	s.Running = s.Running || s.Tends && b.requests > b.requestsServed
 	if s.Error == "" && b.logError != "" && b.logErrorMs >= s.LogMs {
 		s.Error, s.ErrorMs = b.logError, b.logErrorMs
@@ -213,14 +217,15 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 	}
 }
 
-// preempted reports whether the save for a backup had to yield to another save, and should be retried soon.
+// preempted reports whether the backup's local snapshot had to give way to another snapshot, such as a BGSAVE. The
+// backup should then be retried soon.
 func preempted(err error) bool {
 	return errors.Is(err, save.ErrBusy) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
-// newest checks the place and returns its newest backup, or the zero Backup if there is none. It also records that
-// backup's time in the reported state. Backups dated in the future are ignored: otherwise none would be due for a while
-// after the clock was set back.
+// newest checks the backup location and returns its newest backup, or the zero Backup if it is empty. It also records
+// that backup's time in the reported state. Backups dated in the future are ignored, or else setting the clock back
+// would delay the next backup.
 func (b *Scheduler) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
 	if err := b.checkPlace(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
@@ -248,7 +253,8 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if err != nil {
 		return made, err
 	}
-	// After a key change, no single key can read both the last backup and the log that follows.
+	// An encryption key change forces a backup. Otherwise no single key could read both the last backup and the log
+	// that follows.
 	newKey := last.KeyID != "" && last.KeyID != repo.Key.ID()
 	if !asked && !newKey && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
 		return last.Made, nil
@@ -287,7 +293,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	return last.Made, nil
 }
 
-// backup makes a temporary save and uploads it.
+// backup takes a temporary local snapshot and uploads it.
 func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
 	temp, err := b.node.Member.SaveAside(ctx)
@@ -314,7 +320,8 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	return made, nil
 }
 
-// watchDiskSpace cancels a backup when the disk runs low. The backup's save pins files that could otherwise be deleted.
+// watchDiskSpace cancels a backup when the disk runs low. The backup's local snapshot pins files that could otherwise
+// be deleted.
 func (b *Scheduler) watchDiskSpace(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()

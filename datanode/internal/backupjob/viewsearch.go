@@ -12,15 +12,15 @@ import (
 // viewSearch finds the metadata view that was current at a target time. It starts from the view in a backup, and reads
 // the stored metadata forward.
 //
-// The result must contain every change up to the target time, so that revoked tokens stay revoked (P3), and must be at
-// least as new as the data requires (P1). It should contain no later change, because that may be the deletion that the
-// restore is meant to undo.
+// The result must contain every change up to the target time, so that revoked tokens stay revoked (guarantee P3). It
+// must also be at least as new as the data requires (guarantee P1). It should contain no later change, because a later
+// change may be the deletion that the restore is meant to undo.
 //
-// Each backup.Series records the views that one node saw. Series may overlap, and there may be gaps: times that no
+// Each backup.Series records the views that one node saw. Series may overlap. There may also be gaps: times that no
 // series covers, or in which the node was cut off from the metadata service. If the target time is in a gap, a change
-// made in that gap may be before or after it. The search then keeps the earlier view, and knownMS says until when that
-// view is known to be right. A gap doesn't matter if namespaces, tokens and settings are the same at both of its ends,
-// as after a restart.
+// made in that gap may be before or after the target time. The search then keeps the earlier view, and knownMS says
+// until when that view is known to be right. A gap doesn't matter if namespaces, tokens and settings are the same at
+// both of its ends, as after a restart.
 type viewSearch struct {
 	repo *backup.Repo
 	atMS int64  // The target time, in Unix milliseconds.
@@ -42,7 +42,7 @@ func (s *viewSearch) knownUntil(ms int64) {
 	}
 }
 
-// run reads the series until the search is done. The list must be sorted by start time.
+// run reads the backed-up sequences of views until the search is done. The list must be sorted by start time.
 func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
 	for _, series := range list {
 		if s.done() {
@@ -93,8 +93,8 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 	return series.Missing
 }
 
-// take considers one step of a series, where v is the view after that step. It reports whether later steps of the
-// series can still affect the result.
+// take considers one recorded change of the view, where v is the view after that change. It reports whether later
+// changes in the same series can still affect the result.
 func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
 	if v.Revision() <= s.view.Revision() {
 		return true
@@ -116,9 +116,9 @@ func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
 	return same
 }
 
-// withoutPurged returns v without the namespaces, and their tokens, that the log has purged but v still lists as live.
-// This happens if the deletion never reached the stored metadata. Such namespaces would otherwise be served as empty,
-// to tokens that the deletion revoked.
+// withoutPurged returns v without the namespaces whose data the log has erased but which v still lists as live, and
+// without their tokens. The mismatch arises if a deletion never reached the backed-up metadata. Such namespaces would
+// otherwise be served as empty, to tokens that the deletion revoked.
 func withoutPurged(v *tenant.View, purged []uint64) (*tenant.View, error) {
 	// The real deletion had at least this revision.
 	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}

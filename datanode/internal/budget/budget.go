@@ -26,10 +26,11 @@ import (
 	"sync"
 )
 
-// DefaultBytes is the budget of a node whose memory is not configured. One namespace's share has room for two strings of the largest size.
+// DefaultBytes is the default memory budget of a node. With it, one namespace can hold two strings of the maximum size.
 const DefaultBytes = 1536 << 20
 
-// Error is a refused charge. Its text is a RESP error, and says nothing about other namespaces.
+// Error means that a request for memory exceeded the budget. Its text is a RESP error, and says nothing about other
+// namespaces.
 type Error struct {
 	// Max is the limit in bytes that the namespace would have exceeded, or 0 if the node's whole budget is exhausted.
 	Max int
@@ -85,7 +86,7 @@ func (b *Node) Used() int {
 	return b.all.used
 }
 
-// Account is what one namespace holds of a node's budget. A nil Account accepts every charge.
+// Account tracks one namespace's part of a node's memory budget. A nil Account accepts every charge.
 type Account struct {
 	node           *Node
 	used, retained int // Guarded by node.mu. used includes retained.
@@ -152,7 +153,7 @@ func (a *Account) Drop(n int) {
 	a.node.retained.used -= n
 }
 
-// Used returns how many bytes the namespace holds, retained ones included.
+// Used returns how many bytes the namespace holds, from both Charge and Retain.
 func (a *Account) Used() int {
 	if a == nil {
 		return 0

@@ -11,7 +11,8 @@ type Meter struct {
 	charged int // Bytes charged to the account. They cover everything that is used beyond Free.
 }
 
-// Reset releases everything, and makes a the account for future charges. Call it with nil when the holder is done.
+// Reset releases all charged memory, and switches the meter to the given account. Call it with nil when the meter's
+// owner is done.
 func (m *Meter) Reset(a *Account) {
 	if m.charged > 0 {
 		m.account.Release(m.charged)
@@ -28,7 +29,8 @@ func (m *Meter) Used() int { return m.used }
 // Grow counts n more bytes, or returns an *Error and counts nothing.
 func (m *Meter) Grow(n int) error { return m.Reach(m.used + n) }
 
-// Reach raises the count to total bytes if it is lower, or returns an *Error and leaves it.
+// Reach raises the count to total bytes if the count is lower. If the budget refuses, it returns an *Error and leaves
+// the count unchanged.
 func (m *Meter) Reach(total int) error {
 	if total > m.charged+Free {
 		return m.charge(total)

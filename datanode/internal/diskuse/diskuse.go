@@ -14,12 +14,12 @@ import (
 // Part is a kind of file in a data node's directory.
 type Part int
 
-// The parts of the directory. Saves are hard links to the files of the live store, so each file is counted once, in the
-// first part that contains it. A part's size is thus the space that it adds to the parts before it.
+// The parts of the directory. Saves (snapshots) consist of hard links to the files of the live store, so each file is
+// counted only in the first part that contains it. A part's size is thus the space that it adds to the earlier parts.
 const (
 	Data       Part = iota // Pebble's files.
 	Log                    // The replication log.
-	LostWrites             // Data that was preserved before a full sync replaced it.
+	LostWrites             // Writes that a failover lost, preserved for the operator.
 	Saves                  // Manual and scheduled saves, with their log.
 	Other
 	parts

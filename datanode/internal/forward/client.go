@@ -36,13 +36,14 @@ type Client struct {
 	cfg Config
 
 	mu      sync.Mutex
-	tenures map[uint32]*tenure // By group id.
+	tenures map[uint32]*tenure // The state of each group's current primary, by group id.
 }
 
 // NewClient returns a Client. Its calls notice a change of primary only while Run is running.
 func NewClient(c Config) *Client { return &Client{cfg: c, tenures: make(map[uint32]*tenure)} }
 
-// Forward has the primary execute a session's writes in order, on one stream. See command.Node for the contract.
+// Forward sends a session's writes to the primary on one stream, to be executed in order. It calls reply for each
+// result. command.ErrNotForwarded means that nothing was executed. After any other error the outcome is unknown.
 func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 	to, err := c.primaryOf(session.NamespaceID)
 	if err != nil {

@@ -7,8 +7,9 @@
 //   - WATCH, transactions and blocking commands need state on the primary. They use a forwarded session: a stream that
 //     lasts until the replica closes it, with a session on the primary behind it.
 //
-// Errors must tell the truth (P8). A call fails with command.ErrNotForwarded only if the primary has certainly executed
-// nothing, so that the caller may retry on the next primary. Any other error means that the outcome is unknown.
+// An error never claims falsely that a write had no effect (guarantee P8). A call fails with command.ErrNotForwarded
+// only if the primary has certainly executed nothing, so that the caller may retry on the next primary. Any other error
+// means that the outcome is unknown.
 //
 // Calls have no deadline. They are canceled when the view names another primary (primary.go), or when the primary stops
 // answering probes (liveness.go).

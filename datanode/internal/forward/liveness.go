@@ -14,13 +14,13 @@ import (
 // Detecting an unresponsive primary.
 //
 // A forwarded command has no deadline. A script may run for a minute, a reply may be a gigabyte long, and an abandoned
-// write can only be answered with MAYBE. But a primary that is paused or partitioned must not block a client forever.
-// So while a call is slow, the replica probes the primary. It abandons the call once neither a probe nor any other call
-// has been answered for a while.
+// write can only be answered with MAYBE (outcome unknown). But a primary that is paused or partitioned must not block a
+// client forever. So while a call is slow, the replica probes the primary. It abandons the call once neither a probe
+// nor any other call has been answered for a while.
 //
-// The probe is the request that the WRITABLE command sends, which primaries of every release answer. The replication
-// stream is no substitute, because it is also silent during a full sync and while the replica's own disk is slow or
-// full.
+// The probe is the request that Atoll's WRITABLE command sends, which primaries of every release answer. The
+// replication stream is no substitute, because it is also silent during a full sync and while the replica's own disk is
+// slow or full.
 
 // silentChecks is the number of consecutive checks without an answer after which the primary counts as unresponsive.
 // Counting checks instead of elapsed time keeps a pause of the replica's own process from failing its calls.
@@ -48,8 +48,9 @@ func (l *liveness) probeDue(interval time.Duration) bool {
 	return true
 }
 
-// watchPrimary calls giveUp once the primary has answered nothing for silenceMax. 0 means no limit. A call that ends
-// within a fifth of that time costs only a timer. The returned function stops the watch and waits for its goroutines.
+// watchPrimary calls giveUp once the primary has answered nothing for silenceMax. A silenceMax of 0 means no limit.
+// Probing starts only after a fifth of silenceMax, so a short call costs only a timer. The returned function stops the
+// watch and waits for its goroutines.
 func (c *Client) watchPrimary(to *target, silenceMax time.Duration, giveUp context.CancelCauseFunc) (stop func()) {
 	if silenceMax == 0 {
 		return func() {}
@@ -106,8 +107,8 @@ func (c *Client) probe(ctx context.Context, to *target, timeout time.Duration) {
 	}
 	err = stream.Send(&atollpb.ForwardRequest{
 		ClusterId: c.cfg.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, Protocol: 2, WireVersion: rpc.WireVersion, Probe: true,
-		// A primary of an earlier release waits forever for a view that it lacks. Sending the revision makes the probe
-		// hang too, so that the stuck calls are abandoned.
+		// On a primary of an earlier release, a forwarded command hangs if it needs a view that the primary lacks.
+		// Sending the revision makes the probe hang too, so that such calls are abandoned.
 		MinRevision: c.cfg.Views.Current().Revision(),
 	})
 	if err != nil {

@@ -37,7 +37,7 @@ type target struct {
 // on the next primary.
 func (c *Client) primaryOf(namespace uint64) (target, error) {
 	c.mu.Lock()
-	v := c.cfg.Views.Current() // Read the view under the lock, so that Run sees the new tenure together with any later view.
+	v := c.cfg.Views.Current() // Read the view under the lock, so that Run can't miss a later view that replaces this primary.
 	g := c.groupOf(v, namespace)
 	t := c.tenures[g.GetId()]
 	if t == nil || t.primary != g.GetPrimary() {
@@ -92,7 +92,7 @@ func (c *Client) Run(ctx context.Context) {
 // errReplaced is the cause with which calls to a former primary are canceled.
 var errReplaced = errors.New("another node has become the primary meanwhile")
 
-// until returns a context that is canceled when ctx ends or the primary's tenure does.
+// until returns a context that is canceled when ctx ends, or shortly after another node has become the primary.
 func (t *target) until(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(t.ended, func() { cancel(errReplaced) })

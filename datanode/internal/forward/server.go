@@ -87,8 +87,9 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 	}
 }
 
-// Session serves one forwarded session. It keeps reading the stream while a command executes, because the client may
-// disconnect, or be unblocked by CLIENT UNBLOCK.
+// Session serves one forwarded session, which runs a replica client's WATCH, transactions and blocking commands. It
+// keeps reading the stream while a command executes, because the client may disconnect, or be unblocked by CLIENT
+// UNBLOCK.
 func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -132,7 +133,8 @@ type hostedSession struct {
 	failed  bool // A request was refused or a reply couldn't be sent. Later requests are ignored.
 }
 
-// serve executes the commands of one request. It responds only to the last request of a call, or with a refusal.
+// serve executes the commands of one request. A call may span several requests, and only the last request gets a
+// response, unless an earlier request is refused.
 func (h *hostedSession) serve(r *atollpb.SessionRequest) {
 	if h.failed {
 		return

@@ -16,7 +16,8 @@ import (
 // callsBytesMax is the size at which the commands of a transaction are split into another gRPC message.
 const callsBytesMax = 1 << 20
 
-// NewSession returns a forwarded session. It contacts the primary only on the first Call.
+// NewSession returns a session on the primary, for a client's WATCH, transactions and blocking commands. It contacts
+// the primary only on the first Call.
 func (c *Client) NewSession(from command.ForwardOrigin) command.PrimarySession {
 	return &session{client: c, from: from}
 }
@@ -74,7 +75,8 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryC
 			return command.ForwardReply{}, err
 		}
 	}
-	// If sending fails, the last message wasn't sent. Only that message has an effect, so the call can be retried.
+	// If sending fails, the final message wasn't sent. The earlier messages have no effect without it, so the call can
+	// be retried.
 	unsent := s.send(calls, o)
 	r, err := s.stream.Recv() // After a failed send, Recv returns the reason.
 	switch status.Code(err) {
@@ -93,7 +95,8 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryC
 }
 
 // send sends the commands, with the last command in a final message by itself. Every message carries the view's
-// revision, because a primary that doesn't know the session's token yet would skip the leading SELECT.
+// revision, so that the primary knows the session's token from the start. Otherwise the primary would skip the leading
+// SELECT.
 func (s *session) send(calls [][][]byte, o command.PrimaryCallOptions) error {
 	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 	for i, args := range calls {

@@ -20,9 +20,9 @@ import (
 // LogReader calls take with the body of each log entry after the given index, like replog.Files.Read.
 type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
-// checkContinues returns ErrForked if the log's entry at the save's last index differs from the save's entry. It
-// compares the epochs, and also the checksums if the save has one, because a node whose data directory was restored
-// from a copy reuses epochs and indexes.
+// checkContinues returns ErrForked if the log and the save disagree about the save's last entry. It compares the
+// entries' epochs, and also their checksums if available. Epochs alone aren't enough, because a node whose data
+// directory was restored from a copy reuses epochs and indexes.
 func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 	man := save.man
 	epoch, sum := man.Epoch, uint32(0)
@@ -53,7 +53,8 @@ func (m *Manager) FetchDir() (string, error) {
 	return dir, errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 }
 
-// FetchedAt is like At, but uses the save that was downloaded into FetchDir, and the backup's log, which read provides.
+// FetchedAt prepares a point-in-time restore from a backup. It uses the save that was downloaded into FetchDir, and
+// reads the backup's log through read.
 func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
 	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
@@ -65,11 +66,11 @@ func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (
 	return &PointInTime{m: m, targetMS: at.UnixMilli(), save: save, read: read}, nil
 }
 
-// advancingFile is the name of the manifest while Advance or Discard changes the other files. The rename keeps the
-// directory from being opened as a save.
+// advancingFile is the temporary name of a save's manifest while the save is being rolled forward or deleted. The
+// rename keeps the half-changed directory from being opened as a save.
 const advancingFile = manifestFile + ".advancing"
 
-// Replayed is the state of a save after Advance has applied entries to it.
+// Replayed is the state of a save after Advance has replayed log entries onto it.
 type Replayed struct {
 	store.Applied
 	View       *tenant.View // The save's original view.
@@ -119,7 +120,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	man.Floor = max(saved.Floor(), r.MinRevision, r.Epoch)
 	man.MadeMs, man.History, man.Epoch, man.From, man.To = made.UnixMilli(), r.History, r.Epoch, r.Index, r.Index
 	// A backup from an earlier release may only have a view that is older than the data. Lowering MinRevision is safe,
-	// because the new cluster's revisions start above Floor.
+	// because a cluster that is restored from this save starts its revisions above man.Floor.
 	man.View, man.MinRevision = view.Revision(), min(r.MinRevision, view.Revision())
 	if man.Files, err = listSave(fs, dir); err != nil {
 		return err
@@ -147,7 +148,7 @@ func Discard(fs vfs.FS, dir string) error {
 	return DiscardUnfinished(fs, dir)
 }
 
-// DiscardUnfinished removes the files of a save that an Advance has left unfinished in dir. It leaves any other directory alone.
+// DiscardUnfinished empties dir if an Advance or Discard was interrupted there. Otherwise it does nothing.
 func DiscardUnfinished(fs vfs.FS, dir string) error {
 	if missing(fs, fs.PathJoin(dir, advancingFile)) {
 		return nil

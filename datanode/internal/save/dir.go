@@ -18,22 +18,22 @@ import (
 // renamed once it is complete and fsynced. To remove a save, it is first renamed to a .tmp name, so a directory with a
 // final name is always complete.
 const (
-	// RequestedDir is the directory of the requested saves, in a data node's directory.
+	// RequestedDir is the subdirectory of a data node's directory for the saves that SAVE and BGSAVE make.
 	RequestedDir = "saves"
 	tmpSuffix    = ".tmp"
 	savingDir    = "saving" + tmpSuffix
 	removedDir   = "removed" + tmpSuffix
 
 	saveTime = "20060102T150405.000Z"
-	// saveMax is the timeout of a save. A save only waits for a flush, which a full disk can block, and for a short
-	// copy of the log.
+	// saveMax is the timeout of a save. A save only waits for the write buffers to be flushed, which a full disk can
+	// block, and for a short piece of the log to be copied.
 	saveMax = 10 * time.Minute
 )
 
 // disk is a data node's directory, with methods for the saves in it.
 type disk struct{ generation.Dir }
 
-// saves returns the names of the requested saves, oldest first.
+// saves returns the names of the saves that SAVE and BGSAVE made, oldest first.
 func (d disk) saves() ([]string, error) { return d.savesIn(d.Path(RequestedDir)) }
 
 func (d disk) savesIn(dir string) ([]string, error) {
@@ -50,8 +50,8 @@ func (d disk) savesIn(dir string) ([]string, error) {
 	return names, nil
 }
 
-// pruneSaves removes the oldest requested saves until at most retain are left. It never removes the new save, whose
-// name is in made, even if the clock was set back.
+// pruneSaves removes the oldest saves of SAVE and BGSAVE until at most retain are left. It never removes the new save,
+// whose name is in made, even if the clock was set back.
 func (d disk) pruneSaves(retain int, made string) error {
 	names, err := d.saves()
 	if err != nil {
@@ -112,18 +112,18 @@ func parseSaveName(name string) (made time.Time, index uint64, err error) {
 // Owns reports whether a name in a data node's directory belongs to this package.
 func Owns(name string) bool { return name == RequestedDir || name == scheduledDir }
 
-// Path returns the path of an entry in the directory of the saves.
+// Path returns the path of a name in the saves/ directory.
 func (m *Manager) Path(name string) string { return m.disk.Path(RequestedDir, name) }
 
-// TempPath returns where the holder of a claim can build an entry before renaming it. A restart removes what is there.
+// TempPath returns a scratch path in saves/, in which to build a directory before renaming it. The caller must have
+// called Claim. A restart removes the path.
 func (m *Manager) TempPath() string { return m.Path(savingDir) }
 
-// Names returns the entries in the directory of the saves that begin with prefix. It returns none if the directory
-// can't be read.
+// Names returns the names in saves/ that begin with prefix, or nothing if the directory can't be read.
 func (m *Manager) Names(prefix string) []string {
 	names, _ := m.cfg.FS.List(m.disk.Path(RequestedDir))
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, prefix) })
 }
 
-// Remove atomically removes an entry from the directory of the saves. The caller holds a claim.
+// Remove atomically removes a subdirectory of saves/. The caller must have called Claim.
 func (m *Manager) Remove(name string) error { return m.disk.removeSave(name) }

@@ -43,11 +43,11 @@ type Config struct {
 	ClusterID func() string
 	Views     *tenant.Views
 	Options   func(dir string) store.Options
-	// Store returns the store of the current generation, or nil if there is none.
+	// Store returns the node's current store, or nil if there is none.
 	Store func() *store.Store
-	// Blocked reports whether the node must not serve that store.
+	// Blocked reports whether the node currently must not serve its data.
 	Blocked func() bool
-	// Retain is the number of requested saves to keep.
+	// Retain is the number of saves from SAVE and BGSAVE to keep.
 	Retain int
 	// ScheduleEvery is the interval between scheduled saves; 0 turns them off. ScheduleRetain is the number to keep.
 	ScheduleEvery  time.Duration
@@ -56,7 +56,7 @@ type Config struct {
 	Logger         *slog.Logger
 }
 
-// Status describes a node's requested saves.
+// Status describes the saves that were requested with SAVE or BGSAVE.
 type Status struct {
 	Busy   bool
 	Began  time.Time     // When the running save began, if Busy.
@@ -73,7 +73,8 @@ type Manager struct {
 
 	jobs   job.Runner // Its mutex also guards the next two fields.
 	status Status
-	// preemptible is closed when the running scheduled or temporary save ends. It is nil if none is running.
+	// preemptible is closed when the running background save (scheduled, or for a backup) ends. It is nil if no such
+	// save is running.
 	preemptible chan struct{}
 
 	windowMS atomic.Int64 // RestoreWindow in Unix milliseconds; 0 if there is none.
@@ -100,8 +101,8 @@ func (m *Manager) Status() Status {
 	return m.status
 }
 
-// Claim gives the caller exclusive use of the directory of the saves until Release. It returns ErrBusy during a
-// requested save or another claim.
+// Claim gives the caller exclusive use of the saves/ directory until Release. It returns ErrBusy during a SAVE or
+// BGSAVE, or if another caller is using the directory.
 func (m *Manager) Claim() error {
 	m.preemptAndLock()
 	defer m.jobs.Unlock()
@@ -112,14 +113,15 @@ func (m *Manager) Claim() error {
 	return nil
 }
 
-// Release ends a claim.
+// Release ends the exclusive use of the saves/ directory that Claim began.
 func (m *Manager) Release() {
 	m.jobs.Lock()
 	defer m.jobs.Unlock()
 	m.status.Busy = false
 }
 
-// preemptAndLock cancels a running scheduled or temporary save, waits for it, and returns with the mutex held.
+// preemptAndLock cancels a running background save (scheduled, or for a backup), waits for it, and returns with the
+// mutex held.
 func (m *Manager) preemptAndLock() {
 	m.jobs.Lock()
 	for m.preemptible != nil {
@@ -131,7 +133,7 @@ func (m *Manager) preemptAndLock() {
 	}
 }
 
-// preempt cancels a running scheduled or temporary save, and waits for it.
+// preempt cancels a running background save (scheduled, or for a backup), and waits for it.
 func (m *Manager) preempt() {
 	m.preemptAndLock()
 	m.jobs.Unlock()
@@ -201,7 +203,8 @@ func (m *Manager) writeRequested(ctx context.Context, s *store.Store, frozen fro
 	return man, nil
 }
 
-// beginPreemptible starts a scheduled or temporary save of s in dir, in the background. It doesn't affect Status.
+// beginPreemptible starts a scheduled save, or a save for a backup, of s in dir. A SAVE or BGSAVE may cancel it. It
+// doesn't affect Status.
 func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, error) {
 	m.jobs.Lock()
 	defer m.jobs.Unlock()

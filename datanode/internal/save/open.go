@@ -174,7 +174,7 @@ func (s *Saved) check(f savedFile) error {
 // View returns the view that was saved.
 func (s *Saved) View() *tenant.View { return s.view }
 
-// History returns the history id of the save's data.
+// History returns the id of the saved data's log history, which is like a Redis replication id.
 func (s *Saved) History() string { return s.man.History }
 
 // Floor returns an upper bound of the metadata revisions and epochs that occur in the save.
@@ -236,8 +236,8 @@ func linkOrCopy(fs vfs.FS, from, to string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Install makes the save the first generation of the data directory dir, which must exist and be empty. Sstables are
-// immutable, so they are hard-linked if possible. The other files are copied.
+// Install copies the save into the data directory dir as its first store. dir must exist and be empty. Sstables are
+// immutable, so they are hard-linked if possible.
 func (s *Saved) Install(ctx context.Context, dir string) error {
 	d := generation.Dir{FS: s.fs, Root: dir}
 	const first = 1

@@ -17,10 +17,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A point-in-time restore rebuilds the data of a target time from the newest save before that time and the log after
-// the save. It works in a separate directory, with hard links to the save's sstables and to the log segments, and opens
-// the result as a second store that clients don't see. After a crash, the next start removes the directory.
-// LogReader.replay decides which entry is the last one before the target time.
+// A point-in-time restore rebuilds the data of a target time from the newest save (snapshot) before that time, and the
+// log after that save. It works in a separate directory, with hard links to the save's sstables and to the log
+// segments. The result is opened as a second store that clients don't see. After a crash, the next start removes the
+// directory.
 const (
 	restoreDir        = "past"    // The working directory, inside checkpoints/.
 	restoreLogDir     = "entries" // Inside restoreDir: hard links to the log segments.
@@ -59,8 +59,8 @@ type PointInTime struct {
 	reachedMS int64 // The time of the last entry that Open has replayed, in Unix milliseconds.
 }
 
-// logEnd is the node's last applied entry, read at some time after the target time. A log whose entries all precede the
-// target time is complete only if it reaches this entry.
+// logEnd identifies the node's last applied entry, as read after the target time of a restore. If a replay ends without
+// passing the target time, it is complete only if it has reached this entry.
 type logEnd struct {
 	epoch, index uint64
 }
@@ -120,7 +120,8 @@ func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log continues", ErrNotRestorable), p.Close())
 }
 
-// candidate pairs a save with a generation whose log may continue the save.
+// candidate is a possible starting point of a restore: a save, and a generation whose log may continue that save. A
+// generation is a store with its own log, and each full sync begins a new generation.
 type candidate struct {
 	dir        string
 	made       time.Time
@@ -128,8 +129,9 @@ type candidate struct {
 	current    bool // Whether the generation is the current one, whose log reaches the present.
 }
 
-// candidates lists the possible starting points, newest first. A scheduled save is paired with its own generation. A
-// requested save doesn't record its generation, so it is paired with each of them.
+// candidates lists the possible starting points of a restore, newest first. Each pairs a save with a log. A node has
+// several logs, because each full sync begins a new generation of the store. A scheduled save is paired with its own
+// generation's log. A save from SAVE or BGSAVE doesn't record its generation, so it is paired with every log.
 func (m *Manager) candidates(current uint64) ([]candidate, error) {
 	auto, err := m.disk.scheduledSaves()
 	if err != nil {
@@ -185,14 +187,14 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 	if c.current {
 		return true, nil
 	}
-	// A full sync has replaced this generation's log. If the log ends before the target time, entries may be missing.
+	// This log is old: a full sync has replaced it. If it ends before the target time, entries may be missing.
 	err = p.read.replay(ctx, p.save.man, p.targetMS, func(*replog.Entry) error { return nil })
 	return errors.Is(err, errAfterTarget), ignoreAfterTarget(err)
 }
 
-// linkLog hard-links the segments of a generation's log into the working directory, so that retention can't delete
-// them. The newest segments may exist only in the store's own directory, which is read first. Retention links a segment
-// into autosaves/ before it removes the segment from the store's directory, so this order misses none.
+// linkLog hard-links the candidate's log segments into the working directory, so that log retention can't delete them.
+// It reads the store's own directory first, and autosaves/ second. Retention links a segment into autosaves/ before
+// removing it from the store's directory, so this order misses no segment.
 func (p *PointInTime) linkLog(c *candidate) error {
 	fs, to := p.m.cfg.FS, p.m.restorePath(restoreLogDir)
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
@@ -277,8 +279,8 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	return p.store, nil
 }
 
-// Replayed returns the progress of Open, in milliseconds of log time between the save and the target time. Only the
-// progress callback of Open may call it.
+// Replayed returns how far Open has replayed the log, as milliseconds of the span from the save to the target time.
+// Only the progress callback of Open may call it.
 func (p *PointInTime) Replayed() (done, total uint64) {
 	from := p.save.man.MadeMs
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
@@ -290,7 +292,7 @@ func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
-	m.preempt() // A store can be frozen only once at a time, so cancel any background save.
+	m.preempt() // A store supports only one snapshot of this kind at a time, so cancel any background save.
 	at, err := s.Freeze()
 	if errors.Is(err, store.ErrFrozen) {
 		return ErrBusy

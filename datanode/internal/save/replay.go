@@ -66,7 +66,8 @@ func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take fu
 }
 
 // epochBegunBetween searches the entries after the given index for the first epoch start with a time between fromMS and
-// toMS. It returns that entry's index, or 0 if there is none. The comment on replay says where the search stops.
+// toMS. It returns that entry's index, or 0 if there is none. The search stops once an epoch that began by toMS has run
+// clockSkewMax past toMS.
 func (r LogReader) epochBegunBetween(ctx context.Context, after uint64, fromMS, toMS int64) (index uint64, err error) {
 	var e replog.Entry
 	beganLater := false // Whether the epoch being read began after toMS.

@@ -17,15 +17,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Scheduled saves have their own directory and retention count, and don't affect the status of requested saves. Hard
-// links to the log segments are stored beside them, so that a save plus the log can restore any later point in time.
-// Each generation has its own log, and therefore its own directory:
+// Scheduled saves have their own directory and retention count, and don't affect the status of SAVE and BGSAVE. Hard
+// links to the log segments are stored beside the saves, so that a save plus the log can restore any later point in
+// time. Each full sync begins a new generation of the store, with its own log, and therefore its own directory:
 //
-//	autosaves/GENERATION/TIME-INDEX/     a save in the usual format
-//	autosaves/GENERATION/log/NUMBER.log  the log since the oldest save
+//	autosaves/GENERATION/TIME-INDEX/      a save in the usual format
+//	autosaves/GENERATION/log/NUMBER.log   the log since the oldest save
 //
 // A new generation gets a save at once. When the disk runs low on space, the saves and their log are removed, oldest
-// first. This happens before the store shortens the log that it retains for replicas, and long before it refuses
+// first. This happens before the store shortens the log that it retains for replicas, and long before the store refuses
 // writes.
 const (
 	scheduledDir    = "autosaves"
@@ -33,11 +33,12 @@ const (
 
 	scheduleTick  = time.Second
 	scheduleRetry = 10 * time.Second
-	// Delay of the next save after the disk was low on space, which a new save would likely cause again.
+	// lowSpaceWait delays the next save after the disk was low on space, because a new save would likely fill the disk
+	// again.
 	lowSpaceWait = 10 * time.Minute
 
-	// The disk is low on space if it has less free than lowSpaceReserves times its reserve, or less than
-	// 1/lowSpaceShare of its size.
+	// The disk is low on space if its free space is below lowSpaceReserves times the store's ReserveBytes, or below
+	// 1/lowSpaceShare of the disk's size.
 	lowSpaceReserves = 3
 	lowSpaceShare    = 20
 )
@@ -49,7 +50,8 @@ type Scheduled struct {
 	Index uint64 // The index of the last log entry in the save.
 }
 
-// ScheduledSet describes the scheduled saves of one generation, and the log since the oldest of them.
+// ScheduledSet describes the scheduled saves of one generation (a store between two full syncs), and the log since the
+// oldest of those saves.
 type ScheduledSet struct {
 	Generation uint64
 	Saves      []Scheduled // Oldest first.
@@ -175,7 +177,8 @@ func (a *scheduler) step() error {
 			}
 			return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.ScheduleRetain))
 		default:
-			if a.m.LowOnSpace() { // The save may be waiting for disk space while it keeps that space from being freed.
+			// The running save may be waiting for disk space, while its own hard links keep space from being freed.
+			if a.m.LowOnSpace() {
 				a.m.preempt()
 			}
 			return a.link()
@@ -205,8 +208,8 @@ func (a *scheduler) step() error {
 	return a.link()
 }
 
-// ignorePreempted returns nil for errors that only mean that the save had to yield: to a requested save, to shutdown,
-// or because the node isn't serving.
+// ignorePreempted returns nil if err only means that a scheduled save was skipped: because of a SAVE or BGSAVE, a
+// shutdown, or because the node isn't serving.
 func ignorePreempted(err error) error {
 	if errors.Is(err, context.Canceled) || errors.Is(err, ErrBusy) || errors.Is(err, store.ErrClosed) || errors.Is(err, errNotServing) || errors.Is(err, store.ErrFrozen) {
 		return nil
@@ -214,8 +217,8 @@ func ignorePreempted(err error) error {
 	return err
 }
 
-// due reports whether a generation, whose last applied entry is at index, needs a new save. It doesn't if no entry was
-// applied since its last save.
+// due reports whether the store with the given generation number needs a new scheduled save. index is the store's last
+// applied entry. No save is needed if nothing was applied since the last save.
 func (a *scheduler) due(list []ScheduledSet, generation, index uint64, now time.Time) bool {
 	for _, g := range list {
 		if g.Generation != generation || len(g.Saves) == 0 {
@@ -317,8 +320,8 @@ func (a *scheduler) prune(retain int) error {
 	return err
 }
 
-// removeGeneration removes a generation's directory in autosaves/. If that generation's log is being linked, it stops
-// the linking first.
+// removeGeneration removes the scheduled saves and the linked log of one store from autosaves/. If that store's log is
+// still being linked, it stops the linking first.
 func (a *scheduler) removeGeneration(generation uint64) error {
 	if a.linked != nil && a.m.disk.NumberOf(a.linked) == generation {
 		if err := a.linked.Log().Link(""); err != nil && !errors.Is(err, replog.ErrClosed) {
@@ -329,8 +332,8 @@ func (a *scheduler) removeGeneration(generation uint64) error {
 	return a.m.disk.removeFrom(a.m.disk.Path(scheduledDir), strconv.FormatUint(generation, 10))
 }
 
-// RestoreWindow returns the earliest time from which this node's scheduled saves and log reach the present, or the zero
-// time if there is none. The value is updated once per second.
+// RestoreWindow returns the earliest time that this node can restore from its scheduled saves and its log, or the zero
+// time if it can't restore any. The value is updated once per second.
 func (m *Manager) RestoreWindow() time.Time {
 	if ms := m.windowMS.Load(); ms != 0 {
 		return time.UnixMilli(ms)
@@ -338,7 +341,8 @@ func (m *Manager) RestoreWindow() time.Time {
 	return time.Time{}
 }
 
-// updateWindow updates RestoreWindow. Saves of earlier generations don't count: a full sync has left a gap after their logs.
+// updateWindow updates RestoreWindow. Saves from before the last full sync don't count, because the full sync has left
+// a gap in the log.
 func (a *scheduler) updateWindow() {
 	list, err := a.m.disk.scheduledSaves()
 	if err != nil { // step reports this error.

@@ -32,9 +32,9 @@ func (s sizes) sum() (n int64) {
 // limitSize keeps the scheduled saves within their share of the disk, and reports whether it removed a save. While the
 // saves fit, it measures them at most every sizeCheckEvery.
 //
-// It never removes the last save, because no restore would be possible until the next one. Instead it asks for an early
-// save in two cases: when a single save is over the limit, and when the saves grow past half of the limit. The second
-// case ensures that the restore window still covers that much log once the older saves are removed.
+// It never removes the only save, because no restore would be possible until the next save. Instead it asks for an
+// early save when a single save is over the limit. It also asks for an early save when the saves grow past half of the
+// limit, so that some history stays restorable after the older saves are removed.
 func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool, err error) {
 	if now.Sub(a.sizeChecked).Abs() < sizeCheckEvery {
 		return false, nil

@@ -103,11 +103,11 @@ type frozenState struct {
 	name      string        // If empty, the save is named after its time and last index.
 }
 
-// freeze freezes the store at its last applied entry, and picks a view at least as new as the entries need (guarantee
-// P1).
+// freeze takes a snapshot of the store at its last applied entry, and picks a view that is at least as new as the
+// entries need (guarantee P1).
 //
-// The view is read first. If that view no longer has the tombstone of a deleted namespace, this node had already
-// applied the namespace's purge, so the save includes the purge too.
+// The view is read before the snapshot is taken. A view drops the record of a deleted namespace only after this node
+// has erased the namespace's rows. So the snapshot has no rows of a namespace that the view has dropped.
 func (m *Manager) freeze(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
@@ -156,8 +156,8 @@ func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 
 func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 
-// SaveWholeLog makes a save with the given name that includes the log entries which s has not applied. The caller holds
-// a claim, and nothing appends to s or applies entries meanwhile.
+// SaveWholeLog makes a save with the given name that also includes the log entries which s has not applied. The caller
+// must have called Claim, and nothing may append to s or apply entries meanwhile.
 func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string) error {
 	frozen, err := m.freeze(s)
 	if err != nil {
@@ -172,8 +172,9 @@ func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string)
 	return err
 }
 
-// wholeLogView returns the position of the log's last entry, which may be after the applied position at, and waits for
-// a view that is new enough for all entries. Nothing may append or apply entries meanwhile.
+// wholeLogView returns the position of the log's last entry, and a view that is new enough for all entries. It waits
+// for that view if necessary. The parameter "at" is the last applied entry. Nothing may append or apply entries
+// meanwhile.
 func (m *Manager) wholeLogView(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
 	r, err := s.Log().NewReader(at.Index + 1)
 	if err != nil {
