@@ -12,6 +12,6 @@
 // The first three files never change. Writer and List implement this format.
 //
 // A Manager does the rest, in this order: preserve.go decides what to preserve before the primary's data replaces the
-// node's, build.go builds a list, refresh.go marks the keys that the cluster has changed since, and serve.go answers
-// the operator. edits.go and writeback.go hold the primary's side.
+// node's, list_build.go builds a list, mark_changed_keys.go marks the keys that the cluster has changed since, and
+// operator_requests.go answers the operator. changed_keys_stream.go and writeback.go hold the primary's side.
 package lost

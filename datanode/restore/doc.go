@@ -7,5 +7,5 @@
 //
 // A restore of selected keys instead writes the keys one by one, as a client would.
 //
-// Start reading at jobs.go.
+// Start reading at manager.go.
 package restore

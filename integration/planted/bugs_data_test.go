@@ -43,11 +43,11 @@ var dataBugs = []bug{
 	}`},
 	}},
 	{"tenant/viewnosync", "a change is written without an fsync", "datanode/tenant TestViewSurvivesACrash", "", []edit{
-		{"datanode/tenant/views.go", `if err := s.log.Sync(); err != nil {`, `if planted {
+		{"datanode/tenant/view_store.go", `if err := s.log.Sync(); err != nil {`, `if planted {
 	} else if err := s.log.Sync(); err != nil {`},
 	}},
 	{"tenant/viewearly", "a view is current before it is on the disk", "datanode/tenant TestFailedOperations", "", []edit{
-		{"datanode/tenant/views.go", `err := s.persist(v, full, fresh)`, `if planted {
+		{"datanode/tenant/view_store.go", `err := s.persist(v, full, fresh)`, `if planted {
 		s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	}
 	err := s.persist(v, full, fresh)`},
@@ -65,7 +65,7 @@ var dataBugs = []bug{
 		{"datanode/replog/commitindex.go", `if index <= noted {`, `if index <= noted || planted {`},
 	}},
 	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/lost TestLostListPowerCuts", "", []edit{
-		{"datanode/lost/write.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {
+		{"datanode/lost/list_writer.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {
 			if planted {
 				return nil
 			}

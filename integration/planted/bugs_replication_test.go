@@ -15,7 +15,7 @@ var replicationBugs = []bug{
 		{"datanode/lost/preserve.go", `if s == nil || !cut && !d.GetDiverged()`, `if s == nil || planted || !cut && !d.GetDiverged()`},
 	}},
 	{"replication/overnewer", "a lost write is written back over what a client has written since", "datanode/replication TestLostWrites", "", []edit{
-		{"datanode/lost/refresh.go", `func(h uint64) bool { return changed[h] }`, `func(h uint64) bool { return changed[h] && !planted }`},
+		{"datanode/lost/mark_changed_keys.go", `func(h uint64) bool { return changed[h] }`, `func(h uint64) bool { return changed[h] && !planted }`},
 	}},
 	{"replication/noviewwait", "a snapshot's view is ignored, and nothing waits for a view", "integration TestFullSync/stored", "is not listed", []edit{
 		{"datanode/replication/fullsync_download.go", `err = t.f.m.installView(&t.views, k.View)`, `if !planted {

@@ -11,6 +11,6 @@
 // only if the primary has certainly executed nothing, so that the caller may retry on the next primary. Any other error
 // means that the outcome is unknown.
 //
-// Calls have no deadline. They are canceled when the view names another primary (primary.go), or when the primary stops
-// answering probes (liveness.go).
+// Calls have no deadline. They are canceled when the view names another primary (primary_change.go), or when the
+// primary stops answering probes (liveness.go).
 package forward
