@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // quiet is how long the source must have written nothing for an import to be complete.
@@ -58,20 +60,14 @@ func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 // awaitQuiescence returns true once the source has written nothing for a while and everything earlier is imported. It
 // returns false if ctx ends.
 func (l *Live) awaitQuiescence(ctx context.Context) bool {
-	tick := time.NewTicker(quiet / 10)
-	defer tick.Stop()
 	var c *Conn
 	defer func() {
 		if c != nil {
 			_ = c.Close()
 		}
 	}()
-	for u := (quiescence{}); ; {
-		select {
-		case <-ctx.Done():
-			return false
-		case <-tick.C:
-		}
+	var u quiescence
+	for range retry.Ticks(ctx, quiet/10) {
 		following, applied := l.Status().Phase == "following", l.progress.applied.Load()
 		written := l.progress.written.Load() // Load this after applied, so that it includes every applied write.
 		complete := following && u.complete(applied, written)
@@ -87,6 +83,7 @@ func (l *Live) awaitQuiescence(ctx context.Context) bool {
 			u = quiescence{}
 		}
 	}
+	return false
 }
 
 // offset asks the source for its current replication offset. It opens a connection if *c is nil.

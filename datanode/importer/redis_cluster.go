@@ -11,6 +11,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // A Redis Cluster is imported from all its shards concurrently. Each shard is treated as a separate server with its own
@@ -207,14 +209,7 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	}
 	watching, stop := context.WithCancel(ctx)
 	watches.Go(func() {
-		tick := time.NewTicker(slotsEvery)
-		defer tick.Stop()
-		for {
-			select {
-			case <-watching.Done():
-				return
-			case <-tick.C:
-			}
+		for range retry.Ticks(watching, slotsEvery) {
 			if list, err := shardsOf(watching, &l.Source); errors.Is(err, errSlots) || err == nil && layout(list) != slots {
 				cancel(errSlots)
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -64,20 +65,14 @@ func (c *comparer) run(ctx context.Context, rate int64) {
 	if rate == 0 {
 		return
 	}
-	tick := time.NewTicker(max(compareEveryMin, time.Second*compareBytes/time.Duration(max(rate, compareBytes))))
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			since := time.Second
-			if last := c.m.source.comparing.Load(); last != nil {
-				since = min(since, time.Since(last.began))
-			}
-			c.size = max(1, uint64(float64(rate)*since.Seconds()))
-			c.step(ctx)
+	interval := max(compareEveryMin, time.Second*compareBytes/time.Duration(max(rate, compareBytes)))
+	for range retry.Ticks(ctx, interval) {
+		since := time.Second
+		if last := c.m.source.comparing.Load(); last != nil {
+			since = min(since, time.Since(last.began))
 		}
+		c.size = max(1, uint64(float64(rate)*since.Seconds()))
+		c.step(ctx)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -62,14 +63,7 @@ func (c *checkpoint) drop(m *Member) {
 // on to sstables that compactions have replaced. It also triggers the periodic upkeep of the writes that were preserved
 // after a failover.
 func (o *source) janitor(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, time.Second) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
 		short := s != nil && s.DiskFull()

@@ -5,6 +5,8 @@ import (
 	"os"
 	"runtime"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // processorsEvery is the interval at which GOMAXPROCS is adjusted.
@@ -24,15 +26,8 @@ func reserveProcessor(loops int) (raised bool) {
 // stops adjusting GOMAXPROCS once a program has set it. If the limit drops, GOMAXPROCS still stays above the number of
 // event loops. A value from the GOMAXPROCS environment variable is never replaced by Go's default.
 func (s *Server) followProcessors(ctx context.Context) {
-	tick := time.NewTicker(processorsEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			s.adaptProcessors()
-		}
+	for range retry.Ticks(ctx, processorsEvery) {
+		s.adaptProcessors()
 	}
 }
 

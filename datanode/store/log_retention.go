@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // spaceCheckTime is the interval between checks for free disk space and for log segments that can be deleted.
@@ -21,15 +22,8 @@ type logRetention struct {
 // retireLoop periodically deletes old log segments. It is separate from syncLoop, so that deleting files never delays
 // an fsync.
 func (s *Store) retireLoop(ctx context.Context) {
-	tick := time.NewTicker(spaceCheckTime)
-	defer tick.Stop()
 	failing := false
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, spaceCheckTime) {
 		err := s.retireLog()
 		if err != nil && ctx.Err() == nil && !failing {
 			s.opts.Logger.Error("drop old log segments; retrying", "err", err)

@@ -1,5 +1,5 @@
-// Package retry provides the exponential backoff of Atoll's retry loops. It uses only package time, so it follows the
-// fake clock of testing/synctest.
+// Package retry provides the exponential backoff of Atoll's retry loops, and the ticker of its periodic loops. It
+// follows the fake clock of testing/synctest.
 //
 // The caller owns the loop, because loops differ in which errors they retry and in what resets the delay:
 //
@@ -10,6 +10,8 @@ package retry
 
 import (
 	"context"
+	"iter"
+	"sync"
 	"time"
 )
 
@@ -35,6 +37,39 @@ func (b *Backoff) Reset() { b.last = 0 }
 
 // Wait sleeps for the next delay. It returns false if ctx ends first.
 func (b *Backoff) Wait(ctx context.Context) bool { return Sleep(ctx, b.Next()) }
+
+// Ticks yields once per interval until ctx ends. Like a time.Ticker, it drops ticks if the loop body is slow.
+func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(interval)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Every calls f once per interval on a new goroutine, until ctx ends or stop is called. stop waits for a running call.
+func Every(ctx context.Context, interval time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for range Ticks(ctx, interval) {
+			f()
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
 
 // Sleep waits for d. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool {

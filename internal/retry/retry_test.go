@@ -43,3 +43,20 @@ func TestWaitEndsWithContext(t *testing.T) {
 		}
 	})
 }
+
+func TestEveryEndsWithStopOrContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 4500*time.Millisecond)
+		defer cancel()
+		var stopped, expired int
+		stopEarly := Every(ctx, time.Second, func() { stopped++ })
+		stopLate := Every(ctx, time.Second, func() { expired++ })
+		time.Sleep(2500 * time.Millisecond)
+		stopEarly()
+		time.Sleep(time.Minute)
+		stopLate()
+		if stopped != 2 || expired != 4 {
+			t.Errorf("%d calls before stop and %d before the deadline, want 2 and 4", stopped, expired)
+		}
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -20,18 +21,11 @@ var errLogAhead = errors.New("the stored log is ahead of the primary's, which ha
 
 // shipLog periodically uploads new log entries and metadata changes while this node is assigned to make backups.
 func (b *Scheduler) shipLog(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	var w *logWriter
 	var next time.Time
 	var place string // The backup location that w and next refer to.
 	defer func() { w.close() }()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, pollInterval) {
 		s, rows := b.assignedSchedule(), b.node.Member.Store()
 		if s.GetPlace() != place || w != nil && w.rows != rows {
 			w.close()

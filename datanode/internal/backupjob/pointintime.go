@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"os"
-	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // backupBefore returns the newest backup that was made no later than the given time. repo is nil if there is no such
@@ -59,23 +59,10 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress
 	if err != nil {
 		return nil, err
 	}
-	p, done := new(backup.Progress), make(chan struct{})
-	var reporting sync.WaitGroup
-	reporting.Go(func() {
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		for {
-			select {
-			case <-done:
-				return
-			case <-tick.C:
-				progress(uint64(p.Done.Load()), uint64(p.Total.Load()))
-			}
-		}
-	})
+	p := new(backup.Progress)
+	stopReports := retry.Every(ctx, time.Second, func() { progress(uint64(p.Done.Load()), uint64(p.Total.Load())) })
 	_, err = repo.Fetch(ctx, found, dir, p)
-	close(done)
-	reporting.Wait()
+	stopReports()
 	if err == nil {
 		var past *save.PointInTime
 		if past, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {

@@ -178,15 +178,8 @@ func (b *Scheduler) State() *atollpb.BackupState {
 
 // makeBackups makes a backup whenever one is due or requested, until ctx ends.
 func (b *Scheduler) makeBackups(ctx context.Context) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	backoff, next := retry.Backoff{Min: backupRetry, Max: backupRetryMax}, time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, pollInterval) {
 		s := b.assignedSchedule()
 		if s == nil {
 			next = time.Time{}
@@ -302,10 +295,14 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	}
 	defer func() { err = errors.Join(err, temp.Release()) }()
 	ctx, cancel := context.WithCancelCause(ctx)
-	var watch sync.WaitGroup
-	defer watch.Wait()
 	defer cancel(nil)
-	watch.Go(func() { b.watchDiskSpace(ctx, cancel) })
+	// The save pins files that could otherwise be deleted, so cancel the backup when the disk runs low.
+	stopWatch := retry.Every(ctx, pollInterval, func() {
+		if b.node.Member.ShortOfRoom() {
+			cancel(store.ErrDiskFull)
+		}
+	})
+	defer stopWatch()
 	m, made, err := repo.Run(ctx, temp.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: temp.Generation}, backup.At{
 		MadeMs: temp.Made.UnixMilli(), ClusterID: temp.ClusterID, History: temp.History, Epoch: temp.Epoch, Index: temp.Index,
 	}, p)
@@ -318,22 +315,4 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	made.Made = temp.Made
 	b.node.Log.Info("made a backup", "name", made.Name, "index", made.Index, "files", len(m.Files), "bytes", m.Bytes, "new_bytes", m.NewBytes, "took", time.Since(began))
 	return made, nil
-}
-
-// watchDiskSpace cancels a backup when the disk runs low. The backup's local snapshot pins files that could otherwise
-// be deleted.
-func (b *Scheduler) watchDiskSpace(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			if b.node.Member.ShortOfRoom() {
-				cancel(store.ErrDiskFull)
-				return
-			}
-		}
-	}
 }

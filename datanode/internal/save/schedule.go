@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -131,15 +132,8 @@ type scheduler struct {
 // RunSchedule makes and prunes the scheduled saves until ctx ends.
 func (m *Manager) RunSchedule(ctx context.Context) {
 	a := &scheduler{m: m}
-	tick := time.NewTicker(scheduleTick)
-	defer tick.Stop()
 	a.removeLeftovers()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, scheduleTick) {
 		err := a.step()
 		if err != nil && !a.failing {
 			a.m.cfg.Logger.Warn("can't make or keep automatic saves; retrying", "err", err)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"golang.org/x/term"
 )
 
@@ -30,7 +31,7 @@ func (p *Program) ShowProgress(ctx context.Context, read func() Progress) (stop 
 		return func() {}
 	}
 	var e estimate
-	halt := Every(ctx, progressRedraw, func() { p.screen.draw(e.line(read(), time.Now())) })
+	halt := retry.Every(ctx, progressRedraw, func() { p.screen.draw(e.line(read(), time.Now())) })
 	return func() {
 		halt()
 		p.screen.draw("")
@@ -43,33 +44,11 @@ func (p *Program) LogProgress(ctx context.Context, read func() Progress) (stop f
 	if p.screen != nil {
 		return p.ShowProgress(ctx, read)
 	}
-	return Every(ctx, progressLog, func() {
+	return retry.Every(ctx, progressLog, func() {
 		if text := read().Text; text != "" {
 			fmt.Fprintln(p.Stderr, text)
 		}
 	})
-}
-
-// Every calls f at an interval until ctx ends or stop is called. stop waits for a call that is under way.
-func Every(ctx context.Context, interval time.Duration, f func()) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				f()
-			}
-		}
-	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
 }
 
 // estimate computes the time left from the mean rate of the current phase. A new phase begins when Progress.Total

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -60,7 +61,7 @@ func (a *adminCall) liveTop(ctx context.Context, out *os.File, interval time.Dur
 		defer restore()
 		workers.Go(func() { readKeys(ctx, in, keys) })
 	}
-	stopFetching := cli.Every(ctx, interval, func() {
+	stopFetching := retry.Every(ctx, interval, func() {
 		select {
 		case samples <- fetch(ctx):
 		case <-ctx.Done():
