@@ -305,6 +305,11 @@ func zpop(c *Ctx, w *dataCall, reverse bool) {
 	} else {
 		c.Out.Array(int(2 * count))
 	}
+	popMembers(c, &z, reverse, count, nested)
+}
+
+// popMembers pops count members and writes them with their scores, each pair as an array if nested is set.
+func popMembers(c *Ctx, z *datatype.ZSet, reverse bool, count int64, nested bool) {
 	z.Pop(reverse, count, func(member []byte, score float64) bool {
 		if nested {
 			c.Out.Array(2)

@@ -35,15 +35,7 @@ func bzpop(c *Ctx, w *dataCall, reverse bool) {
 	}
 	c.Out.Array(3)
 	c.Out.Bulk(key)
-	z.Pop(reverse, 1, func(member []byte, score float64) bool {
-		c.Out.Bulk(member)
-		c.Out.Double(score)
-		return !c.Out.Overflowed()
-	})
-	if c.Out.Overflowed() {
-		return // The reply exceeds the output limit, so the pop isn't saved.
-	}
-	z.SaveAs(popEvent(reverse))
+	popMembers(c, &z, reverse, 1, false)
 }
 
 func bzmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 2, c.Args[1]) }
@@ -99,16 +91,7 @@ func zmpop(c *Ctx, w *dataCall, first int64, timeout []byte) {
 	c.Out.Array(2)
 	c.Out.Bulk(key)
 	c.Out.Array(int(count))
-	z.Pop(reverse, count, func(member []byte, score float64) bool {
-		c.Out.Array(2)
-		c.Out.Bulk(member)
-		c.Out.Double(score)
-		return !c.Out.Overflowed()
-	})
-	if c.Out.Overflowed() {
-		return // The reply exceeds the output limit, so the pop isn't saved.
-	}
-	z.SaveAs(popEvent(reverse))
+	popMembers(c, &z, reverse, count, true)
 }
 
 // firstZSet opens the first of the sorted sets that isn't empty, or replies with an error; key is nil if there is none.
