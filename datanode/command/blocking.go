@@ -282,9 +282,12 @@ func (w *waiter) resumeWaiting() {
 }
 
 // wake signals the waiter's goroutine without blocking.
-func (w *waiter) wake() {
+func (w *waiter) wake() { wakeUp(w.signal) }
+
+// wakeUp signals a channel of capacity 1 without blocking. Signals that arrive while one is pending are merged.
+func wakeUp(c chan<- struct{}) {
 	select {
-	case w.signal <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

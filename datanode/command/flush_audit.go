@@ -58,10 +58,7 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 	note.since.Count += uint64(n)
 	note.since.TokenId = s.auth.grant.TokenID
 	note.since.Source = strings.ToValidUTF8(s.Peer.Remote[:min(len(s.Peer.Remote), flushSourceMax)], "?")
-	select {
-	case f.some <- struct{}{}:
-	default:
-	}
+	wakeUp(f.some)
 	if now.Sub(note.logged) < flushLogEvery {
 		note.notLogged += n
 		return
@@ -92,10 +89,7 @@ func (e *Executor) TakeFlushes() (list []*atollpb.Flushes) {
 	})
 	if len(list) > flushReportMax {
 		list = list[:flushReportMax]
-		select {
-		case f.some <- struct{}{}:
-		default:
-		}
+		wakeUp(f.some)
 	}
 	for i, events := range list {
 		list[i] = &atollpb.Flushes{NamespaceId: events.NamespaceId, Count: events.Count, TokenId: events.TokenId, Source: events.Source, SinceMs: events.SinceMs}

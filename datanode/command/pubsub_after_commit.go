@@ -93,10 +93,7 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 	}
 	q.waiting = append(q.waiting, delayedMessage{b, m.clone(), memory})
 	q.bytes[m.Namespace] += m.size()
-	select {
-	case q.ready <- struct{}{}:
-	default:
-	}
+	wakeUp(q.ready)
 }
 
 // TellKept publishes queued messages as the group commits their writes. It runs until ctx ends.

@@ -211,10 +211,7 @@ func (p *Pushes) signal() {
 		}
 		return
 	}
-	select {
-	case p.ready <- struct{}{}:
-	default:
-	}
+	wakeUp(p.ready)
 }
 
 // Wait blocks until Take may have something to return. It returns false after Close or Leave.
