@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -98,12 +99,7 @@ var Defaults = Config{
 // syncEvery is the interval between background fsyncs of the log. Async durability promises one within a second.
 const syncEvery = 200 * time.Millisecond
 
-func orDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
-}
+func orDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
 // complete fills in the defaults and validates the configuration.
 func (c *Config) complete() error {

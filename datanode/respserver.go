@@ -1,6 +1,7 @@
 package datanode
 
 import (
+	"cmp"
 	"math"
 	"net"
 	"strconv"
@@ -101,10 +102,7 @@ func (n *Node) Certificates() *tlsfiles.Certificates { return n.certificates }
 // The result is empty if there is no Sentinel port. It is also empty if RESPAddr advertises another port than the node
 // listens on (as behind NAT), because the external Sentinel port is then unknown.
 func (c *Config) sentinelAddr() string {
-	data := c.RESPListener
-	if data == nil {
-		data = c.RESPTLSListener
-	}
+	data := cmp.Or(c.RESPListener, c.RESPTLSListener)
 	if c.SentinelListener == nil || data == nil {
 		return ""
 	}

@@ -212,12 +212,11 @@ func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 
 // readFull is like io.ReadFull, but returns errCut if the input ends early.
 func readFull(in *bufio.Reader, b []byte) error {
-	if _, err := io.ReadFull(in, b); errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	_, err := io.ReadFull(in, b)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errCut
-	} else if err != nil {
-		return err
 	}
-	return nil
+	return err
 }
 
 var errCut = errors.New("is cut short")

@@ -113,9 +113,7 @@ func commandList(c *Ctx) {
 func commandDocs(c *Ctx) {
 	var list []*command
 	if len(c.Args) == 2 {
-		for cmd := range c.ex.table.top {
-			list = append(list, cmd)
-		}
+		list = slices.Collect(c.ex.table.top)
 	}
 	for i := 2; i < len(c.Args); i++ {
 		if cmd := c.ex.table.lookup(c.Arg(i)); cmd != nil {

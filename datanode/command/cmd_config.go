@@ -266,12 +266,7 @@ func (c *Ctx) failSetting(i int, why string) {
 }
 
 func knownSetting(known [][2]string, name []byte) bool {
-	for _, s := range known {
-		if is(name, s[0]) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(known, func(s [2]string) bool { return is(name, s[0]) })
 }
 
 // configRewrite answers CONFIG REWRITE like a Redis server that was started without a config file.

@@ -5,6 +5,7 @@ import (
 	"net"
 	"os"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -78,12 +79,9 @@ func infoAsked(names [][]byte, s *infoSection) bool {
 	if len(names) == 0 {
 		return s.always
 	}
-	for _, n := range names {
-		if is(n, "all") || is(n, "everything") || (is(n, "default") && s.always) || is(n, s.name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(names, func(n []byte) bool {
+		return is(n, "all") || is(n, "everything") || (is(n, "default") && s.always) || is(n, s.name)
+	})
 }
 
 // line writes one field.

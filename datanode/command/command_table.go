@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -62,9 +63,7 @@ func NewTable(specs []family.Spec) *Table {
 				c.subs = make(map[string]*command, len(c.Subs))
 			}
 			sub := c.Subs[j]
-			if sub.Group == "" {
-				sub.Group = c.Group
-			}
+			sub.Group = cmp.Or(sub.Group, c.Group)
 			t.add(sub, c.subs, c.Name+"|")
 		}
 	}

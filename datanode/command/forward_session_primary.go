@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
@@ -28,13 +29,10 @@ type forwardedSessions struct {
 	list map[*Session]struct{}
 }
 
-func (g *forwardedSessions) all() (list []*Session) {
+func (g *forwardedSessions) all() []*Session {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for s := range g.list {
-		list = append(list, s)
-	}
-	return list
+	return slices.Collect(maps.Keys(g.list))
 }
 
 func (g *forwardedSessions) add(s *Session) {

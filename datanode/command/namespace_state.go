@@ -1,6 +1,8 @@
 package command
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -180,10 +182,7 @@ func (st *namespaceState) tenants() int {
 // members returns the namespace's sessions in the order in which they were opened.
 func (st *namespaceState) members() []*Session {
 	st.mu.Lock()
-	list := make([]*Session, 0, len(st.sessions))
-	for s := range st.sessions {
-		list = append(list, s)
-	}
+	list := slices.AppendSeq(make([]*Session, 0, len(st.sessions)), maps.Keys(st.sessions))
 	st.mu.Unlock()
 	return inOrder(list)
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"maps"
 	"slices"
 	"sync"
 
@@ -87,11 +88,9 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	made := new(anonymousHost)
 	made.hub.account.node = &e.sessions.pushed
 	if len(k.hosts) >= hostsMax {
-		for name, h := range k.hosts {
-			if h.hub.live.Load() == 0 && h.hub.account.queues.Load() == 0 {
-				delete(k.hosts, name)
-			}
-		}
+		maps.DeleteFunc(k.hosts, func(_ string, h *anonymousHost) bool {
+			return h.hub.live.Load() == 0 && h.hub.account.queues.Load() == 0
+		})
 	}
 	if k.hosts == nil {
 		k.hosts = make(map[string]*anonymousHost)

@@ -2,6 +2,7 @@ package command
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -92,10 +93,7 @@ func (r *Registry) Stick() { r.stuck.Add(1) }
 // All returns the sessions in the order in which they were opened.
 func (r *Registry) All() []*Session {
 	r.mu.RLock()
-	list := make([]*Session, 0, len(r.sessions))
-	for _, s := range r.sessions {
-		list = append(list, s)
-	}
+	list := slices.AppendSeq(make([]*Session, 0, len(r.sessions)), maps.Values(r.sessions))
 	r.mu.RUnlock()
 	return inOrder(list)
 }

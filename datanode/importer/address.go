@@ -53,9 +53,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 		return a, fmt.Errorf("the source's address ends in %q: all databases are imported; --map says where to", u.RequestURI())
 	}
 	port := u.Port()
-	if port == "" {
-		port = "6379"
-	}
+	port = cmp.Or(port, "6379")
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
 		return a, fmt.Errorf("the source's port %s is invalid: want 1 to 65535", port)
 	}

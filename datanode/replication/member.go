@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -327,11 +328,7 @@ func (m *Member) placement() Placement {
 	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
 		return p
 	}
-	p = Placement{Group: v.Group(m.cfg.GroupID), Revision: p.Revision}
-	for n := range v.Nodes() {
-		p.Nodes = append(p.Nodes, n)
-	}
-	return p
+	return Placement{Group: v.Group(m.cfg.GroupID), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
 }
 
 func (p Placement) address(id string) string {

@@ -5,7 +5,9 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 )
@@ -116,11 +118,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 func (n *Namespace) keyspaces() []*keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	list := make([]*keyspace, 0, len(n.spaces))
-	for _, ks := range n.spaces {
-		list = append(list, ks)
-	}
-	return list
+	return slices.AppendSeq(make([]*keyspace, 0, len(n.spaces)), maps.Values(n.spaces))
 }
 
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and

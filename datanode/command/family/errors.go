@@ -92,8 +92,7 @@ var failures = [...]struct {
 // ErrorText returns the error reply for err. An Error is its own reply, and known errors have fixed texts. Any other
 // error becomes a generic reply, because its details could reveal something about other tenants.
 func ErrorText(err error) string {
-	var e Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[Error](err); ok {
 		return string(e)
 	}
 	if refused, ok := errors.AsType[*budget.Error](err); ok {

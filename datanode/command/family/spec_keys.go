@@ -1,6 +1,7 @@
 package family
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -63,9 +64,7 @@ func At(text string) (k Keys) {
 		if u.Unknown || u.Word != "" || u.Number {
 			continue
 		}
-		if k.First == 0 {
-			k.First = u.From
-		}
+		k.First = cmp.Or(k.First, u.From)
 		if k.Last, k.Step = u.Last, u.Step; u.Last >= 0 {
 			k.Last += u.From
 		}

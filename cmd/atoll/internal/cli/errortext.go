@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"regexp"
 	"strconv"
@@ -57,9 +58,7 @@ var flagsOfFields = map[string][]string{
 // the field's name as a YAML file spells it.
 func fieldName(location string, flags *pflag.FlagSet) string {
 	_, field, _ := strings.Cut(location, ".")
-	if field == "" {
-		field = location
-	}
+	field = cmp.Or(field, location)
 	field = strings.ToLower(config.Hyphenate(strings.TrimSuffix(strings.TrimPrefix(field, "token."), "_ms")))
 	for _, name := range append([]string{field}, flagsOfFields[field]...) {
 		if flags.Lookup(name) != nil {

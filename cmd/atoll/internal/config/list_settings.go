@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -20,9 +21,7 @@ func (c *Config) Settings(changed bool) []Setting {
 	list := []Setting{}
 	for _, k := range table {
 		s := Setting{Key: k.Name, Value: c.displayValue(k), From: c.Source[k.Name]}
-		if s.From == "" {
-			s.From = "default"
-		}
+		s.From = cmp.Or(s.From, "default")
 		defaultValue, err := k.Parse(k.Default)
 		if changed && err == nil && k.format(defaultValue) == k.format(c.values[k.Name]) {
 			continue

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -148,15 +149,11 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 		if err != nil {
 			return r, fmt.Errorf("the restore continues, but its progress can't be read: see ns restores: %w", err)
 		}
-		found := false
-		for _, now := range list.Restores {
-			if now.ID == r.ID {
-				r, found = now, true
-			}
-		}
-		if !found {
+		i := slices.IndexFunc(list.Restores, func(now adminapi.Restore) bool { return now.ID == r.ID })
+		if i < 0 {
 			return r, errors.New("the primary no longer lists the restore, as after a restart or a failover, so its outcome is unknown: check the data, or run the same command again")
 		}
+		r = list.Restores[i]
 	}
 	if r.State == adminapi.RestoreFailed {
 		return r, fmt.Errorf("the restore has failed: %s", r.Why)
