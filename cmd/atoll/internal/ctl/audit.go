@@ -145,8 +145,7 @@ func auditVerify(p *cli.Program) *cobra.Command {
 			return fmt.Errorf("the record of revision %d was changed, or an earlier record was removed: compare with another node's audit log, and with saved output of audit follow", list[i].Revision)
 		}
 		last := list[len(list)-1]
-		t := &cli.Table{Header: []string{"RECORDS", "FIRST", "LAST", "HASH"}}
-		t.Add(len(list), list[0].Revision, last.Revision, last.Hash)
+		t := cli.Row([]string{"RECORDS", "FIRST", "LAST", "HASH"}, len(list), list[0].Revision, last.Revision, last.Hash)
 		return a.print(map[string]any{"records": len(list), "first": list[0].Revision, "last": last.Revision, "hash": last.Hash}, t)
 	})
 	c.Long = c.Short + `.

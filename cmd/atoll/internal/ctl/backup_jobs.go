@@ -155,8 +155,7 @@ func backupVerify(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := &cli.Table{Header: []string{"NAME", "FILES", "BYTES", "DAMAGED"}}
-		t.Add(b.Name, b.Files, cli.ByteSize(b.Bytes), len(state.Damaged))
+		t := cli.Row([]string{"NAME", "FILES", "BYTES", "DAMAGED"}, b.Name, b.Files, cli.ByteSize(b.Bytes), len(state.Damaged))
 		if err := a.print(state, t); err != nil {
 			return err
 		}

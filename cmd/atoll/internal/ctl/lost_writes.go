@@ -222,8 +222,7 @@ func lostRemove(p *cli.Program) *cobra.Command {
 		if _, err := a.client.RemoveLost(ctx, args[0]); err != nil {
 			return err
 		}
-		t := &cli.Table{Header: []string{"REMOVED FROM"}}
-		t.Add(args[0])
+		t := cli.Row([]string{"REMOVED FROM"}, args[0])
 		return a.print(struct {
 			Node string `json:"node"`
 		}{args[0]}, t)

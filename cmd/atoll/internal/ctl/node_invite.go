@@ -35,8 +35,7 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 				_, err := fmt.Fprintln(a.Stdout, out.JoinToken)
 				return err
 			}
-			t := &cli.Table{Header: []string{"ID", "ROLE", "USES", "EXPIRES", "JOIN TOKEN"}}
-			t.Add(out.Invite.ID, out.Invite.Role, out.Invite.UsesMax, out.Invite.ExpiresAt, out.JoinToken)
+			t := cli.Row([]string{"ID", "ROLE", "USES", "EXPIRES", "JOIN TOKEN"}, out.Invite.ID, out.Invite.Role, out.Invite.UsesMax, out.Invite.ExpiresAt, out.JoinToken)
 			return a.print(out, t)
 		})
 	flags := c.Flags()

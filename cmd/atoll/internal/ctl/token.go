@@ -90,8 +90,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out.Change)
-			t := &cli.Table{Header: []string{"ID", "LABEL", "EXPIRES"}}
-			t.Add(out.Token.ID, out.Token.Label, timeOr(out.Token.ExpiresAt, "never"))
+			t := cli.Row([]string{"ID", "LABEL", "EXPIRES"}, out.Token.ID, out.Token.Label, timeOr(out.Token.ExpiresAt, "never"))
 			return a.print(out, t)
 		})
 	c.Flags().StringVar(&label, "label", "", "description of the token, at most 128 bytes")

@@ -56,8 +56,7 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 				fmt.Fprintf(p.Stderr, "atoll: deleted in the backup, and perhaps undeleted since: %s. Their data is retained until at least %s: use ns undelete for those that you want to keep.\n",
 					namesInGrace(r), r.InGrace[0].PurgeAt.Format(time.DateTime))
 			}
-			t := &cli.Table{Header: []string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}}
-			t.Add(r.ClusterID, r.BackupRevision, r.Revision, r.Namespaces, r.Tokens, token)
+			t := cli.Row([]string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}, r.ClusterID, r.BackupRevision, r.Revision, r.Namespaces, r.Tokens, token)
 			return p.Print(c, r, t)
 		})
 	c.Long = c.Short + `.
