@@ -66,7 +66,7 @@ func functionFlush(c *Ctx) {
 	case len(c.Args) == 3 && !is(c.Args[2], "sync") && !is(c.Args[2], "async"):
 		c.Fail(errFunctionFlush)
 	default:
-		if err := c.putFunctions(newFunctionSet(), nil); err != nil {
+		if err := c.putFunctions(new(functionSet), nil); err != nil {
 			c.Fail(err)
 			return
 		}

@@ -36,7 +36,7 @@ func functionRestore(c *Ctx) {
 		}
 	}
 	added, err := c.loadDump(c.Args[2])
-	kept := newFunctionSet()
+	kept := new(functionSet)
 	if err == nil && !flush {
 		kept = c.functionsOf(c.Tx).without("") // No library has an empty name, so this only makes a copy.
 		for _, lib := range added {
@@ -76,7 +76,7 @@ func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 	if r := c.Session.ns.rules; r != nil {
 		r.checkValueSize(c.Session.ns.state, codes) // Called only to record a library that exceeds the soft limit.
 	}
-	names, all := make(map[string]bool), newFunctionSet()
+	names, all := make(map[string]bool), new(functionSet)
 	for _, code := range codes {
 		lib, err := c.loadLibrary(code, func(name string) bool { return names[name] })
 		if err != nil {

@@ -156,7 +156,7 @@ func importBegin(c *Ctx) {
 		}
 		c.Tx.FlushAll()
 		if replace {
-			if err := c.putFunctions(newFunctionSet(), nil); err != nil {
+			if err := c.putFunctions(new(functionSet), nil); err != nil {
 				c.Fail(err)
 				return
 			}

@@ -177,7 +177,7 @@ func infoPersistence(w *infoWriter) {
 	if saves.Busy {
 		busy = int64(w.Env.Clock().Sub(saves.Began).Seconds())
 	}
-	w.line("rdb_bgsave_in_progress", boolInt(saves.Busy))
+	w.line("rdb_bgsave_in_progress", bit(saves.Busy))
 	w.line("rdb_last_save_time", w.ex.lastSave(saves))
 	w.line("rdb_last_bgsave_status", status)
 	w.line("rdb_last_bgsave_time_sec", took)
@@ -240,13 +240,6 @@ func (w *infoWriter) topics() (channels, patterns, shards int) {
 	return channels, patterns, shards
 }
 
-func boolInt(b bool) int {
-	if b {
-		return 1
-	}
-	return 0
-}
-
 func infoCPU(w *infoWriter) {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
@@ -263,7 +256,7 @@ func infoNode(w *infoWriter) {
 	w.line("incarnation", f.Incarnation)
 	w.line("node_state", f.State)
 	w.line("node_note", f.Note)
-	w.line("node_damaged", boolInt(f.Damaged))
+	w.line("node_damaged", bit(f.Damaged))
 	w.line("resp_addr", f.RESPAddr)
 	w.line("cluster_addr", f.ClusterAddr)
 	w.line("view_revision", w.handle.View().Revision())
@@ -303,8 +296,8 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_connections", w.Session.ns.state.count())
 	w.line("namespace_connections_received", w.Session.ns.state.counters.connections.Load())
 	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
-	w.line("namespace_read_only", boolInt(ns.ReadOnly))
-	w.line("namespace_importing", boolInt(w.Session.namespaceIn(w.handle.Store()).Held()))
+	w.line("namespace_read_only", bit(ns.ReadOnly))
+	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).Held()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string

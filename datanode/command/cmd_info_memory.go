@@ -59,7 +59,7 @@ func infoScripts(w *infoWriter) {
 	w.line("number_of_cached_scripts", scripts)
 	if set := w.functions(); set != nil {
 		w.line("number_of_functions", set.count)
-		w.line("number_of_libraries", set.libraryCount())
+		w.line("number_of_libraries", set.libs)
 	}
 	w.line("used_memory_vm_functions", libraries)
 	w.line("used_memory_vm_total", sent+libraries)

@@ -168,14 +168,14 @@ func infoReplica(w *infoWriter, f *Facts) {
 	w.line("master_port", port)
 	w.line("master_link_status", status)
 	w.line("master_last_io_seconds_ago", silence)
-	w.line("master_sync_in_progress", boolInt(f.Syncing))
+	w.line("master_sync_in_progress", bit(f.Syncing))
 	w.line("slave_read_repl_offset", f.AppliedIndex)
 	w.line("slave_repl_offset", f.AppliedIndex)
 	if status == "down" {
 		w.line("master_link_down_since_seconds", f.LagSeconds)
 	}
 	w.line("slave_priority", 100)
-	w.line("slave_read_only", boolInt(!w.ex.limits.ForwardWrites))
+	w.line("slave_read_only", bit(!w.ex.limits.ForwardWrites))
 	w.line("replica_announced", 1)
 	w.line("connected_slaves", 0)
 }

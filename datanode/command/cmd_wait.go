@@ -180,6 +180,6 @@ func waitAOF(c *Ctx) {
 		return
 	}
 	c.Out.Array(2)
-	c.Out.Int(int64(boolInt(acks.LocalSynced)))
+	c.Out.Int(bit(acks.LocalSynced))
 	c.Out.Int(int64(acks.Synced))
 }

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -135,12 +136,7 @@ func NewExecutor(c Config) *Executor {
 	return e
 }
 
-func setDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
-}
+func setDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
 // stats holds the node's counters for INFO and the metrics.
 type stats struct {

@@ -33,7 +33,7 @@ func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 	if set, ok := tx.Derived().(*functionSet); ok {
 		return set
 	}
-	set := newFunctionSet()
+	set := new(functionSet)
 	for _, lib := range c.librariesOf(tx).All() {
 		set.add(&lib)
 	}
@@ -47,10 +47,6 @@ func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 func (c *Ctx) librariesOf(tx *store.Tx) datatype.Libraries {
 	return datatype.Space{Tx: tx, Limits: c.ex.env.Data.Packing(), Buf: new(datatype.Buffers)}.Libraries()
 }
-
-func newFunctionSet() *functionSet { return new(functionSet) }
-
-func (s *functionSet) libraryCount() int { return s.libs }
 
 // size estimates the set's memory in bytes. Names count twice, because a function's name may also be stored in lower
 // case.

@@ -1,6 +1,7 @@
 package lost
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -123,14 +124,7 @@ func (l *List) State(i int) State { return State(l.states[i]) }
 func (l *List) Set(i int, s State) { l.states[i] = byte(s) }
 
 // Count returns the number of keys in state s.
-func (l *List) Count(s State) (n int) {
-	for _, have := range l.states {
-		if State(have) == s {
-			n++
-		}
-	}
-	return n
-}
+func (l *List) Count(s State) int { return bytes.Count(l.states, []byte{byte(s)}) }
 
 // Mark sets each Unchanged key to state s if the predicate accepts the key's hash.
 func (l *List) Mark(s State, in func(hash uint64) bool) {

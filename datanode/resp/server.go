@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -110,12 +111,7 @@ func (l Limits) WithDefaults() Limits {
 	return l
 }
 
-func orDefault[T comparable](v *T, d T) {
-	var zero T
-	if *v == zero {
-		*v = d
-	}
-}
+func orDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
 // NewServer returns a server. Call Run to start it.
 func NewServer(c Config) *Server {

@@ -136,7 +136,7 @@ func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 		}
 		slices.Sort(names)
 		for _, name := range names {
-			if sub == "" && slices.Contains(saveDirs(), name) {
+			if sub == "" && isSaveDir(name) {
 				continue
 			}
 			f := savedFile{Dir: sub, Name: name}
