@@ -42,7 +42,8 @@ func (e *Executor) applyReplyMode(s *Session, start int) {
 	}
 }
 
-// flushBeforeWait sends the buffered replies before a command begins to wait. The caller must hold no store handle.
+// flushBeforeWait sends the buffered replies before a command begins to wait. The caller must have released its
+// StoreHandle, because a slow client would otherwise delay a change of the node's role.
 func (s *Session) flushBeforeWait() {
 	if s.Out.Len() > s.output.flushed && s.output.flush() != nil {
 		s.conn.drop = true

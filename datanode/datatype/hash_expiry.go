@@ -192,7 +192,7 @@ func appendTimeAt(b []byte, ms int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, store.TimeAt), uint64(ms))
 }
 
-// fieldAt parses the name of an index row.
+// fieldAt decodes the key suffix of a row in the hash's expiry index: one tag byte, the expiry time, and the field.
 func (h *Hash) fieldAt(name []byte) (ms int64, field []byte) {
 	return h.readTime(name[1:]), h.member(name[1+timeBytes:])
 }

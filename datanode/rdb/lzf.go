@@ -97,7 +97,8 @@ func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 	i := 0
 	for i+2 < len(src) {
 		at := t.see(src, i)
-		if at <= 0 || i-at > lzfDistance || string(src[at:at+3]) != string(src[i:i+3]) { // liblzf doesn't copy from the first byte
+		// at <= 0 also rejects a match at offset 0, because liblzf never emits one and the output must equal Redis'.
+		if at <= 0 || i-at > lzfDistance || string(src[at:at+3]) != string(src[i:i+3]) {
 			if len(w.b)-start >= limit {
 				return dst[:start], false
 			}

@@ -231,8 +231,9 @@ func (m *Member) dropStaged(ctx context.Context) error {
 	return nil
 }
 
-// stepDown stops accepting writes and serving followers. It returns true only if the node was the primary of a legacy
-// group, which has no in-sync set. In other groups, stopLeading does the demotion and logs it.
+// stepDown stops accepting writes and serving followers. In a group with an in-sync set, stopLeading does all the work,
+// and stepDown returns false. A legacy group has no in-sync set, so its primary is still writable after stopLeading.
+// stepDown then demotes that primary and returns true.
 func (m *Member) stepDown() bool {
 	m.unpurged = false // Erasing deleted namespaces is left to the next primary.
 	m.stopLeading()

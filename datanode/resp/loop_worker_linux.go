@@ -115,7 +115,8 @@ func (w *worker) run(stuck *worker) {
 	}
 }
 
-// end keeps the finished worker for reuse. Under load, a new worker may be needed as often as every other iteration.
+// end keeps the finished worker for reuse. An event loop replaces its worker whenever that worker stalls, which can be
+// frequent under load.
 func (w *worker) end() {
 	w.alarm.Stop()
 	w.mu.Lock()

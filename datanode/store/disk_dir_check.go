@@ -51,9 +51,9 @@ func (d *dirCheck) close() error {
 	return err
 }
 
-// checkDirs checks that the store's directories and log files are still in place, and records the result for Lost. A
-// process can keep writing to unlinked files, but the writes that it acknowledged would vanish when it exits. If a
-// directory was moved away and is moved back, the store accepts writes again.
+// checkDirs checks that the store's directories and log files are still in place. The method Store.Lost returns the
+// latest result. A process can keep writing to unlinked files, but the writes that it acknowledged would vanish when it
+// exits. If a directory was moved away and is moved back, the store accepts writes again.
 func (s *Store) checkDirs() error {
 	if !s.dirs.ready.Load() { // The store is still opening, or is closing.
 		return nil

@@ -214,8 +214,8 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 	return len(c.keys) > 0, nil
 }
 
-// reached sends the current position to the target, together with the keys that were left out or converted so far. With
-// flush set, it waits until the target has applied everything.
+// reached sends the current position to the target. It also reports how many keys were skipped or changed type so far.
+// With flush set, it waits until the target has applied everything.
 func (t *tenant) reached(ctx context.Context, flush bool) error {
 	defer t.countValues()
 	t.marked = t.attempt.Now()

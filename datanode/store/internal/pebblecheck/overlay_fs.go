@@ -13,8 +13,8 @@ import (
 )
 
 // overlayFS wraps a filesystem and keeps all changes in memory, so that recovery can run as usual without modifying the
-// disk. Files on disk can be read, and hidden by Remove, but not written, renamed or linked. It supports only the
-// operations that are needed to open the log, and Pebble with compactions disabled.
+// disk. Files on disk can be read, and hidden by Remove, but not written, renamed or linked. That is enough to open the
+// log, and to open Pebble with compactions disabled.
 type overlayFS struct {
 	vfs.FS // The underlying filesystem.
 	mem    *vfs.MemFS
