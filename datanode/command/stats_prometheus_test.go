@@ -30,13 +30,13 @@ func TestNamespaceMetrics(t *testing.T) {
 	b.Do(t, other, "PING")
 	b.Do(t, other, "AUTH", "wrong")
 	want := `
-# HELP atoll_namespace_commands_total Commands that this node executed for its clients, by the family of COMMAND DOCS.
+# HELP atoll_namespace_commands_total Commands that this node executed for its clients, by command family (the group in COMMAND DOCS).
 # TYPE atoll_namespace_commands_total counter
 atoll_namespace_commands_total{family="connection",namespace="a"} 1
 atoll_namespace_commands_total{family="hash",namespace="a"} 2
 atoll_namespace_commands_total{family="string",namespace="a"} 2
 atoll_namespace_commands_total{family="connection",namespace="b"} 3
-# HELP atoll_namespace_errors_total Error replies to this node's clients, by their code; rare codes are other.
+# HELP atoll_namespace_errors_total Error replies to this node's clients, by error code. Rare codes are labelled other.
 # TYPE atoll_namespace_errors_total counter
 atoll_namespace_errors_total{code="ERR",namespace="a"} 1
 atoll_namespace_errors_total{code="WRONGTYPE",namespace="a"} 2
@@ -46,7 +46,7 @@ atoll_namespace_errors_total{code="WRONGPASS",namespace="b"} 1
 atoll_namespace_keys{namespace="__namespace"} 0
 atoll_namespace_keys{namespace="a"} 1
 atoll_namespace_keys{namespace="b"} 0
-# HELP atoll_resp_auth_failures_total AUTH and HELLO AUTH with a wrong token.
+# HELP atoll_resp_auth_failures_total AUTH and HELLO AUTH attempts with an invalid token.
 # TYPE atoll_resp_auth_failures_total counter
 atoll_resp_auth_failures_total 1
 `

@@ -209,7 +209,7 @@ func TestAdoptedWhileDiskIsShort(t *testing.T) {
 	o.FlushGrace = func() time.Duration { return time.Hour }
 	o.ReserveBytes = 1 << 20
 	o.Logger = slog.New(slog.NewTextHandler(onLine(func(line string) {
-		if strings.Contains(line, "before its grace is over") { // of the older flush, when both are listed
+		if strings.Contains(line, "before its grace period ends") { // of the older flush, when both are listed
 			defer close(adopted)
 			exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.Adopt(tx.Aside()[0].Databases) })
 		}

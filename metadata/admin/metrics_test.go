@@ -35,7 +35,7 @@ func TestRequestMetrics(t *testing.T) {
 	r := prometheus.NewPedanticRegistry()
 	r.MustRegister(m)
 	want := `
-# HELP atoll_admin_requests_total Requests of the admin API by operation and status; what matches no operation is other.
+# HELP atoll_admin_requests_total Admin API requests by operation and status. A request that matches no operation is labelled other.
 # TYPE atoll_admin_requests_total counter
 atoll_admin_requests_total{operation="GET /v1/stream",status="200"} 1
 atoll_admin_requests_total{operation="GET /v1/things/{name}",status="200"} 2
