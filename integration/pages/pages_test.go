@@ -221,6 +221,9 @@ func (r *reader) do(s step) {
 		return
 	}
 	s.command = strings.Replace(s.command, "go run ./cmd/atoll ", "atoll ", 1)
+	if strings.HasPrefix(s.command, "go ") { // the program is already built
+		return
+	}
 	command := pagePort.ReplaceAllStringFunc(strings.NewReplacer(r.names...).Replace(s.command), r.port)
 	if m := startsServer.FindStringSubmatch(command); m != nil && s.output == "" {
 		r.serve(command, m[1])
