@@ -29,7 +29,7 @@ type Options struct {
 	BlockCache *pebble.Cache
 	// RowCacheBytes is the memory for the store's own caches. It is divided as follows:
 	//
-	//   - 1/4 for row metadata, which lets overwrites avoid a read;
+	//   - 1/4 for row metadata, which lets overwrites avoid a read, and which can take about as much again from the values;
 	//   - 1/16 for a Bloom filter of all keys, which takes twice that while it is rebuilt;
 	//   - 1/32 for the indexes of sorted set ranks and of tombstone ranges;
 	//   - the rest for the values of hot rows.

@@ -114,7 +114,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	}
 	if !found.Hit {
 		tx.store.rowCache.Fill(name, p.key, rowcache.Read{
-			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, Seq: found.Seq,
+			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, MetaOnly: tx.mem.peeking, Seq: found.Seq,
 		})
 	}
 }
@@ -132,8 +132,9 @@ func memberMeta(value []byte, exists bool) rowcache.Meta {
 	return rowcache.Meta{Exists: exists, Bytes: int64(len(value))}
 }
 
-// readMember reads the row of a collection's member through the row cache.
-func (tx *Tx) readMember(hash uint64, key []byte) ([]byte, bool) {
+// readMember reads the row of a collection's member through the row cache. metaOnly means that the caller needs only
+// the length of the value.
+func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
 	}
@@ -154,7 +155,7 @@ func (tx *Tx) readMember(hash uint64, key []byte) ([]byte, bool) {
 	// A list element that a write transaction reads is usually about to be removed, so it isn't cached.
 	if !element || !tx.opts.Write {
 		tx.store.rowCache.Fill(name, key, rowcache.Read{
-			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, Seq: found.Seq,
+			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, MetaOnly: metaOnly, Seq: found.Seq,
 		})
 	}
 	return value, exists
@@ -166,7 +167,7 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.Meta(tx.store.rowCache.ID(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.Bytes), m.Exists
 	}
-	value, exists := tx.readMember(hash, key)
+	value, exists := tx.readMember(hash, key, true)
 	return len(value), exists
 }
 

@@ -65,7 +65,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 		}
 		return tx.fetch(&tx.others, k)
 	}
-	return tx.readMember(h, k)
+	return tx.readMember(h, k, false)
 }
 
 // SizeMember returns the length of a member's value and whether the member exists. It is often cheaper than GetSub,

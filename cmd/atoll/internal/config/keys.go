@@ -80,7 +80,7 @@ var table = []Key{
 	{Name: "replica-writes", Kind: kindEnum, Default: "forward", Choices: []string{"forward", "refuse"}, Help: "whether a replica forwards writes to the primary or rejects them with READONLY"},
 	{Name: MemoryKey, Kind: kindSize, Default: "0", Min: "0", max: "64TiB", Help: "total memory budget of the process, such as its container's limit; block-cache, row-cache, write-buffer, client-memory and memory-limit are derived from it unless they are set; 0 leaves each at its own default"},
 	{Name: "block-cache", Kind: kindSize, Default: "256MiB", Min: "8MiB", max: "1TiB", Help: "size of the cache of sstable blocks"},
-	{Name: "row-cache", Kind: kindSize, Default: "512MiB", Min: "1MiB", max: "1TiB", Help: "size of the cache of hot rows; a quarter of it, at 34 bytes per row, is used to overwrite rows without reading them first"},
+	{Name: "row-cache", Kind: kindSize, Default: "512MiB", Min: "1MiB", max: "1TiB", Help: "size of the cache of hot rows; up to about half of it, at 34 bytes per row, is used to overwrite rows without reading them first"},
 	{Name: "write-buffer", Kind: kindSize, Default: "64MiB", Min: "1MiB", max: "1GiB", Help: "size of the write buffer, which collects logged rows in memory before they are flushed to Pebble; a larger buffer means fewer disk writes when rows are overwritten; uses three times this much memory"},
 	{Name: "log-segment", Kind: kindSize, Default: "64MiB", Min: "1MiB", max: "4GiB", Help: "size of one segment file of the replication log"},
 	{Name: "log-retain", Kind: kindSize, Default: "1GiB", Min: "1MiB", max: "1024TiB", Help: "size of the log retained for replicas that reconnect; more is retained for a replica that is connected or in a full sync, as long as the disk has room"},

@@ -26,7 +26,7 @@ func (r testCache) Get(hash uint64, key []byte) (value []byte, known bool, seen 
 
 // Keep offers what was read, nil if the row was absent.
 func (r testCache) Keep(hash uint64, key, value []byte, kind Kind, write bool, seen uint64) {
-	r.c.Fill(r.c.ID(hash, key), key, Read{value, cachedMeta(value, kind), kind, write, seen})
+	r.c.Fill(r.c.ID(hash, key), key, Read{value, cachedMeta(value, kind), kind, write, write, seen})
 }
 
 // Update takes a row that was applied, nil if it was deleted.

@@ -95,7 +95,10 @@ type ID struct {
 type shard struct {
 	mu    sync.Mutex
 	seq   uint64 // The number of writes so far. Fill uses it to detect a concurrent write.
-	limit uint64 // The maximum number of slot groups.
+	limit uint64 // The most slot groups, unless the table takes memory from the slabs (see resize.go).
+	// The number of slabs to give up for doubling the table beyond limit, or 0 if too few slabs would remain.
+	tradableSlabs int
+	missBalance   int // Recent misses that lacked a slot, minus those that lacked a value.
 	// growsAt is the load factor, in 1,024ths, at which the slot table doubles. It differs between shards because they
 	// fill at the same rate. If all of them doubled at once, a few commands would have to wait for all the allocations.
 	growsAt   uint64
@@ -124,6 +127,9 @@ func New(values, slots int) *Cache {
 			s.limit *= 2
 		}
 		s.slabs.limit = max((values-slots/slotBytes*tagBytes)/n/slabBytes, 2)
+		if trade := (slotsBytes(s.limit) + slabBytes - 1) / slabBytes; s.slabs.limit-trade >= max(trade, 2) {
+			s.tradableSlabs = trade
+		}
 	}
 	return c
 }
@@ -233,6 +239,7 @@ type Read struct {
 	Meta     Meta
 	Kind     Kind
 	ForWrite bool // The reader is a write transaction, which is likely to replace the row.
+	MetaOnly bool // The reader needed only the metadata, not the value.
 	Seq      uint64
 }
 
@@ -242,6 +249,11 @@ type Read struct {
 func (c *Cache) Fill(n ID, key []byte, f Read) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
+	// More memory wouldn't avoid the other misses: list pages mostly miss because writes drop them, and long values
+	// never fit.
+	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax {
+		s.countMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fits(f.Value))
+	}
 	if s.seq != f.Seq {
 		return
 	}
@@ -272,14 +284,6 @@ func (e *slot) set(m Meta, k Kind) {
 	}
 	e.bytes = uint32(m.Bytes)
 	binary.LittleEndian.PutUint64(e.word[:], uint64(m.ExpireMS))
-}
-
-// grow doubles the slot table once its load factor passes growsAt, up to the shard's limit.
-func (s *shard) grow() {
-	if groups := s.table.groups(); groups < s.limit && s.used<<10/(groups*ways) > s.growsAt {
-		s.table = s.table.doubled()
-		s.published.Store(s.table)
-	}
 }
 
 // hasRoom reports whether a new row can probably be added without evicting another.

@@ -264,30 +264,3 @@ func BenchmarkRowCache(b *testing.B) {
 		}
 	})
 }
-
-// TestWrittenMembersPushNoValueOut: however many members are written, the values of key rows stay, and overwrites of the members needn't read.
-func TestWrittenMembersPushNoValueOut(t *testing.T) {
-	const keys, members = 100, 10_000
-	c, value := newTestCache(1, 1<<20), make([]byte, 100)
-	for i := range keys + members {
-		key, kind := fmt.Appendf(nil, "k%d", i), MemberRow
-		if i < keys {
-			kind = 0
-		}
-		c.Update(xxhash.Sum64(key), key, value, kind)
-	}
-	values, sizes := 0, 0
-	for i := range keys + members {
-		key := fmt.Appendf(nil, "k%d", i)
-		if i < keys {
-			if _, known, _ := c.Get(xxhash.Sum64(key), key); known {
-				values++
-			}
-		} else if fits, known := c.Meta(xxhash.Sum64(key), key, MemberRow); known && fits(value) {
-			sizes++
-		}
-	}
-	if values < keys*9/10 || sizes < members*9/10 { // a group may overflow by chance
-		t.Errorf("%d of %d values and %d of %d sizes are known", values, keys, sizes, members)
-	}
-}

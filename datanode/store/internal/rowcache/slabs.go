@@ -91,12 +91,12 @@ func (s *slabs) next(owner *shard) {
 		return
 	}
 	s.head = (s.head + 1) % s.limit
-	s.compact(s.head, owner)
+	s.compact(s.head, survivorBytes, owner)
 }
 
-// compact moves the records that owner.relocate wants to keep, up to survivorBytes, to the start of slab i, and discards
+// compact moves the records that owner.relocate wants to keep, up to room bytes, to the start of slab i, and discards
 // the others.
-func (s *slabs) compact(i int, owner *shard) {
+func (s *slabs) compact(i, room int, owner *shard) {
 	slab, kept := s.slabs[i], 0
 	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
 		owner.prefetchSlot(binary.LittleEndian.Uint64(slab[at:]))
@@ -104,7 +104,7 @@ func (s *slabs) compact(i int, owner *shard) {
 	for at := 0; at < s.ends[i]; {
 		size := recordSize(slab[at:])
 		to := uint32(0)
-		if kept+size <= survivorBytes {
+		if kept+size <= room {
 			to = s.place(i, kept)
 		}
 		if owner.relocate(binary.LittleEndian.Uint64(slab[at:]), s.place(i, at), to) {
@@ -114,4 +114,17 @@ func (s *slabs) compact(i int, owner *shard) {
 		at += size
 	}
 	s.ends[i] = kept
+}
+
+// shrink lowers the limit on the number of slabs, and evicts the records of the slabs that it frees.
+func (s *slabs) shrink(limit int, owner *shard) {
+	s.limit = limit
+	if len(s.slabs) <= limit {
+		return
+	}
+	for i := limit; i < len(s.slabs); i++ {
+		s.compact(i, 0, owner)
+	}
+	clear(s.slabs[limit:])
+	s.slabs, s.ends, s.head = s.slabs[:limit], s.ends[:limit], min(s.head, limit-1)
 }

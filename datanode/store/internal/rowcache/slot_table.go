@@ -116,19 +116,20 @@ func (t *slotTable) free(e *slot) {
 
 func (t *slotTable) groups() uint64 { return uint64(len(t.slots) / ways) }
 
-// slotsBytes returns the memory of a slot table with the given number of groups.
-func slotsBytes(groups uint64) int { return int(groups) * ways * (slotBytes + tagBytes) }
-
-// doubled returns a copy of the table with twice as many groups. No row is evicted, because each new group receives rows
-// from only one old group. With 128 MiB of slots in the whole cache, doubling one shard takes one to two milliseconds.
-func (t *slotTable) doubled() *slotTable {
-	next := newSlotTable(2 * t.groups())
+// resized returns a copy of the table with the given number of groups, and the number of slots in use. Growing never
+// evicts a row, because each new group receives rows from only one old group. With 128 MiB of slots in the whole cache,
+// resizing one shard takes one to two milliseconds.
+func (t *slotTable) resized(groups uint64) (next *slotTable, taken uint64) {
+	next = newSlotTable(groups)
 	for i, tag := range t.tags {
-		if tag != 0 {
-			old := &t.slots[i]
-			e, _ := next.take(ID{old.seeded, uint64(old.hash)})
-			*e = *old
+		if tag == 0 {
+			continue
+		}
+		old := &t.slots[i]
+		e, free := next.take(ID{old.seeded, uint64(old.hash)})
+		if *e = *old; free {
+			taken++
 		}
 	}
-	return next
+	return next, taken
 }
