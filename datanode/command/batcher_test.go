@@ -54,7 +54,7 @@ func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session
 	return replies
 }
 
-// TestShortBatchesFirst: what a few commands take doesn't wait for what many take, whoever came first.
+// TestShortBatchesFirst: a batch of few commands doesn't wait for a batch of many, even if that one arrived first.
 func TestShortBatchesFirst(t *testing.T) {
 	x := commandtest.New(t)
 	j, scratch := x.Executor.NewJoint(), new(command.BatchScratch)

@@ -162,7 +162,8 @@ func TestBusyScript(t *testing.T) {
 	}
 }
 
-// TestScriptsInSharedBatch: scripts that share a run with other connections serve who waits for a key, and keep to the limits, as they do alone.
+// TestScriptsInSharedBatch: scripts in a cross-connection batch serve blocked clients and obey the limits, as they do in
+// a batch of their own.
 func TestScriptsInSharedBatch(t *testing.T) {
 	w, first := newWaiters(t)
 	f := commandtest.FullView(101)

@@ -192,8 +192,8 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// TestRestoreExpired: of a hash, fields that have run out aren't restored, and if there are no others, no key is. What is told of that is what Redis 7.4 does,
-// which removes them right after.
+// TestRestoreExpired: expired hash fields aren't restored, and a hash without other fields creates no key. The reported
+// events match Redis 7.4, which removes such fields right after restoring them.
 func TestRestoreExpired(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		b := commandtest.New(t)

@@ -94,8 +94,8 @@ func TestWatchedFieldsExpire(t *testing.T) {
 	}
 }
 
-// TestFieldsExpireTwice: who watches a hash sees each field run out, also while the first one is still in its rows. That the sweeper removes what had run
-// out before is no change.
+// TestFieldsExpireTwice: a client that watches a hash notices each field's expiry, even while an earlier expired field is
+// still stored. The sweeper's removal of a field that had already expired doesn't count as a change.
 func TestFieldsExpireTwice(t *testing.T) {
 	for i, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40), datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		c := newClockedServer(t, limits)

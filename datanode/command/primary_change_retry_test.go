@@ -161,7 +161,8 @@ func TestForwardedWritesAreRetried(t *testing.T) {
 	}
 }
 
-// TestBlockedClientsFollowThePrimary: who waits for a key when the primary changes waits at the next one, for what is left of the time.
+// TestBlockedClientsFollowThePrimary: after a change of the primary, a blocked client waits on the new primary for the
+// rest of its timeout.
 func TestBlockedClientsFollowThePrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)

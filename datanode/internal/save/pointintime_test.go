@@ -143,7 +143,8 @@ func (w *historyWriter) beginEpoch() {
 	w.steps = append(w.steps, modelStep{w.epoch, w.ms.Load(), func(modelState) {}})
 }
 
-// at is the model's state at a moment, and the latest time that a clock had shown by then: what had run out by that may have been removed.
+// at returns the model's state at a point in time, and the latest time that any clock had shown by then. Keys that had
+// expired by that time may have been removed.
 func (w *historyWriter) at(ms int64) (state modelState, latest int64) {
 	began := 0 // the step that begins the last epoch which had begun
 	for i, s := range w.steps {
@@ -257,7 +258,7 @@ func TestPointInTime(t *testing.T) {
 	})
 }
 
-// checkAdvanced brings a copy of the first save up to a moment, and reads it as whoever begins a cluster from it.
+// checkAdvanced replays a copy of the first save up to a point in time, and opens it as a new cluster would.
 func (w *historyWriter) checkAdvanced(first, last int64) {
 	t := w.T
 	t.Helper()
