@@ -52,11 +52,6 @@ type ForwardSession = ForwardOrigin
 //go:fix inline
 type Unsettled = PendingCommit
 
-// Deprecated: Use SurviveEpochChange.
-//
-//go:fix inline
-func Survive(all []*PendingCommit) bool { return SurviveEpochChange(all) }
-
 // Deprecated: Use Switchover.
 //
 //go:fix inline
