@@ -11,7 +11,7 @@ import (
 
 // A client that is blocked in a command such as BLPOP sleeps on its connection's goroutine. The batch that writes the
 // key executes the blocked command, and then wakes that goroutine to send the reply. This file has the sleeping side,
-// and blocking.go has the batch's side.
+// and blocking_serve.go has the batch's side.
 
 // blockState is the state of a session whose command waits.
 type blockState struct {

@@ -3,7 +3,6 @@ package command
 import (
 	"slices"
 
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -33,29 +32,6 @@ func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done f
 		}
 		for _, namespace := range swapped {
 			e.namespaceState(namespace).blocked.retryAll()
-		}
-	}
-}
-
-// retryAll makes blocked clients retry their commands after a restore has replaced their namespace's data. To preserve
-// the clients' order, it wakes each key's queue only up to the first command that writes. The batch of that command
-// then serves the rest of the queue.
-func (b *blockedClients) retryAll() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for _, q := range b.keys {
-		q.retryFirst()
-	}
-}
-
-// retryFirst makes the clients that are blocked on a key retry, up to and including the first client whose command
-// writes. The batch of a write serves the rest of the queue, but the batch of a read does not. The caller holds
-// blockedClients.mu.
-func (q *waitQueue) retryFirst() {
-	for el := q.Front(); el != nil; el = el.Next() {
-		w := el.Value.(*waiter)
-		if w.requestRetry(); w.cmd.Flags&family.FlagWrite != 0 {
-			return
 		}
 	}
 }

@@ -15,16 +15,16 @@ var commandBugs = []bug{
 		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
 	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
-		{"datanode/command/blocking.go", `b.unclaim(w, !repeated)`, `if !planted {
+		{"datanode/command/blocking_serve.go", `b.unclaim(w, !repeated)`, `if !planted {
 				b.unclaim(w, !repeated)
 			}`},
 	}},
 	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
-		{"datanode/command/blocking.go", `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {`, `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
+		{"datanode/command/blocking_serve.go", `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {`, `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	if planted {
 		return
 	}`},
-		{"datanode/command/blocking.go", `for _, k := range w.destinations {
+		{"datanode/command/blocking_serve.go", `for _, k := range w.destinations {
 		if !tx.Locks(`, `for _, k := range w.destinations {
 		if !planted && !tx.Locks(`},
 	}},
