@@ -142,17 +142,12 @@ func aclGetUser(c *Ctx) {
 	c.Out.BulkString("flags")
 	flags := u.flags()
 	c.Out.Set(len(flags))
-	for _, f := range flags {
-		c.Out.BulkString(f)
-	}
+	writeElements(c.Out, flags)
 	c.Out.BulkString("passwords")
 	c.Out.Array(0)
-	c.Out.BulkString("commands")
-	c.Out.BulkString(u.commands())
-	c.Out.BulkString("keys")
-	c.Out.BulkString("~*")
-	c.Out.BulkString("channels")
-	c.Out.BulkString("&*")
+	textField(c.Out, "commands", u.commands())
+	textField(c.Out, "keys", "~*")
+	textField(c.Out, "channels", "&*")
 	c.Out.BulkString("selectors")
 	c.Out.Array(0)
 }
@@ -161,10 +156,7 @@ func aclCat(c *Ctx) {
 	categories := reference.Categories()
 	switch len(c.Args) {
 	case 2:
-		c.Out.Array(len(categories))
-		for _, name := range categories {
-			c.Out.BulkString(name)
-		}
+		writeStrings(c.Out, categories)
 	case 3:
 		name := strings.ToLower(printable(c.Args[2], 128))
 		if !slices.Contains(categories, name) {
@@ -177,10 +169,7 @@ func aclCat(c *Ctx) {
 				found = append(found, cmd.full)
 			}
 		}
-		c.Out.Array(len(found))
-		for _, name := range found {
-			c.Out.BulkString(name)
-		}
+		writeStrings(c.Out, found)
 	default:
 		c.Out.Error("ERR unknown subcommand or wrong number of arguments for 'CAT'. Try ACL HELP.")
 	}

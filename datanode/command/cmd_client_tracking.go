@@ -163,16 +163,10 @@ func clientTrackingInfo(c *Ctx) {
 	c.Out.Map(3)
 	c.Out.BulkString("flags")
 	c.Out.Set(len(flags))
-	for _, f := range flags {
-		c.Out.BulkString(f)
-	}
-	c.Out.BulkString("redirect")
-	c.Out.Int(redirect)
+	writeElements(c.Out, flags)
+	intField(c.Out, "redirect", redirect)
 	c.Out.BulkString("prefixes")
-	c.Out.Array(len(prefixes))
-	for _, p := range prefixes {
-		c.Out.BulkString(p)
-	}
+	writeStrings(c.Out, prefixes)
 }
 
 // trackingFlags returns the session's CLIENT LIST flags for client-side caching.

@@ -104,10 +104,7 @@ func commandList(c *Ctx) {
 		c.Fail(family.ErrPattern)
 		return
 	}
-	c.Out.Array(len(names))
-	for _, n := range names {
-		c.Out.BulkString(n)
-	}
+	writeStrings(c.Out, names)
 }
 
 func commandDocs(c *Ctx) {

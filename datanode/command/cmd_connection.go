@@ -149,19 +149,13 @@ func hello(c *Ctx) {
 		role = "replica"
 	}
 	c.Out.Map(6 + int(bit(role != "")))
-	c.Out.BulkString("server")
-	c.Out.BulkString("redis")
-	c.Out.BulkString("version")
-	c.Out.BulkString(redisVersion)
-	c.Out.BulkString("proto")
-	c.Out.Int(int64(c.Out.Proto()))
-	c.Out.BulkString("id")
-	c.Out.Int(c.Session.ID)
-	c.Out.BulkString("mode")
-	c.Out.BulkString(mode)
+	textField(c.Out, "server", "redis")
+	textField(c.Out, "version", redisVersion)
+	intField(c.Out, "proto", int64(c.Out.Proto()))
+	intField(c.Out, "id", c.Session.ID)
+	textField(c.Out, "mode", mode)
 	if role != "" {
-		c.Out.BulkString("role")
-		c.Out.BulkString(role)
+		textField(c.Out, "role", role)
 	}
 	c.Out.BulkString("modules")
 	c.Out.Array(0)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
@@ -47,16 +48,13 @@ func functionList(c *Ctx) {
 func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 	out := c.Out
 	out.Map(3 + int(bit(withCode)))
-	out.BulkString("library_name")
-	out.BulkString(lib.Name)
-	out.BulkString("engine")
-	out.BulkString("LUA")
+	textField(out, "library_name", lib.Name)
+	textField(out, "engine", "LUA")
 	out.BulkString("functions")
 	out.Array(len(lib.Functions))
 	for _, f := range lib.Functions {
 		out.Map(3)
-		out.BulkString("name")
-		out.BulkString(f.Name)
+		textField(out, "name", f.Name)
 		out.BulkString("description")
 		if f.Described {
 			out.BulkString(f.Description)
@@ -64,11 +62,7 @@ func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 			out.Null()
 		}
 		out.BulkString("flags")
-		names := f.Flags.Names()
-		out.Set(len(names))
-		for _, name := range names {
-			out.Simple(name)
-		}
+		reference.WriteSet(out, f.Flags.Names())
 	}
 	if withCode {
 		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
@@ -115,15 +109,10 @@ func functionStats(c *Ctx) {
 	out.BulkString("running_script")
 	if name != "" {
 		out.Map(3)
-		out.BulkString("name")
-		out.BulkString(name)
+		textField(out, "name", name)
 		out.BulkString("command")
-		out.Array(len(args))
-		for _, a := range args {
-			out.BulkString(a)
-		}
-		out.BulkString("duration_ms")
-		out.Int(on.Milliseconds())
+		writeStrings(out, args)
+		intField(out, "duration_ms", on.Milliseconds())
 	} else {
 		out.Null()
 	}
@@ -131,10 +120,8 @@ func functionStats(c *Ctx) {
 	out.Map(1)
 	out.BulkString("LUA")
 	out.Map(2)
-	out.BulkString("libraries_count")
-	out.Int(int64(set.libs))
-	out.BulkString("functions_count")
-	out.Int(int64(set.count))
+	intField(out, "libraries_count", int64(set.libs))
+	intField(out, "functions_count", int64(set.count))
 }
 
 func functionKill(c *Ctx) {

@@ -91,8 +91,7 @@ func writeHistogram(out *Reply, h *histogram) {
 		}
 	}
 	out.Map(2)
-	out.BulkString("calls")
-	out.Int(total)
+	intField(out, "calls", total)
 	out.BulkString("histogram_usec")
 	out.Map(shown)
 	for i, sum := range sums {

@@ -76,8 +76,7 @@ func memoryStats(c *Ctx) {
 	}
 	c.Out.Map(len(figures))
 	for _, f := range figures {
-		c.Out.BulkString(f.name)
-		c.Out.Int(f.n)
+		intField(c.Out, f.name, f.n)
 	}
 }
 

@@ -290,10 +290,7 @@ func listChannels(kind int) func(*Ctx) {
 				return
 			}
 		}
-		c.Out.Array(len(names))
-		for _, name := range names {
-			c.Out.BulkString(name)
-		}
+		writeStrings(c.Out, names)
 	}
 }
 

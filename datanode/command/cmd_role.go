@@ -43,10 +43,7 @@ func role(c *Ctx) {
 		c.Out.Array(2)
 		c.Out.BulkString("sentinel")
 		names := c.masterNames()
-		c.Out.Array(len(names))
-		for _, name := range names {
-			c.Out.BulkString(name)
-		}
+		writeStrings(c.Out, names)
 		return
 	}
 	f := c.replicationFacts()

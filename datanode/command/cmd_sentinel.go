@@ -327,7 +327,5 @@ func (d instanceFields) and(more ...any) instanceFields {
 
 func (d instanceFields) write(out *Reply) {
 	out.Map(len(d) / 2)
-	for _, word := range d {
-		out.BulkString(word)
-	}
+	writeElements(out, d)
 }

@@ -138,15 +138,12 @@ func configGet(c *Ctx) {
 		}
 		spare = m.Spare
 	}
-	var found [][2]string
+	var found []string // Alternating names and values.
 	for i, s := range all {
 		if shown[i] != "" {
-			found = append(found, [2]string{shown[i], s[1]})
+			found = append(found, shown[i], s[1])
 		}
 	}
-	c.Out.Map(len(found))
-	for _, s := range found {
-		c.Out.BulkString(s[0])
-		c.Out.BulkString(s[1])
-	}
+	c.Out.Map(len(found) / 2)
+	writeElements(c.Out, found)
 }

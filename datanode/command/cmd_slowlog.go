@@ -243,10 +243,7 @@ func slowlogGet(c *Ctx) {
 		c.Out.Int(id)
 		c.Out.Int(e.at.Unix())
 		c.Out.Int(e.took.Microseconds())
-		c.Out.Array(len(e.args))
-		for _, a := range e.args {
-			c.Out.BulkString(a)
-		}
+		writeStrings(c.Out, e.args)
 		c.Out.BulkString(e.addr)
 		c.Out.BulkString(name)
 	}
