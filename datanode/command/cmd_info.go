@@ -122,36 +122,31 @@ func infoClients(w *infoWriter) {
 	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.sessions.Load()) }))
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
 	w.line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return int(st.blocked.timed.Load()) }))
-	keys, forGroups := w.waitedFor()
+	keys, wokenIfDeleted := 0, 0
+	for st := range w.namespaces {
+		k, woken := st.blocked.countKeys()
+		keys, wokenIfDeleted = keys+k, wokenIfDeleted+woken
+	}
 	w.line("total_blocking_keys", keys)
-	w.line("total_blocking_keys_on_nokey", forGroups)
+	w.line("total_blocking_keys_on_nokey", wokenIfDeleted)
 }
 
-// sum calls the function of for the session's namespace. For an admin, it adds up the results for all namespaces. It
-// must not iterate over connections, which would take quadratic time if every connection sends INFO.
+// namespaces yields the session's namespace or, for an admin, all namespaces. INFO must not iterate over connections
+// instead, which would take quadratic time if every connection sends INFO.
+func (w *infoWriter) namespaces(yield func(*namespaceState) bool) {
+	if w.admin {
+		w.ex.namespaceStates(yield)
+	} else {
+		yield(w.Session.ns.state)
+	}
+}
+
+// sum adds up a figure of the namespaces that the session may see.
 func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
-	if !w.admin {
-		return of(w.Session.ns.state)
+	for st := range w.namespaces {
+		n += of(st)
 	}
-	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		n += of(st.(*namespaceState))
-		return true
-	})
 	return n
-}
-
-// waitedFor returns the number of keys that clients are blocked on, and how many of these keys have a client that must
-// be unblocked if the key is deleted.
-func (w *infoWriter) waitedFor() (keys, gone int) {
-	if !w.admin {
-		return w.Session.ns.state.blocked.countKeys()
-	}
-	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		k, g := st.(*namespaceState).blocked.countKeys()
-		keys, gone = keys+k, gone+g
-		return true
-	})
-	return keys, gone
 }
 
 // counters returns the store's key and byte counts for the session's namespace.
@@ -214,30 +209,12 @@ func infoStats(w *infoWriter) {
 	w.line("evicted_clients", sum.evicted)
 	w.line("keyspace_hits", sum.hits)
 	w.line("keyspace_misses", sum.misses)
-	channels, patterns, shards := w.topics()
-	w.line("pubsub_channels", channels)
-	w.line("pubsub_patterns", patterns)
-	w.line("pubsubshard_channels", shards)
+	w.line("pubsub_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toChannel) }))
+	w.line("pubsub_patterns", w.sum(func(st *namespaceState) int { return st.hub.count(toPattern) }))
+	w.line("pubsubshard_channels", w.sum(func(st *namespaceState) int { return st.hub.count(toShard) }))
 	w.line("tracking_total_keys", w.sum(func(st *namespaceState) int { return int(st.tracking.table.keys.Load()) }))
 	w.line("tracking_total_items", w.sum(func(st *namespaceState) int { return int(st.tracking.table.items.Load()) }))
 	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return int(st.tracking.prefixCount.Load()) }))
-}
-
-// topics returns the numbers of channels, patterns and shard channels that have subscribers in the session's namespace
-// or, for an admin, on the whole node.
-func (w *infoWriter) topics() (channels, patterns, shards int) {
-	count := func(h *hub) {
-		channels, patterns, shards = channels+h.count(toChannel), patterns+h.count(toPattern), shards+h.count(toShard)
-	}
-	if !w.admin {
-		count(&w.Session.ns.state.hub)
-		return channels, patterns, shards
-	}
-	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		count(&st.(*namespaceState).hub)
-		return true
-	})
-	return channels, patterns, shards
 }
 
 func infoCPU(w *infoWriter) {

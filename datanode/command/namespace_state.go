@@ -76,6 +76,11 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 	return s.(*namespaceState)
 }
 
+// namespaceStates yields the states of all namespaces, in no particular order.
+func (e *Executor) namespaceStates(yield func(*namespaceState) bool) {
+	e.stats.namespaces.Range(func(_, st any) bool { return yield(st.(*namespaceState)) })
+}
+
 // markForUsage schedules a namespace to be checked by the next Usage.Collect.
 func (e *Executor) markForUsage(st *namespaceState) {
 	if st.marked.Load() || st.marked.Swap(true) {
@@ -190,13 +195,14 @@ func (st *namespaceState) members() []*Session {
 // EndFallen closes the sessions whose token or namespace is no longer valid in view v. It checks only the given
 // namespaces, so the cost of a metadata change is proportional to the sessions that it affects.
 func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time) {
+	revoked := func(s *Session) bool { return !s.Holds(v, now.UnixMilli()) }
 	for i, id := range namespaces {
 		st, ok := e.stats.namespaces.Load(id)
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
 		e.markForUsage(st.(*namespaceState)) // The namespace's limits may have changed.
-		for _, s := range st.(*namespaceState).revokedSessions(v, now.UnixMilli()) {
+		for _, s := range st.(*namespaceState).sessionsWhere(revoked) {
 			e.log.Debug("session ended: its token or namespace is gone", "session", s.ID)
 			s.Close()
 		}
@@ -210,8 +216,8 @@ func (e *Executor) EndStale() {
 		return
 	}
 	ended := 0
-	for _, st := range e.stats.namespaces.Range {
-		for _, s := range st.(*namespaceState).authenticated() {
+	for st := range e.namespaceStates {
+		for _, s := range st.sessionsWhere((*Session).hasToken) {
 			s.Close()
 			ended++
 		}
@@ -226,22 +232,12 @@ func (e *Executor) viewIsStale() bool {
 	return e.limits.ViewStaleMax > 0 && e.node.Facts().ViewAge > e.limits.ViewStaleMax
 }
 
-func (st *namespaceState) authenticated() (list []*Session) {
+// sessionsWhere returns the namespace's sessions that match. It calls match with st.mu held.
+func (st *namespaceState) sessionsWhere(match func(*Session) bool) (list []*Session) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for s := range st.sessions {
-		if s.hasToken() {
-			list = append(list, s)
-		}
-	}
-	return list
-}
-
-func (st *namespaceState) revokedSessions(v *tenant.View, nowMS int64) (list []*Session) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	for s := range st.sessions {
-		if !s.Holds(v, nowMS) {
+		if match(s) {
 			list = append(list, s)
 		}
 	}

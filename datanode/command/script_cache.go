@@ -45,8 +45,8 @@ func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget
 		if small := e.budget.Limit() / smallCachePart; needed > small {
 			limit = max(limit, small)
 		}
-		for _, other := range e.stats.namespaces.Range {
-			for _, cache := range other.(*namespaceState).scriptCaches() {
+		for other := range e.namespaceStates {
+			for _, cache := range other.scriptCaches() {
 				if evictable, _ := cache.Retained(); evictable > limit {
 					largest, limit = cache, evictable
 				}

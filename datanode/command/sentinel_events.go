@@ -216,13 +216,11 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
 		return
 	}
-	e.stats.namespaces.Range(func(_, found any) bool {
-		st := found.(*namespaceState)
+	for st := range e.namespaceStates {
 		if st.hub.live.Load() > 0 {
 			e.announceTopology(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
 		}
-		return true
-	})
+	}
 	e.sentinel.anonymous.mu.Lock()
 	defer e.sentinel.anonymous.mu.Unlock()
 	for _, h := range e.sentinel.anonymous.hosts {

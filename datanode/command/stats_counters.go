@@ -101,11 +101,10 @@ func (e *Executor) Expired(namespace uint64, keys, fields int) {
 func (e *Executor) counts() counts {
 	e.stats.deletedMu.Lock()
 	all := e.stats.deleted
-	e.stats.namespaces.Range(func(_, st any) bool {
-		c := st.(*namespaceState).counters.snapshot()
+	for st := range e.namespaceStates {
+		c := st.counters.snapshot()
 		all.plus(&c, 1)
-		return true
-	})
+	}
 	e.stats.deletedMu.Unlock()
 	all.connections, all.commands = e.sessions.Total(), 0
 	all.rejected, all.evicted = e.sessions.rejected.Load(), e.sessions.evicted.Load()

@@ -183,10 +183,9 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	all := map[uint64]*namespaceState{}
-	s.Executor.stats.namespaces.Range(func(id, st any) bool {
-		all[id.(uint64)] = st.(*namespaceState)
-		return true
-	})
+	for st := range s.Executor.namespaceStates {
+		all[st.id] = st
+	}
 	chosen := m.choose(s, all)
 	m.relabel(chosen, all)
 	families := s.Executor.table.families

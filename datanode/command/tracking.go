@@ -457,10 +457,9 @@ func (e *Executor) switchTrackedStore(handle StoreHandle) {
 		return
 	}
 	e.trackedStore.Store(nil)
-	e.stats.namespaces.Range(func(_, st any) bool {
-		e.invalidateAll(st.(*namespaceState))
-		return true
-	})
+	for st := range e.namespaceStates {
+		e.invalidateAll(st)
+	}
 	e.trackedStore.Store(handle.Store())
 }
 
