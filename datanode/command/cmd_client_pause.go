@@ -128,11 +128,7 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	if n > 0 {
 		return n, nil
 	}
-	return 0, func(ctx context.Context) {
-		defer e.countAsWaiting(s)()
-		s.conn.waitFor(ctx, left, changed, nil)
-		s.conn.dropIfGone(ctx)
-	}
+	return 0, e.waitFunc(s, left, changed)
 }
 
 // countAsWaiting counts the session as a blocked client until end is called.

@@ -268,8 +268,3 @@ func (c *Ctx) failSetting(i int, why string) {
 func knownSetting(known [][2]string, name []byte) bool {
 	return slices.ContainsFunc(known, func(s [2]string) bool { return is(name, s[0]) })
 }
-
-// configRewrite answers CONFIG REWRITE like a Redis server that was started without a config file.
-func configRewrite(c *Ctx) {
-	c.Out.Error("ERR The server is running without a config file")
-}

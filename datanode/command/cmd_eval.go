@@ -36,7 +36,7 @@ func scriptSpecs() []family.Spec {
 			sub("debug", 3, "3.2.0", "Makes the next script fail if debugging is turned on, because Atoll has no debugger.", 0, scriptDebug),
 			sub("exists", -3, "2.6.0", "Checks which of the given scripts are cached on this node.", 0, scriptExists),
 			sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush),
-			sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, scriptKill),
+			sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, killLongest(false)),
 			sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad),
 			family.Help("5.0.0"),
 		}},
@@ -180,7 +180,7 @@ func scriptExists(c *Ctx) {
 	}
 }
 
-// isFlushMode reports whether the options are valid for SCRIPT FLUSH: none, ASYNC or SYNC.
+// isFlushMode reports whether the options are valid for SCRIPT FLUSH and FUNCTION FLUSH: none, ASYNC or SYNC.
 func isFlushMode(options [][]byte) bool {
 	return len(options) == 0 || len(options) == 1 && (is(options[0], "async") || is(options[0], "sync"))
 }
@@ -217,10 +217,13 @@ func (c *Ctx) refuseDebugger() {
 	c.Fail(errDebugger)
 }
 
-func scriptKill(c *Ctx) {
-	if !c.Session.ns.state.long.kill(false) {
-		c.Fail(errNotBusy)
-		return
+// killLongest returns the handler of SCRIPT KILL or, if function is true, of FUNCTION KILL.
+func killLongest(function bool) func(*Ctx) {
+	return func(c *Ctx) {
+		if !c.Session.ns.state.long.kill(function) {
+			c.Fail(errNotBusy)
+			return
+		}
+		c.Out.OK()
 	}
-	c.Out.OK()
 }

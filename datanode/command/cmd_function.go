@@ -33,7 +33,7 @@ func functionSpecs() []family.Spec {
 			sub("delete", 3, changes, "Deletes a library with its functions.", functionDelete),
 			sub("dump", 2, family.FlagReadOnly, "Serializes all libraries in a format that FUNCTION RESTORE accepts, in Atoll and in Redis.", functionDump),
 			sub("flush", -2, changes, "Deletes all libraries.", functionFlush),
-			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", functionKill),
+			sub("kill", 2, family.FlagSession|family.FlagShared, "Aborts the longest-running function and discards its writes.", killLongest(true)),
 			sub("list", -2, family.FlagReadOnly, "Lists libraries and their functions.", functionList),
 			sub("load", -3, changes|family.FlagDenyOOM, "Adds a library of functions.", functionLoad),
 			restore,
@@ -63,7 +63,7 @@ func functionFlush(c *Ctx) {
 	switch {
 	case len(c.Args) > 3:
 		c.failSub()
-	case len(c.Args) == 3 && !is(c.Args[2], "sync") && !is(c.Args[2], "async"):
+	case !isFlushMode(c.Args[2:]):
 		c.Fail(errFunctionFlush)
 	default:
 		if err := c.putFunctions(new(functionSet), nil); err != nil {
@@ -121,12 +121,7 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibr
 		return loadedLibrary{}, Error("ERR Library '" + name + "' already exists")
 	}
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
-	defer func() {
-		if h.long.script != nil {
-			c.Session.ns.state.long.remove(&h.long)
-			c.ex.stats.longScripts.Add(-1)
-		}
-	}()
+	defer h.endLong()
 	lib, err := c.ex.scripts.LoadLibrary(code, c.execution(script.Execution{Host: h}))
 	return loadedLibrary{lib, code}, err
 }

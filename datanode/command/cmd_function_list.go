@@ -123,11 +123,3 @@ func functionStats(c *Ctx) {
 	intField(out, "libraries_count", int64(set.libs))
 	intField(out, "functions_count", int64(set.count))
 }
-
-func functionKill(c *Ctx) {
-	if !c.Session.ns.state.long.kill(true) {
-		c.Fail(errNotBusy)
-		return
-	}
-	c.Out.OK()
-}

@@ -58,21 +58,22 @@ func info(c *Ctx) {
 		return
 	}
 	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), admin: c.Session.auth.grant.Admin()}
-	for _, s := range infoSections() {
-		if (s.admins && !w.admin) || !infoAsked(c.Args[1:], &s) {
-			continue
-		}
-		w.write(&s)
-	}
-	c.Out.Verbatim("txt", w.String())
+	w.reply(infoSections())
 }
 
-func (w *infoWriter) write(s *infoSection) {
-	if w.Len() > 0 {
-		w.WriteString("\r\n")
+// reply replies with those of the sections that the client has asked for and may see.
+func (w *infoWriter) reply(sections []infoSection) {
+	for _, s := range sections {
+		if (s.admins && !w.admin) || !infoAsked(w.Args[1:], &s) {
+			continue
+		}
+		if w.Len() > 0 {
+			w.WriteString("\r\n")
+		}
+		w.WriteString("# " + s.title + "\r\n")
+		s.section(w)
 	}
-	w.WriteString("# " + s.title + "\r\n")
-	s.section(w)
+	w.Out.Verbatim("txt", w.String())
 }
 
 func infoAsked(names [][]byte, s *infoSection) bool {

@@ -182,14 +182,8 @@ func (t *scriptTrace) flush(c *Ctx) {
 // sendToMonitors sends a session's command to the MONITOR clients that may see it. It must not log anything, because
 // the caller may hold a batch's key locks.
 func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
-	var line, named *message // The line for tenants, and the line with the namespace's name for admins.
-	defer func() {
-		for _, text := range []*message{line, named} {
-			if text != nil {
-				text.release()
-			}
-		}
-	}()
+	var lines messageForms // The line for tenants, and the line with the namespace's name for admins.
+	defer lines.release()
 	m := &e.sessions.monitors
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -198,10 +192,7 @@ func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 		if !s.visibleTo(&g) {
 			continue
 		}
-		text := &line
-		if g.Admin() {
-			text = &named
-		}
+		text := &lines[bit(g.Admin())]
 		if *text == nil {
 			*text = newMessage(to.Pushes().of.Load(), monitorLine(s, &g, cmd))
 		}

@@ -129,7 +129,7 @@ func (c *Ctx) confirm(p *Pushes, kind, end int, name []byte) {
 	r := family.NewReply(0)
 	r.SetProto(c.Out.Proto())
 	writeConfirmation(r, subscribeWords[kind][end], name, n)
-	c.pushOwn(p, r.Bytes())
+	c.ex.push(c.Session, p, r.Bytes())
 }
 
 func writeConfirmation(r *Reply, word, name []byte, n int64) {
@@ -143,22 +143,11 @@ func writeConfirmation(r *Reply, word, name []byte, n int64) {
 	r.Int(n)
 }
 
-// pushOwn queues an out-of-band message for the calling session itself.
-func (c *Ctx) pushOwn(p *Pushes, resp []byte) {
-	m := newMessage(p.of.Load(), resp)
-	defer m.release()
-	if !p.add(m, pushBytesHard) {
-		c.ex.disconnectSlow(c.Session)
-	}
-}
-
 func unsubscribing(kind int) func(*Ctx) {
 	return func(c *Ctx) {
 		names := c.Args[1:]
 		if len(names) == 0 && c.Session.pubsub.subs != nil {
-			for _, name := range slices.Sorted(maps.Keys(c.Session.pubsub.subs.by[kind])) {
-				names = append(names, []byte(name))
-			}
+			names = c.Session.pubsub.subs.names(kind)
 		}
 		if len(names) == 0 {
 			c.confirm(c.Session.Pushes(), kind, 1, nil)
@@ -166,6 +155,14 @@ func unsubscribing(kind int) func(*Ctx) {
 		}
 		c.unsubscribe(kind, names)
 	}
+}
+
+// names returns the names of the session's subscriptions of one kind, sorted.
+func (s *subscriptions) names(kind int) (names [][]byte) {
+	for _, name := range slices.Sorted(maps.Keys(s.by[kind])) {
+		names = append(names, []byte(name))
+	}
+	return names
 }
 
 // unsubscribe ends subscriptions. Each confirmation follows the messages that were published before it.
@@ -345,11 +342,7 @@ func (e *Executor) leaveHub(s *Session) {
 	}
 	c := Ctx{Ctx: family.Ctx{Out: s.Out}, Session: s, Env: e.env, ex: e}
 	for kind := range s.pubsub.subs.by {
-		var names [][]byte
-		for _, name := range slices.Sorted(maps.Keys(s.pubsub.subs.by[kind])) {
-			names = append(names, []byte(name))
-		}
-		c.unsubscribe(kind, names)
+		c.unsubscribe(kind, s.pubsub.subs.names(kind))
 	}
 	s.pubsub.subs = nil
 }

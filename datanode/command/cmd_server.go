@@ -27,7 +27,7 @@ func serverSpecs() []family.Spec {
 				{Name: "set", Arity: -4, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagNetwork | family.FlagNoMulti | family.FlagShared, Scope: family.ScopeTenant,
 					Since: "2.0.0", Summary: "Sets the namespace's keyspace notifications. Admins can also change the node's runtime settings.", Run: onSession(configSet)},
 				{Name: "rewrite", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession, Scope: family.ScopeAdmin,
-					Since: "2.8.0", Summary: "Refused: a node is configured at startup and does not write a configuration file.", Run: onSession(configRewrite)},
+					Since: "2.8.0", Summary: "Refused: a node is configured at startup and does not write a configuration file.", Run: onSession(refuse("The server is running without a config file"))},
 				{Name: "resetstat", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession | family.FlagShared, Scope: family.ScopeTenant,
 					Since: "2.0.0", Summary: "Resets the namespace's INFO counters on this node.", Run: onSession(configResetStat)},
 				family.Help("5.0.0"),

@@ -268,7 +268,7 @@ type encodedMessage struct {
 	of    *pushAccount
 	parts [4][]byte
 	n     int // The number of parts in use.
-	resp  [2]*message
+	resp  messageForms
 }
 
 // in returns the message encoded for RESP version proto.
@@ -292,14 +292,6 @@ func (o *encodedMessage) size() int {
 	return size
 }
 
-func (o *encodedMessage) release() {
-	for _, m := range o.resp {
-		if m != nil {
-			m.release()
-		}
-	}
-}
-
 // partOverhead is an upper bound for the RESP framing of one bulk string, in bytes.
 const partOverhead = 32
 
@@ -319,7 +311,7 @@ func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
 // send queues a message for each of the topic's subscribers, and calls disconnect for those whose queues overflow. It
 // returns the number of subscribers and the bytes queued.
 func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, bytes int) {
-	defer o.release()
+	defer o.resp.release()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
@@ -457,6 +449,15 @@ func (e *Executor) CutLate(s *Session, now time.Time) bool {
 	}
 	e.disconnectSlow(s)
 	return true
+}
+
+// push adds an encoded message to p, the queue of session s. It closes the session if the queue overflows.
+func (e *Executor) push(s *Session, p *Pushes, resp []byte) {
+	m := newMessage(p.of.Load(), resp)
+	defer m.release()
+	if !p.add(m, pushBytesHard) {
+		e.disconnectSlow(s)
+	}
 }
 
 // disconnectSlow closes a session that doesn't read its messages fast enough. The caller may hold locks.

@@ -74,6 +74,18 @@ func (m *message) release() {
 	}
 }
 
+// messageForms holds the two forms of a message, such as its RESP2 and RESP3 encodings. A form is nil until a receiver
+// needs it.
+type messageForms [2]*message
+
+func (f *messageForms) release() {
+	for _, m := range f {
+		if m != nil {
+			m.release()
+		}
+	}
+}
+
 // Pushes is a session's queue of out-of-band messages: pub/sub messages, invalidations and MONITOR lines. Any goroutine
 // may add a message, and never blocks. Either a separate writer goroutine sends the messages (Wait and Take), or the
 // connection's event loop does (Leave).

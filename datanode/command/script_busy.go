@@ -33,10 +33,6 @@ type longScript struct {
 	killed atomic.Bool
 }
 
-func (l *longScript) begin(h *scriptCall, on time.Duration) {
-	l.script, l.since = h, h.ctx.ex.elapsed()-on
-}
-
 func (ls *longScripts) add(l *longScript) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

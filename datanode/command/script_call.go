@@ -151,10 +151,7 @@ func (h *scriptCall) execute(x *script.Execution) error {
 		if s.DB != db {
 			s.selectDB(db)
 		}
-		if h.long.script != nil {
-			s.ns.state.long.remove(&h.long)
-			c.ex.stats.longScripts.Add(-1)
-		}
+		h.endLong()
 		c.Looks, c.Limited = h.ctx.Looks, h.ctx.Limited
 	}()
 	return c.ex.scripts.Run(x)
@@ -345,7 +342,7 @@ func (h *scriptCall) Log(level int, text string) {
 func (h *scriptCall) Goes(on time.Duration) error {
 	c := &h.ctx
 	if h.long.script == nil {
-		h.long.begin(h, on)
+		h.long.script, h.long.since = h, c.ex.elapsed()-on
 		c.Session.ns.state.long.add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}
@@ -367,4 +364,12 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		return errScriptAwaited
 	}
 	return nil
+}
+
+// endLong removes a script that has ended from the list of long scripts, if Goes has added it.
+func (h *scriptCall) endLong() {
+	if h.long.script != nil {
+		h.ctx.Session.ns.state.long.remove(&h.long)
+		h.ctx.ex.stats.longScripts.Add(-1)
+	}
 }

@@ -79,15 +79,10 @@ func areSentinelEvents(names [][]byte) bool {
 func infoSentinel(c *Ctx) {
 	w := &infoWriter{Ctx: c}
 	g := c.instances()
-	for _, s := range []infoSection{
+	w.reply([]infoSection{
 		{name: "server", title: "Server", always: true, section: g.infoServer},
 		{name: "sentinel", title: "Sentinel", always: true, section: g.infoMasters},
-	} {
-		if infoAsked(c.Args[1:], &s) {
-			w.write(&s)
-		}
-	}
-	c.Out.Verbatim("txt", w.String())
+	})
 }
 
 func (g *instances) infoServer(w *infoWriter) {

@@ -152,9 +152,7 @@ func (s *Session) Touch(now time.Time) { s.activity.lastActiveMS.Store(now.UnixM
 // token has expired, or if the token or its namespace was deleted. It is true for an unauthenticated session. Any
 // goroutine may call Holds.
 func (s *Session) Holds(v *tenant.View, nowMS int64) bool {
-	s.info.mu.Lock()
-	g := s.info.grant
-	s.info.mu.Unlock()
+	g := s.sharedGrant()
 	if !g.Valid() {
 		return true
 	}
@@ -172,9 +170,8 @@ func (s *Session) group() *atollpb.Group {
 
 // hasToken reports whether the session has authenticated with a token. Any goroutine may call it.
 func (s *Session) hasToken() bool {
-	s.info.mu.Lock()
-	defer s.info.mu.Unlock()
-	return s.info.grant.Valid() && s.info.grant.TokenID != ""
+	g := s.sharedGrant()
+	return g.Valid() && g.TokenID != ""
 }
 
 // Held returns the memory of the session's buffers in bytes, including replies, subscriptions and the working memory of

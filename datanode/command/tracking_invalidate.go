@@ -18,7 +18,7 @@ type invalidation struct {
 	of    *pushAccount
 	keys  [][]byte
 	index uint64 // The log entry that changed the keys if a replica is applying it; otherwise 0.
-	resp  [2]*message
+	resp  messageForms
 }
 
 func (n *invalidation) in(proto int32) *message {
@@ -51,14 +51,6 @@ func (n *invalidation) in(proto int32) *message {
 	}
 	n.resp[i] = newMessage(n.of, b)
 	return n.resp[i]
-}
-
-func (n *invalidation) release() {
-	for _, m := range n.resp {
-		if m != nil {
-			m.release()
-		}
-	}
 }
 
 // invalidateChanges sends invalidations for changed keys to the clients that track them. by is the session that changed
@@ -135,7 +127,7 @@ func (e *Executor) invalidateAll(st *namespaceState) {
 // invalidate queues an invalidation for each tracker's session, or for the session that the tracker redirects to. It
 // never waits for a client.
 func (e *Executor) invalidate(to []*tracker, n *invalidation) {
-	defer n.release()
+	defer n.resp.release()
 	size := 0
 	for _, t := range to {
 		mode := t.mode.Load()
@@ -216,11 +208,7 @@ func (e *Executor) redirectBroke(t *tracker, mode *trackingMode) {
 	t.broken.Store(true)
 	if p := t.session.Pushes(); p != nil && p.proto.Load() >= 3 {
 		b := redcon.AppendBulkString([]byte(">2\r\n"), "tracking-redir-broken")
-		m := newMessage(p.of.Load(), redcon.AppendInt(b, mode.redirect))
-		defer m.release()
-		if !p.add(m, pushBytesHard) {
-			e.disconnectSlow(t.session)
-		}
+		e.push(t.session, p, redcon.AppendInt(b, mode.redirect))
 	}
 }
 
