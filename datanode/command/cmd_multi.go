@@ -212,10 +212,7 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 func (s *Session) queue(cmd *command, c *redcon.Command) {
 	t := &s.multi
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
-		size := 0
-		for _, a := range c.Args {
-			size += len(a)
-		}
+		size := argumentMemory(c.Args, 0)
 		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
 		if !s.reserve(held) {
 			t.aborted = true

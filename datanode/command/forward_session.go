@@ -276,9 +276,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 
 // noteRemoteWatch counts the keys of a WATCH that the primary has accepted.
 func (s *Session) noteRemoteWatch(args [][]byte) {
-	for _, key := range args[1:] {
-		s.primary.watches++
-		s.primary.bytes += len(key) + waiterOverhead
-	}
+	s.primary.watches += len(args) - 1
+	s.primary.bytes += argumentMemory(args[1:], waiterOverhead)
 	s.activity.watchedKeys.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }

@@ -181,14 +181,6 @@ func (s *Session) chargeNamespace() {
 	s.Out.ChargeTo(s.Memory())
 }
 
-// argumentMemory returns the total size of args, plus overhead bytes for each argument.
-func argumentMemory(args [][]byte, overhead int) (n int) {
-	for _, a := range args {
-		n += len(a) + overhead
-	}
-	return n
-}
-
 // takeReply returns the buffered reply in a slice that the session won't overwrite. A small reply is copied. A large
 // reply is handed over, and counts against the memory budget until the next s.Out.Reset.
 func (s *Session) takeReply() []byte {

@@ -99,3 +99,11 @@ func (s *Session) makeRoomForError() {
 		_ = s.dropReply(s.Out.Len()) // The client gets the batch's error instead.
 	}
 }
+
+// argumentMemory returns the total size of args, plus overhead bytes for each argument.
+func argumentMemory(args [][]byte, overhead int) (n int) {
+	for _, a := range args {
+		n += len(a) + overhead
+	}
+	return n
+}

@@ -273,23 +273,12 @@ type encodedMessage struct {
 
 // in returns the message encoded for RESP version proto.
 func (o *encodedMessage) in(proto int32) *message {
-	i := 0
-	if proto >= 3 {
-		i = 1
-	}
+	i := bit(proto >= 3)
 	if o.resp[i] == nil {
-		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, o.size()), proto, o.parts[:o.n]...))
+		sizeMax := 16 + argumentMemory(o.parts[:o.n], partOverhead)
+		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, sizeMax), proto, o.parts[:o.n]...))
 	}
 	return o.resp[i]
-}
-
-// size returns an upper bound for the length of the encoded message.
-func (o *encodedMessage) size() int {
-	size := 16
-	for _, b := range o.parts[:o.n] {
-		size += len(b) + partOverhead
-	}
-	return size
 }
 
 // partOverhead is an upper bound for the RESP framing of one bulk string, in bytes.

@@ -13,18 +13,10 @@ func (c *ScriptCost) add(more ScriptCost) {
 	c.Commands, c.InBytes, c.OutBytes = c.Commands+more.Commands, c.InBytes+more.InBytes, c.OutBytes+more.OutBytes
 }
 
-// argumentBytes returns the size of a command without its RESP framing.
-func argumentBytes(args [][]byte) (n uint64) {
-	for _, a := range args {
-		n += uint64(len(a))
-	}
-	return n
-}
-
 // chargeScript charges the cost of the commands that the current script has called. reply is the size of the script's
 // own reply, in bytes.
 func (c *Ctx) chargeScript(called ScriptCost, reply int) {
-	called.InBytes -= min(called.InBytes, argumentBytes(c.Args))
+	called.InBytes -= min(called.InBytes, uint64(argumentMemory(c.Args, 0)))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	// A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 	if s := c.Session; s.registry == nil {

@@ -22,17 +22,11 @@ type invalidation struct {
 }
 
 func (n *invalidation) in(proto int32) *message {
-	i, size := 0, 64
-	if proto >= 3 {
-		i = 1
-	}
+	i := bit(proto >= 3)
 	if n.resp[i] != nil {
 		return n.resp[i]
 	}
-	for _, k := range n.keys {
-		size += len(k) + partOverhead
-	}
-	b := make([]byte, 0, size)
+	b := make([]byte, 0, 64+argumentMemory(n.keys, partOverhead))
 	if proto >= 3 {
 		b = redcon.AppendBulkString(append(b, ">2\r\n"...), "invalidate")
 	} else {
