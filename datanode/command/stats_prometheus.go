@@ -123,41 +123,40 @@ type NamespaceMetrics struct {
 	errors              *prometheus.Desc
 }
 
-// These are the metrics whose only label is the namespace.
-const (
-	metricIn          = "atoll_namespace_in_bytes_total"
-	metricOut         = "atoll_namespace_out_bytes_total"
-	metricLimited     = "atoll_namespace_limited_total"
-	metricOpened      = "atoll_namespace_connections_opened_total"
-	metricConnections = "atoll_namespace_connections"
-	metricKeys        = "atoll_namespace_keys"
-	metricBytes       = "atoll_namespace_stored_bytes"
-	metricHits        = "atoll_namespace_keyspace_hits_total"
-	metricMisses      = "atoll_namespace_keyspace_misses_total"
-	metricExpired     = "atoll_namespace_expired_keys_total"
-	metricFields      = "atoll_namespace_expired_fields_total"
-)
+// plainMetric is a metric whose only label is the namespace.
+type plainMetric struct {
+	name, help string
+	value      float64
+}
+
+func plainMetrics(s *metricSums, g gauges) []plainMetric {
+	return []plainMetric{
+		{"atoll_namespace_in_bytes_total", "Request bytes received from this node's clients.", float64(s.in)},
+		{"atoll_namespace_out_bytes_total", "Reply bytes sent to this node's clients.", float64(s.out)},
+		{"atoll_namespace_limited_total", "Commands and connections refused by a hard limit of the namespace.", float64(s.limited)},
+		{"atoll_namespace_connections_opened_total", "Connections that authenticated for the namespace.", float64(s.connections)},
+		{"atoll_namespace_connections", "Current connections in the namespace.", float64(g.sessions)},
+		{"atoll_namespace_keys", "Keys of the namespace on this node.", float64(max(0, g.counters.Keys))},
+		{"atoll_namespace_stored_bytes", "Bytes of keys and values of the namespace on this node, before compression.", float64(max(0, g.counters.Bytes))},
+		{"atoll_namespace_keyspace_hits_total", "Key lookups for reads on this node that found the key.", float64(s.hits)},
+		{"atoll_namespace_keyspace_misses_total", "Key lookups for reads on this node that did not find the key.", float64(s.misses)},
+		{"atoll_namespace_expired_keys_total", "Keys deleted or replaced because they expired. Counted on the primary.", float64(s.expired)},
+		{"atoll_namespace_expired_fields_total", "Hash fields deleted because they expired. Counted on the primary.", float64(s.fields)},
+	}
+}
 
 // NewNamespaceMetrics returns a collector that gives at most limit namespaces a label of their own.
 func NewNamespaceMetrics(source func() MetricsSource, limit int) *NamespaceMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace"}, labels...), nil)
 	}
+	perName := make(map[string]*prometheus.Desc)
+	for _, p := range plainMetrics(new(metricSums), gauges{}) {
+		perName[p.name] = desc(p.name, p.help)
+	}
 	return &NamespaceMetrics{
 		source: source, labelsMax: limit, labelled: map[uint64]*metricSums{}, lost: map[uint64]*metricSums{},
-		perName: map[string]*prometheus.Desc{
-			metricIn:          desc(metricIn, "Request bytes received from this node's clients."),
-			metricOut:         desc(metricOut, "Reply bytes sent to this node's clients."),
-			metricLimited:     desc(metricLimited, "Commands and connections refused by a hard limit of the namespace."),
-			metricOpened:      desc(metricOpened, "Connections that authenticated for the namespace."),
-			metricConnections: desc(metricConnections, "Current connections in the namespace."),
-			metricKeys:        desc(metricKeys, "Keys of the namespace on this node."),
-			metricBytes:       desc(metricBytes, "Bytes of keys and values of the namespace on this node, before compression."),
-			metricHits:        desc(metricHits, "Key lookups for reads on this node that found the key."),
-			metricMisses:      desc(metricMisses, "Key lookups for reads on this node that did not find the key."),
-			metricExpired:     desc(metricExpired, "Keys deleted or replaced because they expired. Counted on the primary."),
-			metricFields:      desc(metricFields, "Hash fields deleted because they expired. Counted on the primary."),
-		},
+		perName:   perName,
 		commands:  desc("atoll_namespace_commands_total", "Commands that this node executed for its clients, by command family (the group in COMMAND DOCS).", "family"),
 		durations: desc("atoll_namespace_command_duration_seconds", "Command execution time, excluding socket reads and writes. The time of a batch is divided evenly among its commands.", "family"),
 		errors:    desc("atoll_namespace_errors_total", "Error replies to this node's clients, by error code. Rare codes are labelled other.", "code"),
@@ -221,7 +220,7 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 	}
 	if len(list) > m.labelsMax { // In a tie, the namespace that already has a label keeps it.
 		slices.SortFunc(list, func(a, b candidate) int {
-			return cmp.Or(cmp.Compare(b.commands, a.commands), m.has(b.id)-m.has(a.id), cmp.Compare(a.id, b.id))
+			return cmp.Or(cmp.Compare(b.commands, a.commands), cmp.Compare(bit(m.labelled[b.id] != nil), bit(m.labelled[a.id] != nil)), cmp.Compare(a.id, b.id))
 		})
 		list = list[:m.labelsMax]
 	}
@@ -230,14 +229,6 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 		chosen[n.id] = n.name
 	}
 	return chosen
-}
-
-// has returns 1 if the namespace has its own label, and otherwise 0.
-func (m *NamespaceMetrics) has(id uint64) int {
-	if m.labelled[id] != nil {
-		return 1
-	}
-	return 0
 }
 
 // relabel updates m.labelled and m.lost for the namespaces that gain or lose their label.
@@ -314,16 +305,12 @@ func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSourc
 
 // emit emits all metrics for one value of the namespace label.
 func (m *NamespaceMetrics) emit(c chan<- prometheus.Metric, name string, families []string, s *metricSums, g gauges) {
-	for metricName, value := range map[string]float64{
-		metricIn: float64(s.in), metricOut: float64(s.out), metricLimited: float64(s.limited), metricOpened: float64(s.connections),
-		metricConnections: float64(g.sessions), metricKeys: float64(max(0, g.counters.Keys)), metricBytes: float64(max(0, g.counters.Bytes)),
-		metricHits: float64(s.hits), metricMisses: float64(s.misses), metricExpired: float64(s.expired), metricFields: float64(s.fields),
-	} {
+	for _, p := range plainMetrics(s, g) {
 		kind := prometheus.GaugeValue
-		if metric.IsCounter(metricName) {
+		if metric.IsCounter(p.name) {
 			kind = prometheus.CounterValue
 		}
-		c <- prometheus.MustNewConstMetric(m.perName[metricName], kind, value, name)
+		c <- prometheus.MustNewConstMetric(m.perName[p.name], kind, p.value, name)
 	}
 	for i, n := range s.errors {
 		if n > 0 {
