@@ -153,7 +153,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 
 func clientInfo(c *Ctx) {
 	// As in Redis, the cmd field shows the running command.
-	c.Session.activity.lastCommand.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
+	c.Session.activity.lastCommand.Store(c.planned.cmd)
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
@@ -221,7 +221,7 @@ func clientList(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	c.Session.activity.lastCommand.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
+	c.Session.activity.lastCommand.Store(c.planned.cmd)
 	var b []byte
 	now := c.Env.NowMS()
 	add := func(s *Session) {
@@ -237,13 +237,11 @@ func clientList(c *Ctx) {
 			add(s)
 		}
 	}
-	if len(ids) > 0 {
-		c.Out.Verbatim("txt", string(b))
-		return
-	}
-	for s := range c.visibleSessions {
-		if kind == "" || kind == s.kind() {
-			add(s)
+	if len(ids) == 0 {
+		for s := range c.visibleSessions {
+			if kind == "" || kind == s.kind() {
+				add(s)
+			}
 		}
 	}
 	c.Out.Verbatim("txt", string(b))
@@ -315,10 +313,7 @@ func clientNoEvict(c *Ctx) {
 }
 
 func clientNoTouch(c *Ctx) {
-	if on, ok := onOff(c); ok {
-		c.Session.info.mu.Lock()
-		c.Session.info.noTouch = on
-		c.Session.info.mu.Unlock()
+	if _, ok := onOff(c); ok {
 		c.Out.OK()
 	}
 }

@@ -101,7 +101,6 @@ type tunable struct {
 	refuse func(v int64) (refusal string)
 }
 
-// list returns all tunables of the node.
 func (t *tunables) list() []tunable {
 	const unbounded = math.MaxInt64
 	e := &t.edge
@@ -235,27 +234,20 @@ func configSet(c *Ctx) {
 func (t *tunables) choose(c *Ctx, more tunable) (chosen []tunable, ok bool) {
 	known, list := settings(c), append(t.list(), more)
 	for i := 2; i < len(c.Args); i += 2 {
-		if !knownSetting(known, c.Args[i]) {
+		if !slices.ContainsFunc(known, func(s [2]string) bool { return is(c.Args[i], s[0]) }) {
 			c.Out.Error("ERR Unknown option or number of arguments for CONFIG SET - '" + printable(c.Args[i], 128) + "'")
 			return nil, false
 		}
-		found := false
-		for _, k := range list {
-			if !is(c.Args[i], k.name) {
-				continue
-			}
-			for j := range chosen {
-				if chosen[j].value == k.value {
-					c.failSetting(i, "duplicate parameter")
-					return nil, false
-				}
-			}
-			chosen, found = append(chosen, k), true
-		}
-		if !found {
+		at := slices.IndexFunc(list, func(k tunable) bool { return is(c.Args[i], k.name) })
+		if at < 0 {
 			c.failSetting(i, "can't set immutable config")
 			return nil, false
 		}
+		if slices.ContainsFunc(chosen, func(k tunable) bool { return k.value == list[at].value }) {
+			c.failSetting(i, "duplicate parameter")
+			return nil, false
+		}
+		chosen = append(chosen, list[at])
 	}
 	return chosen, true
 }
@@ -263,8 +255,4 @@ func (t *tunables) choose(c *Ctx, more tunable) (chosen []tunable, ok bool) {
 // failSetting replies with the CONFIG SET error for the parameter in Args[i].
 func (c *Ctx) failSetting(i int, why string) {
 	c.Out.Error("ERR CONFIG SET failed (possibly related to argument '" + printable(c.Args[i], 128) + "') - " + why)
-}
-
-func knownSetting(known [][2]string, name []byte) bool {
-	return slices.ContainsFunc(known, func(s [2]string) bool { return is(name, s[0]) })
 }

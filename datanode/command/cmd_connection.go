@@ -292,7 +292,7 @@ func reset(c *Ctx) {
 	s.setProto(2)
 	s.setName("")
 	s.info.mu.Lock()
-	s.info.noEvict, s.info.noTouch = false, false
+	s.info.noEvict = false
 	s.info.mu.Unlock()
 	c.Out.Simple("RESET")
 }

@@ -164,7 +164,7 @@ func (c *Ctx) execution(x script.Execution) *script.Execution {
 }
 
 func scriptLoad(c *Ctx) {
-	s, err := c.ex.cacheScript(c.Session.ns.state, c.Args[2])
+	s, err := c.Session.ns.state.scripts.Load(c.Args[2])
 	if err != nil {
 		c.Fail(err)
 		return

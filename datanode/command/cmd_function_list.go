@@ -11,7 +11,6 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// functionList implements FUNCTION LIST.
 func functionList(c *Ctx) {
 	var pattern []byte
 	code := false

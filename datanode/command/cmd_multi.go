@@ -104,7 +104,6 @@ func multi(c *Ctx) {
 	c.Out.OK()
 }
 
-// beginMulti opens a transaction.
 func (s *Session) beginMulti() {
 	s.multi.open = true
 	s.activity.queued.Store(1)
@@ -234,7 +233,6 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 	s.Out.Simple("QUEUED")
 }
 
-// exec implements EXEC.
 func exec(c *Ctx) {
 	s := c.Session
 	if !s.multi.open {
@@ -296,7 +294,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 		part[0].plan[i] = c.planned(handle.Store())
 		// Load the script now, so that a later EVALSHA can be planned.
 		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" {
-			_, _ = e.cacheScript(s.ns.state, t.cmds[i].Args[2]) // The command reports any error when it runs.
+			_, _ = s.ns.state.scripts.Load(t.cmds[i].Args[2]) // The command reports any error when it runs.
 		}
 		data = data || part[0].plan[i].kind == kindData
 	}

@@ -74,7 +74,6 @@ func (c *Ctx) failSave(err error) {
 // oneLine replaces line breaks, which a RESP error reply must not contain.
 func oneLine(s string) string { return strings.NewReplacer("\r", " ", "\n", "; ").Replace(s) }
 
-// lastSave implements LASTSAVE.
 func lastSave(c *Ctx) { c.Out.Int(c.ex.lastSave(c.ex.node.Saves())) }
 
 // lastSave returns the time of the newest save in Unix seconds. As in Redis, it is the node's start time if there is no

@@ -21,7 +21,6 @@ const (
 // slowShown limits the number and length of the arguments in a slow log entry, as in Redis.
 var slowShown = shownArgs{count: 32, bytes: 128}
 
-// slowEntry is one slow command.
 type slowEntry struct {
 	id, nodeID int64 // The id that the tenant sees, and the node-wide id that admins see.
 	namespace  uint64

@@ -18,11 +18,6 @@ func (e *Executor) initScripts(st *namespaceState) {
 	}
 }
 
-// cacheScript compiles a script, and caches it until SCRIPT FLUSH.
-func (e *Executor) cacheScript(st *namespaceState, source []byte) (*script.Script, error) {
-	return st.scripts.Load(source)
-}
-
 // A script cache is small if it takes at most 1/smallCachePart of the node's memory budget. A namespace whose own
 // scripts need more than that may not evict from another namespace's small cache. A namespace whose scripts need less
 // may do so, because many small caches together can fill the budget.

@@ -15,7 +15,6 @@ type calledCommand struct {
 	took          time.Duration
 }
 
-// add records one call.
 func (st *scriptStats) add(c *Ctx, p *planned, took time.Duration) {
 	i := 0
 	for i < st.n && st.commands[i].cmd != p.cmd {

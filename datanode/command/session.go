@@ -126,7 +126,6 @@ type clientInfoState struct {
 	anonymousSince  time.Time // Since when the session has been unauthenticated.
 	db, proto       int
 	noEvict         bool
-	noTouch         bool
 }
 
 // Name returns the name set by CLIENT SETNAME.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -87,8 +88,7 @@ func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand 
 			return nil
 		}
 		o.list[least].counters.byCommand.Store(nil)
-		o.list[least] = o.list[len(o.list)-1]
-		o.list = o.list[:len(o.list)-1]
+		o.list = slices.Delete(o.list, least, least+1)
 	}
 	b := make(byCommand, commands)
 	st.counters.byCommand.Store(&b)
@@ -103,13 +103,7 @@ func (o *commandStatsOwners) dismiss(st *namespaceState) {
 	if st.counters.byCommand.Swap(nil) == nil {
 		return
 	}
-	for i := range o.list {
-		if o.list[i] == st {
-			o.list[i] = o.list[len(o.list)-1]
-			o.list = o.list[:len(o.list)-1]
-			break
-		}
-	}
+	o.list = slices.DeleteFunc(o.list, func(other *namespaceState) bool { return other == st })
 	o.floor.Store(0)
 }
 

@@ -127,11 +127,11 @@ func tipsOf(cmd Command) []string {
 		"xpending", "xtrim", "zrandmember", "zscan", "hpttl", "httl":
 		return []string{random}
 	case "command", "command|docs", "command|info", "command|list", "hgetall", "hkeys", "hvals", "module|list", "sdiff", "sinter",
-		"smembers", "sunion":
+		"smembers", "sunion", "function|list":
 		return []string{unordered}
 	case "latency|doctor", "latency|graph", "latency|histogram", "latency|history", "latency|latest":
 		return []string{random, everyNode, special}
-	case "info", "memory|doctor", "memory|malloc-stats", "memory|stats":
+	case "function|stats", "info", "memory|doctor", "memory|malloc-stats", "memory|stats":
 		return []string{random, everyShard, special}
 	case "scan":
 		return []string{random, "request_policy:special"}
@@ -143,10 +143,6 @@ func tipsOf(cmd Command) []string {
 		return []string{everyShard, both}
 	case "function|kill", "script|kill":
 		return []string{everyShard, one}
-	case "function|list":
-		return []string{unordered}
-	case "function|stats":
-		return []string{random, everyShard, special}
 	case "config|set", "latency|reset", "script|flush", "script|load", "slowlog|reset":
 		return []string{everyNode, succeeded}
 	case "randomkey":
