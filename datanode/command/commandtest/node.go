@@ -272,23 +272,22 @@ func (n *Node) Changed() <-chan struct{} { return n.Views.Changed() }
 // WaitApplied implements command.Node.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	n.set(func() { n.WaitedFor = append(n.WaitedFor, index) })
-	n.stall(ctx)
-	return ctx.Err()
+	return n.stall(ctx)
 }
 
-// stall blocks until ctx ends if Stalled is set.
-func (n *Node) stall(ctx context.Context) {
+// stall blocks until ctx ends if Stalled is set. It returns the error of ctx.
+func (n *Node) stall(ctx context.Context) error {
 	if n.Stalled != nil {
 		n.Stalled <- struct{}{}
 		<-ctx.Done()
 	}
+	return ctx.Err()
 }
 
 // Forward implements command.Node.
 func (n *Node) Forward(ctx context.Context, s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
-	n.stall(ctx)
-	if ctx.Err() != nil {
-		return ctx.Err()
+	if err := n.stall(ctx); err != nil {
+		return err
 	}
 	if n.OnForward == nil {
 		return command.ErrNotForwarded
@@ -306,9 +305,8 @@ func (n *Node) Publish(m *command.Message) {
 // Namespaces implements command.Node.
 func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (command.NamespaceResult, error) {
 	n.set(func() { n.Calls = append(n.Calls, call) })
-	n.stall(ctx)
-	if ctx.Err() != nil {
-		return command.NamespaceResult{}, ctx.Err()
+	if err := n.stall(ctx); err != nil {
+		return command.NamespaceResult{}, err
 	}
 	if n.OnNamespaces == nil {
 		return command.NamespaceResult{}, nil
@@ -363,9 +361,8 @@ func (n *Node) Save(_ context.Context, wait bool) error {
 
 // HandOver implements command.Node.
 func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused string, err error) {
-	n.stall(ctx)
-	if ctx.Err() != nil {
-		return "", ctx.Err()
+	if err := n.stall(ctx); err != nil {
+		return "", err
 	}
 	if n.OnHandOver == nil {
 		return "", command.ErrNotForwarded

@@ -56,12 +56,12 @@ func (k *Cacher) Do(commands ...[]string) ([]Value, error) {
 			return nil, err
 		}
 		if v.Kind == '>' {
-			k.hear(v)
+			k.invalidate(v)
 			continue
 		}
 		switch words := commands[len(replies)]; {
 		case words[0] == "GET" && v.Kind != '-':
-			if err := k.keep(words[1], v); err != nil {
+			if err := k.cache(words[1], v); err != nil {
 				return nil, err
 			}
 		case k.Forgets:
@@ -82,8 +82,7 @@ func (k *Cacher) Listen(within time.Duration) error {
 	defer func() { _ = k.SetReadDeadline(time.Time{}) }()
 	for {
 		_, err := k.reader.Peek(1) // Only peek: a timeout in the middle of a value would lose its start.
-		var late net.Error
-		if errors.As(err, &late) && late.Timeout() {
+		if late, ok := errors.AsType[net.Error](err); ok && late.Timeout() {
 			return nil
 		}
 		if err != nil {
@@ -99,14 +98,14 @@ func (k *Cacher) Listen(within time.Duration) error {
 		if v.Kind != '>' {
 			return fmt.Errorf("%w: %s came unasked", io.ErrUnexpectedEOF, v)
 		}
-		k.hear(v)
+		k.invalidate(v)
 		if err := k.SetReadDeadline(time.Now().Add(within)); err != nil {
 			return err
 		}
 	}
 }
 
-func (k *Cacher) keep(key string, v Value) error {
+func (k *Cacher) cache(key string, v Value) error {
 	if k.Keeps != nil && !k.Keeps(key) {
 		return nil
 	}
@@ -144,7 +143,7 @@ func (k *Cacher) Settle(ask Conn, within time.Duration) error {
 	}
 }
 
-func (k *Cacher) hear(v Value) {
+func (k *Cacher) invalidate(v Value) {
 	if len(v.List) != 2 || v.List[0].Text != "invalidate" {
 		return
 	}

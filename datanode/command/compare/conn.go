@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,10 +25,9 @@ func Require(t testing.TB, program string) string {
 	if err == nil {
 		return path
 	}
-	for _, name := range strings.FieldsFunc(os.Getenv("ATOLL_REQUIRE"), func(r rune) bool { return r == ',' || r == ' ' }) {
-		if name == program {
-			t.Fatalf("ATOLL_REQUIRE names %s, and it is not installed", program)
-		}
+	required := strings.FieldsFunc(os.Getenv("ATOLL_REQUIRE"), func(r rune) bool { return r == ',' || r == ' ' })
+	if slices.Contains(required, program) {
+		t.Fatalf("ATOLL_REQUIRE names %s, and it is not installed", program)
 	}
 	t.Skipf("%s is not installed", program)
 	return ""

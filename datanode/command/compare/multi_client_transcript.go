@@ -28,7 +28,7 @@ import (
 // receives before the PING's reply are shown, prefixed with its name. If a line starts with quit, its connection reads
 // until it is closed instead. The word id-of-a stands for the id of connection a, in commands and in integer replies.
 func Conversations(t *testing.T, path string, dial func() net.Conn) {
-	p := &party{by: make(map[string]*talker), ids: make(map[string]string), dial: dial}
+	p := &clients{by: make(map[string]*netConn), ids: make(map[string]string), dial: dial}
 	t.Cleanup(func() {
 		for _, name := range p.names {
 			_ = p.by[name].Close()
@@ -42,7 +42,7 @@ func Conversations(t *testing.T, path string, dial func() net.Conn) {
 		for line := range strings.Lines(d.Input) {
 			line = strings.TrimSpace(line)
 			fmt.Fprintln(&b, line)
-			if err := p.say(&b, line); err != nil {
+			if err := p.runLine(&b, line); err != nil {
 				d.Fatalf(t, "%s: %v", line, err)
 			}
 		}
@@ -50,28 +50,23 @@ func Conversations(t *testing.T, path string, dial func() net.Conn) {
 	})
 }
 
-type party struct {
+type clients struct {
 	dial  func() net.Conn
 	names []string
-	by    map[string]*talker
+	by    map[string]*netConn
 	ids   map[string]string // Client ids by connection name, fetched on first use.
 	pings int
-}
-
-type talker struct {
-	net.Conn
-	r *bufio.Reader
 }
 
 // idOf is the prefix of the placeholder for a connection's id.
 const idOf = "id-of-"
 
-// talker returns the connection with the given name, and dials it on first use.
-func (p *party) talker(name string) *talker {
+// conn returns the connection with the given name, and dials it on first use.
+func (p *clients) conn(name string) *netConn {
 	c := p.by[name]
 	if c == nil {
 		nc := p.dial()
-		c = &talker{Conn: nc, r: bufio.NewReader(nc)}
+		c = &netConn{nc, bufio.NewReader(nc)}
 		p.by[name] = c
 		p.names = append(p.names, name)
 	}
@@ -79,34 +74,30 @@ func (p *party) talker(name string) *talker {
 }
 
 // identify replaces the id-of- placeholders in words with client ids.
-func (p *party) identify(words []string) error {
+func (p *clients) identify(words []string) error {
 	for i, w := range words {
 		name, ok := strings.CutPrefix(w, idOf)
 		if !ok {
 			continue
 		}
 		if p.ids[name] == "" {
-			c := p.talker(name)
-			if _, err := c.Write(Encode([]string{"CLIENT", "ID"})); err != nil {
-				return err
-			}
-			v, err := Read(c.r)
+			replies, err := p.conn(name).Do([]string{"CLIENT", "ID"})
 			if err != nil {
 				return err
 			}
-			p.ids[name] = v.Text
+			p.ids[name] = replies[0].Text
 		}
 		words[i] = p.ids[name]
 	}
 	return nil
 }
 
-func (p *party) say(b *strings.Builder, line string) error {
+func (p *clients) runLine(b *strings.Builder, line string) error {
 	name, text, ok := strings.Cut(line, ": ")
 	if !ok {
-		return fmt.Errorf("nobody says it")
+		return errors.New("the line does not begin with the name of a connection")
 	}
-	c := p.talker(name)
+	c := p.conn(name)
 	var commands [][]string
 	for part := range strings.SplitSeq(text, ";") {
 		words, err := Split(strings.TrimSpace(part))
@@ -123,16 +114,16 @@ func (p *party) say(b *strings.Builder, line string) error {
 	}
 	order := append([]string{name}, slices.DeleteFunc(slices.Clone(p.names), func(n string) bool { return n == name })...)
 	for _, n := range order {
-		if err := p.hear(b, n, n == name && strings.EqualFold(commands[0][0], "quit")); err != nil {
+		if err := p.receive(b, n, n == name && strings.EqualFold(commands[0][0], "quit")); err != nil {
 			return fmt.Errorf("%s: %w", n, err)
 		}
 	}
 	return nil
 }
 
-// hear writes to b the values that a connection has received: up to the reply to a new PING or, if end is true, until
+// receive writes to b the values that a connection has received: up to the reply to a new PING or, if end is true, until
 // the connection closes.
-func (p *party) hear(b *strings.Builder, name string, end bool) error {
+func (p *clients) receive(b *strings.Builder, name string, end bool) error {
 	c := p.by[name]
 	p.pings++
 	mark := fmt.Sprintf("ping-%d", p.pings)
@@ -173,7 +164,7 @@ func (p *party) hear(b *strings.Builder, name string, end bool) error {
 
 // awaitRemoval waits until the server has removed a connection that has quit, if the transcript uses its id. The client
 // sees the connection close before the server removes it.
-func (p *party) awaitRemoval(name string) error {
+func (p *clients) awaitRemoval(name string) error {
 	id := p.ids[name]
 	if id == "" {
 		return nil
