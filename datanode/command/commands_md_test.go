@@ -15,7 +15,7 @@ import (
 
 var updateReference = flag.Bool("update", false, "write COMMANDS.md anew")
 
-// TestCommandReference holds COMMANDS.md to the table of commands.
+// TestCommandReference checks that COMMANDS.md matches the command table.
 func TestCommandReference(t *testing.T) {
 	want := commandReference()
 	if *updateReference {
@@ -35,10 +35,13 @@ func TestCommandReference(t *testing.T) {
 // commandReference renders the table, group by group.
 func commandReference() string {
 	var b strings.Builder
-	b.WriteString("# Commands\n\nMade from the table of commands by `go test ./datanode/command -run TestCommandReference -update`.\n\n" +
-		"A word in capitals is sent as it is, another one stands for a value. `[x]` may be left out, `[x ...]` be there any number of times,\n" +
-		"and of `(x|y)` one is there. *Who*: `anybody`, also before `AUTH`; a `tenant`'s session, in its own namespace;\n" +
-		"an `admin`'s. *Kind*: what a read-only token may not do is a `write`. What differs from Redis is in [Compatibility](../../docs/compatibility.md).\n")
+	b.WriteString("# Commands\n\nThis page is generated from the command table by `go test ./datanode/command -run TestCommandReference -update`.\n" +
+		"[Compatibility](../../docs/compatibility.md) lists the differences from Redis.\n\n" +
+		"- **Syntax.** A word in capitals is a literal keyword, and any other word stands for a value. `[x]` is optional, `[x ...]` may occur any\n" +
+		"  number of times, and `(x|y)` is a required choice.\n" +
+		"- **Access.** `anybody` may send the command, even before `AUTH`. A `tenant` command needs a session in a namespace, and works within\n" +
+		"  that namespace. An `admin` command needs an admin token.\n" +
+		"- **Kind.** A `write` is refused for a read-only token. A `read` reads the namespace's data.\n")
 	specs := command.All()
 	slices.SortStableFunc(specs, func(a, b family.Spec) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Name, b.Name)) })
 	group := ""
@@ -46,7 +49,7 @@ func commandReference() string {
 		s := &specs[i]
 		if s.Group != group {
 			group = s.Group
-			fmt.Fprintf(&b, "\n## %s\n\n| command | who | kind | since Redis | what |\n|---|---|---|---|---|\n", group)
+			fmt.Fprintf(&b, "\n## %s\n\n| command | access | kind | since Redis | summary |\n|---|---|---|---|---|\n", group)
 		}
 		if s.Run != nil || len(s.Subs) == 0 {
 			referenceRow(&b, "", s)
