@@ -38,12 +38,12 @@ const (
 
 // planned checks a command (arity, permissions and so on) and decides how to execute it. During EXEC, every command
 // runs in the transaction's batch, including commands that normally run outside a batch.
-func (c *candidate) planned(st *store.Store) planned {
+func (c *candidate) planned() planned {
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
 		return p // The zero kind is kindRefused.
 	}
-	p.flags = c.flags(st) // This reads the arguments, so it must follow the arity check.
+	p.flags = c.flags(c.store) // This reads the arguments, so it must follow the arity check.
 	multi := &c.session.multi
 	switch {
 	case c.inPrimarySession:
@@ -70,7 +70,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: writeRefusal}
-		p := c.planned(handle.Store())
+		p := c.planned()
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.

@@ -291,7 +291,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
-		part[0].plan[i] = c.planned(handle.Store())
+		part[0].plan[i] = c.planned()
 		// Load the script now, so that a later EVALSHA can be planned.
 		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" {
 			_, _ = s.ns.state.scripts.Load(t.cmds[i].Args[2]) // The command reports any error when it runs.

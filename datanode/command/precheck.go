@@ -7,12 +7,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// precheck is one condition that a command must meet before it runs. check returns the error reply, or "" if the
+// precheck is one condition that a command must meet before it runs. It returns the error reply, or "" if the
 // command may proceed. A node without a view or data replies with LOADING before any precheck.
-type precheck struct {
-	name  string
-	check func(*candidate) string
-}
+type precheck func(*candidate) string
 
 // candidate is a command that is being checked before execution: its name, its arity, the client's permissions and so
 // on.
@@ -44,27 +41,27 @@ func storeWriteRefusal(st *store.Store) Error {
 // in the same order as in Redis.
 func prechecks() []precheck {
 	return []precheck{
-		{"port", checkPort},
-		{"known", checkKnown},
-		{"arity", checkArity},
-		{"authentication", checkAuthenticated},
-		{"scope", checkScope},
-		{"role", checkRole},
-		{"subscribed", checkSubscribed},
-		{"monitor", checkMonitor},
-		{"read-only", checkPrimary},
-		{"members", checkMembers},
-		{"import", checkImport},
-		{"names", checkNames},
-		{"databases", checkDatabases},
-		{"transaction", checkTransaction},
+		checkPort,
+		checkKnown,
+		checkArity,
+		checkAuthenticated,
+		checkScope,
+		checkRole,
+		checkSubscribed,
+		checkMonitor,
+		checkPrimary,
+		checkMembers,
+		checkImport,
+		checkNames,
+		checkDatabases,
+		checkTransaction,
 	}
 }
 
 // runPrechecks returns the error reply of the first precheck that c fails, or "" if it passes all of them.
 func (e *Executor) runPrechecks(c *candidate) string {
-	for i := range e.prechecks {
-		if refusal := e.prechecks[i].check(c); refusal != "" {
+	for _, check := range e.prechecks {
+		if refusal := check(c); refusal != "" {
 			return refusal
 		}
 	}

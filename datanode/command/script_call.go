@@ -235,7 +235,7 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	case cmd.Waits != nil && cmd.Blocks(args): // Other blocking commands reply at once, as in a transaction.
 		return Error("ERR " + printable(args[0], 128) + " command is not allowed with BLOCK option from scripts")
 	}
-	for _, check := range [...]func(*candidate) string{checkScope, checkRole} {
+	for _, check := range [...]precheck{checkScope, checkRole} {
 		if refusal := check(cand); refusal != "" {
 			return "ERR ACL failure in script: " + Error(strings.TrimPrefix(strings.TrimPrefix(refusal, "NOPERM "), "ERR "))
 		}
@@ -249,7 +249,7 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 		}
 		return errReadOnly
 	}
-	for _, check := range [...]func(*candidate) string{checkNames, checkDatabases} {
+	for _, check := range [...]precheck{checkNames, checkDatabases} {
 		if refusal := check(cand); refusal != "" {
 			return Error(refusal)
 		}
