@@ -123,9 +123,9 @@ type sharedHandle struct {
 	holders atomic.Int32
 }
 
-func (l *sharedHandle) Release() {
-	if l.holders.Add(-1) == 0 {
-		l.StoreHandle.Release()
+func (h *sharedHandle) Release() {
+	if h.holders.Add(-1) == 0 {
+		h.StoreHandle.Release()
 	}
 }
 
@@ -223,30 +223,30 @@ func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
 // Begin starts an iteration of the event loop, and acquires a store handle for the iteration. It returns false while
 // the node can't serve commands. The caller must then use Executor.Execute, which replies with the reason.
-func (j *Batcher) Begin() bool {
-	handle, err := j.ex.node.Acquire(0)
+func (b *Batcher) Begin() bool {
+	handle, err := b.ex.node.Acquire(0)
 	if err != nil {
 		return false
 	}
-	j.ex.trackGeneration(handle)
-	j.handle, j.nowMS = handle, j.ex.env.NowMS()
-	j.next.Store(0)
+	b.ex.trackGeneration(handle)
+	b.handle, b.nowMS = handle, b.ex.env.NowMS()
+	b.next.Store(0)
 	return true
 }
 
 // Add adds a session's commands to the iteration, if all of them are short and none has to wait for another process or
 // another client. Otherwise it returns false, and none of the commands is executed.
-func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
+func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
-	if j.handle.Newest() != j.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
-		s.conn.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
-		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || j.ex.pauses.active.Load() && j.ex.pauses.sessionPaused(s, j.nowMS) {
+	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
+		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
+		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
 		return false
 	}
-	n := len(j.groups)
-	part := j.nextPart(n) // Plan into a new group for now. The right group depends on the plan.
+	n := len(b.groups)
+	part := b.nextPart(n) // Plan into a new group for now. The right group depends on the plan.
 	s.batcher.planning = true
-	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.handle, cmds, len(cmds))
+	part.plan = b.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &b.candidate, s, b.handle, cmds, len(cmds))
 	s.batcher.planning = false
 	write, ok := canShareBatch(part.plan, len(cmds))
 	if !ok {
@@ -258,28 +258,28 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	for i := range part.plan {
 		s.batcher.writes = append(s.batcher.writes, part.plan[i].flags&family.FlagWrite != 0)
 	}
-	ns := s.namespaceIn(j.handle.Store())
+	ns := s.namespaceIn(b.handle.Store())
 	to := part
 	for i := n - 1; i >= 0; i-- {
-		if g := &j.groups[i]; g.ns == ns && g.write == write {
-			to = j.nextPart(i)
+		if g := &b.groups[i]; g.ns == ns && g.write == write {
+			to = b.nextPart(i)
 			to.plan, part.plan = part.plan, to.plan
 			n = i
 			break
 		}
 	}
 	to.session, to.cmds = s, cmds
-	if n == len(j.groups) {
-		j.groups = j.groups[:n+1]
-		j.groups[n].ns, j.groups[n].write = ns, write
+	if n == len(b.groups) {
+		b.groups = b.groups[:n+1]
+		b.groups[n].ns, b.groups[n].write = ns, write
 	}
-	g := &j.groups[n]
+	g := &b.groups[n]
 	g.parts = g.parts[:len(g.parts)+1]
-	g.Numbers = append(g.Numbers, j.added)
+	g.Numbers = append(g.Numbers, b.added)
 	g.Replies = append(g.Replies, len(cmds))
 	g.commands += len(cmds)
 	g.level = max(g.level, s.ns.durability)
-	j.added++
+	b.added++
 	return true
 }
 
@@ -291,12 +291,12 @@ func (part *batchPart) trimPlan() {
 }
 
 // nextPart returns the next free slot for a session's commands in group i, without extending the group. i may be
-// len(j.groups), which stands for the first unused group.
-func (j *Batcher) nextPart(i int) *batchPart {
-	if i == cap(j.groups) {
-		j.groups = append(j.groups, batchGroup{})[:i]
+// len(b.groups), which stands for the first unused group.
+func (b *Batcher) nextPart(i int) *batchPart {
+	if i == cap(b.groups) {
+		b.groups = append(b.groups, batchGroup{})[:i]
 	}
-	g := &j.groups[:i+1][i]
+	g := &b.groups[:i+1][i]
 	n := len(g.parts)
 	if n == cap(g.parts) {
 		g.parts = append(g.parts, batchPart{})[:n]
@@ -324,28 +324,28 @@ func canShareBatch(plan []planned, all int) (write, ok bool) {
 }
 
 // Order sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
-func (j *Batcher) Order() {
-	if len(j.groups) > 1 {
-		slices.SortStableFunc(j.groups, func(a, b batchGroup) int { return a.commands - b.commands })
+func (b *Batcher) Order() {
+	if len(b.groups) > 1 {
+		slices.SortStableFunc(b.groups, func(a, b batchGroup) int { return a.commands - b.commands })
 	}
 }
 
 // Execute executes the iteration's batches, except those that another goroutine has started. After each batch it calls
 // done, at which point the replies are in the sessions' buffers. If waits is not nil, it is called before a batch has
 // to wait in the store (see store.TxOptions).
-func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
+func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
 	for {
-		i := int(j.next.Add(1)) - 1
-		if i >= len(j.groups) {
+		i := int(b.next.Add(1)) - 1
+		if i >= len(b.groups) {
 			return
 		}
-		g := &j.groups[i]
+		g := &b.groups[i]
 		if !g.write {
 			g.level |= store.Seen
 		}
 		for from := 0; from < len(g.parts); {
 			to := g.rangeEnd(from)
-			done(j.executeRange(sc, g, from, to, waits))
+			done(b.executeRange(sc, g, from, to, waits))
 			from = to
 		}
 	}
@@ -364,22 +364,22 @@ func (g *batchGroup) rangeEnd(from int) int {
 }
 
 // executeRange executes g.parts[from:to].
-func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
+func (b *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
 	sc.diskReads, sc.awaitIndex, sc.hadNoWrite, sc.onWait = 0, &g.awaitIndex, false, waits
-	j.ex.executeSharedRecovering(&sc.scratch, g.parts[from:to], j.handle)
+	b.ex.executeSharedRecovering(&sc.scratch, g.parts[from:to], b.handle)
 	commands := 0
 	for k := from; k < to; k++ {
 		part := &g.parts[k]
-		j.ex.logOverflowed(part.session)
+		b.ex.logOverflowed(part.session)
 		commands += g.Replies[k]
 		g.Rests = append(g.Rests, part.rest)
 		g.Replies[k] -= len(part.rest)
 		part.session.activity.commands.Add(-uint64(len(part.rest))) // Unexecuted commands are counted when they run.
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
-	st, needsLease := j.handle.Store(), g.write && sc.hadNoWrite
+	st, needsLease := b.handle.Store(), g.write && sc.hadNoWrite
 	if !st.IsSettled(g.awaitIndex, g.level) || needsLease && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &PendingCommit{handle: j.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: needsLease, ex: j.ex}
+		r.Unsettled = &PendingCommit{handle: b.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: needsLease, ex: b.ex}
 	}
 	if sc.tx.Held() > scratchRetainBytes {
 		sc.scratch = scratch{}
@@ -389,27 +389,27 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 }
 
 // retainHandle returns a new reference to the iteration's store handle.
-func (j *Batcher) retainHandle() *sharedHandle {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	if j.shared == nil {
-		j.shared = &sharedHandle{StoreHandle: j.handle}
-		j.shared.holders.Store(1)
+func (b *Batcher) retainHandle() *sharedHandle {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.shared == nil {
+		b.shared = &sharedHandle{StoreHandle: b.handle}
+		b.shared.holders.Store(1)
 	}
-	j.shared.holders.Add(1)
-	return j.shared
+	b.shared.holders.Add(1)
+	return b.shared
 }
 
 // End ends the iteration and releases its store handle. All calls of Execute must have returned.
-func (j *Batcher) End() {
-	if j.shared != nil {
-		j.shared.Release()
+func (b *Batcher) End() {
+	if b.shared != nil {
+		b.shared.Release()
 	} else {
-		j.handle.Release()
+		b.handle.Release()
 	}
-	j.handle, j.shared = nil, nil
-	for i := range j.groups {
-		g := &j.groups[i]
+	b.handle, b.shared = nil, nil
+	for i := range b.groups {
+		g := &b.groups[i]
 		for k := range g.parts {
 			part := &g.parts[k]
 			*part = batchPart{plan: part.plan[:0]}
@@ -422,7 +422,7 @@ func (j *Batcher) End() {
 			*g = batchGroup{}
 		}
 	}
-	j.groups, j.added = j.groups[:0], 0
+	b.groups, b.added = b.groups[:0], 0
 }
 
 // executeSharedRecovering calls executeShared and recovers from a panic outside of any command, so that the process and

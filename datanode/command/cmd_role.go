@@ -106,11 +106,11 @@ func (f *Facts) link() string {
 
 // primaryAddress returns the client address of the group's primary. It is empty if the view names this node, or no
 // node, as the primary.
-func primaryAddress(l StoreHandle) (host string, port int64) {
-	if l.Primary() {
+func primaryAddress(handle StoreHandle) (host string, port int64) {
+	if handle.Primary() {
 		return "", 0
 	}
-	host, text := splitAddress(l.View().Node(l.Group().GetPrimary()).GetRespAddr())
+	host, text := splitAddress(handle.View().Node(handle.Group().GetPrimary()).GetRespAddr())
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
 }

@@ -48,8 +48,8 @@ type blockedPrimaryCall struct {
 
 // unblock implements CLIENT UNBLOCK for a command that is blocked on the primary, and reports whether there was one.
 // Any goroutine may call it.
-func (v *primarySessionState) unblock(refusal Error) bool {
-	call := v.call.Load()
+func (p *primarySessionState) unblock(refusal Error) bool {
+	call := p.call.Load()
 	if call == nil || call.ended.Swap(true) {
 		return false
 	}

@@ -29,72 +29,72 @@ type forwardedSessions struct {
 	list map[*Session]struct{}
 }
 
-func (g *forwardedSessions) all() []*Session {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return slices.Collect(maps.Keys(g.list))
+func (f *forwardedSessions) all() []*Session {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Collect(maps.Keys(f.list))
 }
 
-func (g *forwardedSessions) add(s *Session) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.list == nil {
-		g.list = make(map[*Session]struct{})
+func (f *forwardedSessions) add(s *Session) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.list == nil {
+		f.list = make(map[*Session]struct{})
 	}
-	g.list[s] = struct{}{}
+	f.list[s] = struct{}{}
 }
 
-func (g *forwardedSessions) remove(s *Session) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	delete(g.list, s)
+func (f *forwardedSessions) remove(s *Session) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.list, s)
 }
 
 // Guest opens a forwarded session for a client of a replica. The caller must Close it.
 func (e *Executor) Guest() *ForwardedSession {
-	g := &ForwardedSession{ex: e, s: &Session{Out: family.NewReply(0), isForwarded: true}}
-	e.forwardedSessions.add(g.s)
-	return g
+	f := &ForwardedSession{ex: e, s: &Session{Out: family.NewReply(0), isForwarded: true}}
+	e.forwardedSessions.add(f.s)
+	return f
 }
 
 // Close ends the session, and releases its watched keys and memory.
-func (g *ForwardedSession) Close() {
-	g.ex.forwardedSessions.remove(g.s)
-	g.s.discardMulti()
-	g.s.forwarded.memory.Reset(nil)
-	g.s.Out.ChargeTo(nil)
+func (f *ForwardedSession) Close() {
+	f.ex.forwardedSessions.remove(f.s)
+	f.s.discardMulti()
+	f.s.forwarded.memory.Reset(nil)
+	f.s.Out.ChargeTo(nil)
 }
 
 // Leave interrupts the current command's wait, because the client has disconnected or the node is stopping. Any
 // goroutine may call it.
-func (g *ForwardedSession) Leave() { g.s.Close() }
+func (f *ForwardedSession) Leave() { f.s.Close() }
 
 // Unblock implements CLIENT UNBLOCK for the session's current command. Any goroutine may call it.
-func (g *ForwardedSession) Unblock(withError bool) {
+func (f *ForwardedSession) Unblock(withError bool) {
 	refusal := noRefusal
 	if withError {
 		refusal = errUnblockedBy
 	}
-	g.s.block.unblocked.Store(&refusal)
-	if w := g.s.block.waiter.Load(); w != nil {
+	f.s.block.unblocked.Store(&refusal)
+	if w := f.s.block.waiter.Load(); w != nil {
 		w.end(refusal, false)
 	}
-	if acks := g.s.block.acks.Load(); acks != nil {
+	if acks := f.s.block.acks.Load(); acks != nil {
 		acks.end(refusal)
 	}
 }
 
 // Execute executes the calls in order, and returns the reply to the last one.
-func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, calls [][][]byte, o PrimaryCallOptions) ForwardReply {
-	e, s := g.ex, g.s
+func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, calls [][][]byte, o PrimaryCallOptions) ForwardReply {
+	e, s := f.ex, f.s
 	if len(calls) == 0 || slices.ContainsFunc(calls, func(args [][]byte) bool { return len(args) == 0 }) {
 		return ForwardReply{Refused: refusedMalformed}
 	}
-	if g.last != nil {
-		return *g.last
+	if f.last != nil {
+		return *f.last
 	}
 	if !s.auth.grant.Valid() {
-		if r, ok := g.authenticate(from); !ok {
+		if r, ok := f.authenticate(from); !ok {
 			return r
 		}
 	}
@@ -110,10 +110,10 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		if i == len(calls)-1 {
 			s.retry.blockedSince = waits
 		}
-		if g.applyPreamble(args) || !g.charge(args) {
+		if f.applyPreamble(args) || !f.charge(args) {
 			continue
 		}
-		r, ok := g.execute(ctx, args)
+		r, ok := f.execute(ctx, args)
 		s.forwarded.memory.Shrink(max(0, s.forwarded.memory.Used()-s.multi.held()))
 		if !ok {
 			return r
@@ -121,7 +121,7 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 	}
 	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
 	if s.conn.closing {
-		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
+		f.last = &ForwardReply{Refused: "the session at the primary has ended"}
 	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
 		at := handle.Store().Applied() // The last applied entry is at least as new as anything that the reply shows.
@@ -134,8 +134,8 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 // applyPreamble applies the HELLO or SELECT that a replica sends before each call to set the protocol and the database,
 // and reports whether args was one of them. They aren't the client's commands, so they bypass MONITOR and the
 // statistics.
-func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
-	s := g.s
+func (f *ForwardedSession) applyPreamble(args [][]byte) bool {
+	s := f.s
 	switch {
 	case s.multi.open || len(args) != 2:
 		return false
@@ -157,12 +157,12 @@ func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 // charge accounts for the memory of a command that stays on the primary: queued by MULTI, watching keys, or blocked. If
 // the namespace's memory budget is exhausted, charge replies with an error and returns false. Inside MULTI the error is
 // saved for EXEC, which then discards the whole transaction.
-func (g *ForwardedSession) charge(args [][]byte) bool {
-	s, overhead := g.s, waiterOverhead
+func (f *ForwardedSession) charge(args [][]byte) bool {
+	s, overhead := f.s, waiterOverhead
 	if s.multi.open {
 		overhead = queuedArgOverhead
 	}
-	err := g.refusal
+	err := f.refusal
 	if err == nil {
 		err = s.forwarded.memory.Reach(s.multi.held() + argumentMemory(args, overhead))
 	}
@@ -170,9 +170,9 @@ func (g *ForwardedSession) charge(args [][]byte) bool {
 	case err == nil:
 		return true
 	case s.multi.open && !is(args[0], "exec"):
-		g.refusal = err
+		f.refusal = err
 	case s.multi.open:
-		g.refusal = nil
+		f.refusal = nil
 		s.discardMulti()
 		s.Out.Error(execAborted + ErrorText(err))
 	default:
@@ -183,16 +183,16 @@ func (g *ForwardedSession) charge(args [][]byte) bool {
 
 // execute executes one call. If ok is false, the remaining calls must be skipped, and r is the reply to the whole
 // request.
-func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
-	e, s := g.ex, g.s
+func (f *ForwardedSession) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
+	e, s := f.ex, f.s
 	cmds := []redcon.Command{{Args: args}}
 	for {
 		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.conn.drop {
 			return errorReply(errMaybe), false
 		}
 		if s.conn.closing && s.auth.view == nil { // The token was revoked.
-			g.last = new(errorReply(errRevoked))
-			return *g.last, false
+			f.last = new(errorReply(errRevoked))
+			return *f.last, false
 		}
 		if !s.retry.pending {
 			return r, true
@@ -205,19 +205,19 @@ func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 }
 
 // authenticate gives the session the rights that the client's token has in this node's view.
-func (g *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok bool) {
-	handle, err := g.ex.node.Acquire(from.NamespaceID)
+func (f *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok bool) {
+	handle, err := f.ex.node.Acquire(from.NamespaceID)
 	if err != nil {
 		return ForwardReply{Refused: refusedLoading}, false
 	}
 	defer handle.Release()
 	v := handle.View()
-	grant, ok := g.ex.grantOf(v, from)
+	grant, ok := f.ex.grantOf(v, from)
 	if !ok {
 		return errorReply(errRevoked), false
 	}
-	g.ex.applyGrant(g.s, v, grant)
-	g.s.chargeNamespace()
+	f.ex.applyGrant(f.s, v, grant)
+	f.s.chargeNamespace()
 	return ForwardReply{}, true
 }
 

@@ -9,7 +9,7 @@ var commandBugs = []bug{
 	sc.reserved.stats = st`},
 	}},
 	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
-		{"datanode/command/batcher.go", `if j.handle.Newest() != j.handle.View() ||`, `if j.handle.Newest() != j.handle.View() && !planted ||`},
+		{"datanode/command/batcher.go", `if b.handle.Newest() != b.handle.View() ||`, `if b.handle.Newest() != b.handle.View() && !planted ||`},
 	}},
 	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestRevokedSessionsEnd", "", []edit{
 		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
