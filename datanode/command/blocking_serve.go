@@ -12,11 +12,11 @@ import (
 // This file has the side of the batch that writes a key: it finds the keys that clients are blocked on, and executes
 // their commands. blocking.go explains why, and what must hold.
 
-// claim reserves the next free waiter of key k, so that the batch run can serve it. It returns nil if there is none.
+// claim reserves the next free waiter of key k, so that the batch sc can serve it. It returns nil if there is none.
 // The search starts behind the waiter after, or at the front of the queue if after is nil. It skips the waiter of
 // session by, which wrote the key. It stops at a waiter that is retrying a command that removes elements, because that
 // retry will serve the waiters behind it.
-func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter) *waiter {
+func (b *blockedClients) claim(sc *scratch, by *Session, k dbKey, after *waiter) *waiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q := b.keys[k]
@@ -34,10 +34,10 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 			return nil
 		case w.state == stateClaimed: // Another batch has reserved w for a different key, and may not be able to serve it.
 			w.retry = true
-		case w.state == stateAnswered && w.batch != run:
+		case w.state == stateAnswered && w.batch != sc:
 			w.skipped = true
 		case w.state == stateWaiting:
-			w.state, w.batch, w.skipped = stateClaimed, run, false
+			w.state, w.batch, w.skipped = stateClaimed, sc, false
 			return w
 		}
 	}

@@ -268,16 +268,16 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 // mustRestart reports whether a command can't run in the current batch, so that the script must be restarted. It
 // records the reason for the next attempt.
 func (h *scriptCall) mustRestart(args [][]byte) bool {
-	run, p := h.outer, &h.call
+	outer, p := h.outer, &h.call
 	switch {
 	case !h.holdsLocks(args):
 		h.script.Undeclared.Store(true)
-		run.Session.retry.scriptFlags |= family.FlagExclusive
-	case run.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
+		outer.Session.retry.scriptFlags |= family.FlagExclusive
+	case outer.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
 		h.script.SetAlone()
-	case p.flags&publishes == publishes && run.Flags&publishes != publishes && !run.Session.multi.open:
+	case p.flags&publishes == publishes && outer.Flags&publishes != publishes && !outer.Session.multi.open:
 		h.script.Publishes.Store(true)
-		run.Session.retry.scriptFlags |= publishes
+		outer.Session.retry.scriptFlags |= publishes
 	default:
 		return false
 	}
