@@ -148,14 +148,14 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	keys = slices.DeleteFunc(keys, func(k dbKey) bool { return b.keys[k] == nil })
-	looked := 0
+	examined := 0
 	for i := 0; i < len(keys); i++ {
 		q := b.keys[keys[i]]
 		if q == nil || q.movers == 0 {
 			continue
 		}
-		for el := q.Front(); el != nil && looked < coverMax; el = el.Next() {
-			looked++
+		for el := q.Front(); el != nil && examined < destinationWaitersMax; el = el.Next() {
+			examined++
 			for _, k := range el.Value.(*waiter).destinations {
 				if !slices.Contains(keys, k) {
 					keys = append(keys, k)
@@ -166,9 +166,9 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	}
 }
 
-// coverMax is the maximum number of blocked commands, such as BLMOVE, whose destination keys one batch locks. The
-// batch can't serve further such commands, so their own sessions retry them.
-const coverMax = 64
+// destinationWaitersMax is the maximum number of blocked commands, such as BLMOVE, whose destination keys one batch
+// locks. The batch can't serve further such commands, so their own sessions retry them.
+const destinationWaitersMax = 64
 
 // serveWaiters serves the clients that are blocked on the keys that the batch has written so far.
 func (e *Executor) serveWaiters(sc *scratch, s *Session) {

@@ -14,18 +14,18 @@ import (
 const trackingPrefixesMax = 1024
 
 const (
-	errTrackingTwice     = Error("ERR A client can only redirect to a single other client")
-	errTrackingNobody    = Error("ERR The client ID you want redirect to does not exist")
-	errTrackingPrefix    = Error("ERR PREFIX option requires BCAST mode to be enabled")
-	errTrackingBroad     = Error("ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.")
-	errTrackingMixed     = Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
-	errTrackingBoth      = Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
-	errTrackingSwitch    = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
-	errTrackingMany      = Error("LIMIT prefixes: a connection may have 1024 of 4096 bytes, nothing was changed")
-	errCachingOff        = Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
-	errCachingYes        = Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
-	errCachingNo         = Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
-	prefixesMustNotMatch = "'. Prefixes for a single client must not overlap."
+	errTrackingTwice       = Error("ERR A client can only redirect to a single other client")
+	errTrackingNoTarget    = Error("ERR The client ID you want redirect to does not exist")
+	errTrackingPrefix      = Error("ERR PREFIX option requires BCAST mode to be enabled")
+	errTrackingBcastSwitch = Error("ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling it with a different mode.")
+	errTrackingMixed       = Error("ERR OPTIN and OPTOUT are not compatible with BCAST")
+	errTrackingBoth        = Error("ERR You can't specify both OPTIN mode and OPTOUT mode")
+	errTrackingSwitch      = Error("ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling it with a different mode.")
+	errTrackingMany        = Error("LIMIT prefixes: a connection may have 1024 of 4096 bytes, nothing was changed")
+	errCachingOff          = Error("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled")
+	errCachingYes          = Error("ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.")
+	errCachingNo           = Error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.")
+	prefixesMustNotMatch   = "'. Prefixes for a single client must not overlap."
 )
 
 func clientTracking(c *Ctx) {
@@ -75,7 +75,7 @@ func (c *Ctx) trackingMode() (mode *trackingMode, refusal Error) {
 				return nil, family.ErrNotInteger
 			}
 			if g, known := c.canSee(c.ex.sessions.find(id)); !known || g.NamespaceID != c.Session.auth.grant.NamespaceID {
-				return nil, errTrackingNobody
+				return nil, errTrackingNoTarget
 			}
 			mode.redirect = id
 		case is(a, "prefix") && more:
@@ -103,7 +103,7 @@ func (m *trackingMode) refuse(before *trackingMode) Error {
 	case !m.bcast && len(m.prefixes) > 0:
 		return errTrackingPrefix
 	case before != nil && before.bcast != m.bcast:
-		return errTrackingBroad
+		return errTrackingBcastSwitch
 	case m.bcast && (m.optIn || m.optOut):
 		return errTrackingMixed
 	case m.optIn && m.optOut:

@@ -15,14 +15,14 @@ import (
 
 // The error texts of NAMESPACE follow Apache Kvrocks, for users who migrate from it.
 const (
-	errNamespaceExists   = Error("ERR the namespace already exists")
-	errTokenExists       = Error("ERR the token already exists")
-	errNamespaceNotFound = Error("ERR the namespace was not found")
-	errDefaultDel        = Error("ERR forbidden to delete the default namespace")
-	errDefaultAdd        = Error("ERR forbidden to add the default namespace")
-	errDefaultSet        = Error("ERR forbidden to update the default namespace")
-	errMetadataAway      = Error("ERR the metadata service can't be reached, nothing was changed")
-	errMetadataMaybe     = Error("MAYBE the metadata service did not answer: the change may or may not have been made")
+	errNamespaceExists     = Error("ERR the namespace already exists")
+	errTokenExists         = Error("ERR the token already exists")
+	errNamespaceNotFound   = Error("ERR the namespace was not found")
+	errDefaultDel          = Error("ERR forbidden to delete the default namespace")
+	errDefaultAdd          = Error("ERR forbidden to add the default namespace")
+	errDefaultSet          = Error("ERR forbidden to update the default namespace")
+	errMetadataUnreachable = Error("ERR the metadata service can't be reached, nothing was changed")
+	errMetadataMaybe       = Error("MAYBE the metadata service did not answer: the change may or may not have been made")
 )
 
 // Maximum lengths of the arguments of NAMESPACE, in bytes.
@@ -146,7 +146,7 @@ func (c *Ctx) callNamespaces(call NamespaceCall) (r NamespaceResult, failure Err
 	r, err := c.ex.node.Namespaces(ctx, call)
 	switch {
 	case errors.Is(err, ErrNotForwarded):
-		failure = errMetadataAway
+		failure = errMetadataUnreachable
 	case errors.Is(err, ErrRevoked):
 		failure = errRevoked
 	case err != nil:

@@ -21,7 +21,7 @@ type tunables struct {
 	slowLen    atomic.Int64 // Maximum number of entries in a namespace's slow log.
 	latencyMS  atomic.Int64 // Threshold for latency events. Zero disables them.
 	busyMS     atomic.Int64 // Running time after which a script's waiting clients get a BUSY error.
-	edge       ConnLimits
+	connLimits ConnLimits
 	tracked    *atomic.Int64 // Maximum number of tracked keys. With zero, only memory limits them.
 	// slowThreshold is the smaller of the slow log's and the latency monitor's thresholds, so that a faster command
 	// needs only one comparison. It is timingOff if both are disabled, and then the clock isn't read for each command.
@@ -49,7 +49,7 @@ func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clie
 }
 
 // Edge returns the connection limits that the network layer, package resp, enforces.
-func (e *Executor) Edge() *ConnLimits { return &e.tunables.edge }
+func (e *Executor) Edge() *ConnLimits { return &e.tunables.connLimits }
 
 const (
 	timingOff         = math.MaxInt64
@@ -65,7 +65,7 @@ func (t *tunables) begin() {
 	t.slowMicros.Store(slowMicrosDefault)
 	t.slowLen.Store(slowLenDefault)
 	t.busyMS.Store(busyMSDefault)
-	t.edge.Begin(10_000, 1<<30, 0, 0) // Defaults for an executor without a network server.
+	t.connLimits.Begin(10_000, 1<<30, 0, 0) // Defaults for an executor without a network server.
 	t.updateSlowThreshold()
 }
 
@@ -103,7 +103,7 @@ type tunable struct {
 
 func (t *tunables) list() []tunable {
 	const unbounded = math.MaxInt64
-	e := &t.edge
+	e := &t.connLimits
 	return []tunable{
 		{name: "busy-reply-threshold", max: unbounded, unit: 1, value: &t.busyMS},
 		{name: "latency-monitor-threshold", max: unbounded, unit: 1, value: &t.latencyMS},

@@ -9,11 +9,11 @@ import (
 )
 
 const (
-	errKeysMinus   = Error("ERR Number of keys can't be negative")
-	errKeysMissing = Error("ERR Number of keys can't be greater than number of args")
-	errNotBusy     = Error("NOTBUSY No scripts in execution right now.")
-	errFlushMode   = Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-	errDebugger    = Error("ERR there is no debugger for scripts here: run them with redis-cli --eval, and return what you want to see")
+	errKeysNegative = Error("ERR Number of keys can't be negative")
+	errKeysMissing  = Error("ERR Number of keys can't be greater than number of args")
+	errNotBusy      = Error("NOTBUSY No scripts in execution right now.")
+	errFlushMode    = Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
+	errDebugger     = Error("ERR there is no debugger for scripts here: run them with redis-cli --eval, and return what you want to see")
 )
 
 // errScriptMayWrite is the reply to EVAL_RO or EVALSHA_RO for a script whose shebang line lacks the no-writes flag.
@@ -98,15 +98,15 @@ func (c *candidate) findScript() (*script.Script, error) {
 		}
 		return nil, script.ErrUnknown
 	}
-	if c.session.batcher.planning && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
+	if c.session.batcher.planning && len(c.args[1]) > loopCompileBytesMax && !known.Has(script.Sum(c.args[1])) {
 		return nil, script.ErrUnknown // The connection's own goroutine retries the call. Compiling there delays no other client.
 	}
 	return known.Take(c.args[1])
 }
 
-// compiledAtOnce is the size in bytes of the largest script that is compiled on an event loop. The loop's other
+// loopCompileBytesMax is the size in bytes of the largest script that is compiled on an event loop. The loop's other
 // connections wait while it compiles.
-const compiledAtOnce = 1 << 10
+const loopCompileBytesMax = 1 << 10
 
 // scriptWrites reports whether the called script may write, judging by its declared flags. If so, a replica forwards
 // the call to the primary.
@@ -140,7 +140,7 @@ func eval(c *Ctx) {
 	case n > int64(len(rest)):
 		c.Fail(errKeysMissing)
 	case n < 0:
-		c.Fail(errKeysMinus)
+		c.Fail(errKeysNegative)
 	case c.planned.refusal != "":
 		c.Out.Error(c.planned.refusal)
 	default:

@@ -45,7 +45,7 @@ func failover(c *Ctx) {
 	}
 	switch {
 	case errors.Is(err, ErrNotForwarded):
-		c.Fail(errMetadataAway)
+		c.Fail(errMetadataUnreachable)
 	case err != nil:
 		c.Fail(errMetadataMaybe)
 	case refused != "":

@@ -46,7 +46,7 @@ func fcall(c *Ctx) {
 	case n > int64(len(rest)):
 		c.Fail(errKeysMissing)
 	case n < 0:
-		c.Fail(errKeysMinus)
+		c.Fail(errKeysNegative)
 	case f.Flags&script.NoWrites == 0 && c.Spec.Flags&family.FlagReadOnly != 0:
 		c.Fail(errFunctionWrites)
 	default:

@@ -15,9 +15,9 @@ import (
 const (
 	errShardInMulti           = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
 	errChannelLong            = Error("LIMIT channel: the name of a channel or a pattern may have 4096 bytes")
-	errManyOwn                = Error("LIMIT subscriptions: a connection may have 65536, nothing was subscribed to")
+	errConnSubscriptions      = Error("LIMIT subscriptions: a connection may have 65536, nothing was subscribed to")
 	errAnonymousSubscriptions = Error("LIMIT subscriptions: a connection without a token may have 64, nothing was subscribed to")
-	errManyAll                = Error("LIMIT subscriptions: a namespace may have 1048576 on a node, nothing was subscribed to")
+	errNamespaceSubscriptions = Error("LIMIT subscriptions: a namespace may have 1048576 on a node, nothing was subscribed to")
 	errManyPatterns           = Error("LIMIT patterns: those of a namespace may have 1048576 bytes on a node, nothing was subscribed to")
 )
 
@@ -27,7 +27,7 @@ const publishes = family.FlagPubSub | family.FlagLoading | family.FlagStale | fa
 
 func pubsubSpecs() []family.Spec {
 	const subscribes = family.FlagPubSub | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession | family.FlagSubscribed
-	const looks = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagSession
+	const inspects = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagSession
 	return family.Group("pubsub", []family.Spec{
 		{Name: "subscribe", Arity: -2, Flags: subscribes, Since: "2.0.0", Summary: "Subscribes the connection to channels.", Run: onSession(subscribing(toChannel))},
 		{Name: "unsubscribe", Arity: -1, Flags: subscribes, Since: "2.0.0", Summary: "Unsubscribes from the given channels, or from all channels.", Run: onSession(unsubscribing(toChannel))},
@@ -38,11 +38,11 @@ func pubsubSpecs() []family.Spec {
 		{Name: "publish", Arity: 3, Flags: publishes, Since: "2.0.0", Summary: "Sends a message to a channel's subscribers.", Run: onSession(publish)},
 		{Name: "spublish", Arity: 3, Flags: publishes, Keys: family.At("1 not_key"), Since: "7.0.0", Summary: "Sends a message to a shard channel's subscribers.", Run: onSession(publish)},
 		{Name: "pubsub", Arity: -2, Since: "2.8.0", Summary: "Subcommands that inspect subscriptions.", Subs: []family.Spec{
-			{Name: "channels", Arity: -2, Flags: looks, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(toChannel))},
-			{Name: "numsub", Arity: -2, Flags: looks, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(toChannel))},
-			{Name: "numpat", Arity: 2, Flags: looks, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
-			{Name: "shardchannels", Arity: -2, Flags: looks, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(toShard))},
-			{Name: "shardnumsub", Arity: -2, Flags: looks, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(toShard))},
+			{Name: "channels", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Lists the channels that have subscribers.", Run: onSession(listChannels(toChannel))},
+			{Name: "numsub", Arity: -2, Flags: inspects, Since: "2.8.0", Summary: "Counts the subscribers of channels.", Run: onSession(countSubscribers(toChannel))},
+			{Name: "numpat", Arity: 2, Flags: inspects, Since: "2.8.0", Summary: "Counts the patterns that have subscribers.", Run: onSession(countPatterns)},
+			{Name: "shardchannels", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Lists the shard channels that have subscribers.", Run: onSession(listChannels(toShard))},
+			{Name: "shardnumsub", Arity: -2, Flags: inspects, Since: "7.0.0", Summary: "Counts the subscribers of shard channels.", Run: onSession(countSubscribers(toShard))},
 			family.Help("6.2.0"),
 		}},
 	})
@@ -92,7 +92,7 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 		if s.ns.state == nil {
 			return errAnonymousSubscriptions
 		}
-		return errManyOwn
+		return errConnSubscriptions
 	}
 	if !s.reserve(bytes + min(len(names), int(limit))*subscriptionOverhead) {
 		return ErrClientMemory
@@ -107,7 +107,7 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	}
 	if n := int64(len(names)); h.live.Add(n) > namespaceSubscriptionsMax {
 		h.live.Add(-n)
-		return errManyAll
+		return errNamespaceSubscriptions
 	}
 	return ""
 }

@@ -25,8 +25,8 @@ const (
 	// exportsMax is the number of namespaces that a node exports at once. Each export's snapshot pins memory and disk
 	// space that the store would otherwise free.
 	exportsMax = 4
-	// An export pauses while more than exportAhead bytes are unsent, and fails if that lasts longer than exportWait.
-	exportAhead        = 1 << 20
+	// An export pauses while more than exportUnsentMax bytes are unsent, and fails if that lasts longer than exportWait.
+	exportUnsentMax    = 1 << 20
 	exportWait         = 30 * time.Second
 	exportPollInterval = 2 * time.Millisecond
 	// exportID is the length of the replication id and of the end-of-file marker, in bytes.
@@ -266,7 +266,7 @@ func (o *exportOutput) Write(b []byte) (int, error) {
 func (o *exportOutput) write(b []byte) error {
 	s := o.c.Session
 	for len(b) > 0 {
-		part := b[:min(len(b), exportAhead)]
+		part := b[:min(len(b), exportUnsentMax)]
 		b = b[len(part):]
 		o.c.Out.Raw(part)
 		if o.c.Out.Overflowed() {
@@ -284,7 +284,7 @@ func (o *exportOutput) write(b []byte) error {
 	return nil
 }
 
-// wait blocks until at most exportAhead bytes are unsent and the namespace's output rate limit allows more.
+// wait blocks until at most exportUnsentMax bytes are unsent and the namespace's output rate limit allows more.
 func (o *exportOutput) wait() error {
 	s, since := o.c.Session, o.c.Env.Clock()
 	for {
@@ -292,7 +292,7 @@ func (o *exportOutput) wait() error {
 			return err
 		}
 		now := o.c.Env.Clock()
-		late := s.activity.unsentBytes.Load() > exportAhead
+		late := s.activity.unsentBytes.Load() > exportUnsentMax
 		limited := s.ns.rules != nil && s.ns.rules.limits.OutBytes.Hard != 0 && !s.ns.state.rates.outBytes.open(now.UnixNano())
 		switch {
 		case !late && !limited:

@@ -30,31 +30,31 @@ type Reply = family.Reply
 
 // These error replies are shared by prechecks and commands. Where Redis has the same error, the text is Redis' own.
 const (
-	errLoading         = Error("LOADING Atoll is loading the dataset in memory")
-	errNoAuth          = Error("NOAUTH Authentication required.")
-	errWrongPass       = Error("WRONGPASS invalid username-password pair or user is disabled.")
-	errAdmin           = Error("ERR admin permission required to perform the command")
-	errReadOnly        = Error("READONLY You can't write against a read only replica.")
-	errRevoked         = Error("NOAUTH the token or the namespace of this session is gone")
-	errMaybe           = Error("MAYBE the write may or may not have been done")
-	errReadUnconfirmed = Error("TRYAGAIN what the command reads may still be lost: the group has too few members that answer")
-	errNoReplicas      = Error("NOREPLICAS Not enough good replicas to write.")
-	errNotApplied      = Error("ERR this replica has not applied the session's last write yet, try again")
-	errDamage          = Error("DAMAGED what the command reads is damaged on this node, nothing was written")
-	errDamaged         = Error("DAMAGED this node holds damaged data and takes no writes, nothing was written")
-	errUnreadable      = Error("ERR the disk can't be read, nothing was written")
-	errNoCluster       = Error("ERR This instance has cluster support disabled")
-	errPromotion       = Error("TRYAGAIN the group's primary is being moved, nothing was written")
-	errUnheard         = Error("TRYAGAIN this node can't reach its group, which may have another primary by now, nothing was written")
-	errCutOff          = Error("READONLY this node can't reach its group, which may have another primary by now, nothing was written: connect to another node")
-	errDiskFull        = Error("MISCONF the disk is full, writes are refused")
-	errLost            = Error("MISCONF the node's data directory was removed or replaced, writes are refused")
-	errPurged          = Error("ERR the data of this namespace was deleted for good, nothing was written: delete the namespace and create it again")
-	errClosed          = Error("LOADING the node is changing its data, nothing was written")
-	errSaving          = Error("ERR Background save already in progress")
-	errReplyLarge      = Error("LIMIT reply: it is larger than output-max or client-memory have room for, the connection ends")
-	errReplyLost       = Error("MAYBE the command may have been executed: its reply is larger than output-max or client-memory have room for, the connection ends")
-	errNoPrimary       = Error("READONLY the primary can't be reached from this replica, nothing was written: start it, or see atoll group promote")
+	errLoading            = Error("LOADING Atoll is loading the dataset in memory")
+	errNoAuth             = Error("NOAUTH Authentication required.")
+	errWrongPass          = Error("WRONGPASS invalid username-password pair or user is disabled.")
+	errAdmin              = Error("ERR admin permission required to perform the command")
+	errReadOnly           = Error("READONLY You can't write against a read only replica.")
+	errRevoked            = Error("NOAUTH the token or the namespace of this session is gone")
+	errMaybe              = Error("MAYBE the write may or may not have been done")
+	errReadUnconfirmed    = Error("TRYAGAIN what the command reads may still be lost: the group has too few members that answer")
+	errNoReplicas         = Error("NOREPLICAS Not enough good replicas to write.")
+	errNotApplied         = Error("ERR this replica has not applied the session's last write yet, try again")
+	errDamage             = Error("DAMAGED what the command reads is damaged on this node, nothing was written")
+	errDamaged            = Error("DAMAGED this node holds damaged data and takes no writes, nothing was written")
+	errUnreadable         = Error("ERR the disk can't be read, nothing was written")
+	errNoCluster          = Error("ERR This instance has cluster support disabled")
+	errPromotion          = Error("TRYAGAIN the group's primary is being moved, nothing was written")
+	errPrimaryUnconfirmed = Error("TRYAGAIN this node can't reach its group, which may have another primary by now, nothing was written")
+	errCutOff             = Error("READONLY this node can't reach its group, which may have another primary by now, nothing was written: connect to another node")
+	errDiskFull           = Error("MISCONF the disk is full, writes are refused")
+	errLost               = Error("MISCONF the node's data directory was removed or replaced, writes are refused")
+	errPurged             = Error("ERR the data of this namespace was deleted for good, nothing was written: delete the namespace and create it again")
+	errClosed             = Error("LOADING the node is changing its data, nothing was written")
+	errSaving             = Error("ERR Background save already in progress")
+	errReplyLarge         = Error("LIMIT reply: it is larger than output-max or client-memory have room for, the connection ends")
+	errReplyLost          = Error("MAYBE the command may have been executed: its reply is larger than output-max or client-memory have room for, the connection ends")
+	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start it, or see atoll group promote")
 )
 
 // failures maps the errors of the store and the node to the error replies that clients see.
@@ -65,7 +65,7 @@ var failures = []struct {
 	{ErrLoading, errLoading},
 	{store.ErrNotPrimary, errReadOnly},
 	{store.ErrQuiesced, errPromotion},
-	{store.ErrPrimaryUnconfirmed, errUnheard},
+	{store.ErrPrimaryUnconfirmed, errPrimaryUnconfirmed},
 	{store.ErrDiskFull, errDiskFull},
 	{store.ErrLost, errLost},
 	// The namespace's data was deleted. This lasts if a metadata backup has brought the namespace back.

@@ -131,7 +131,7 @@ func NewExecutor(c Config) *Executor {
 	e.tunables.begin()
 	e.tunables.tracked = &e.sessions.tracked.keysMax
 	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)
-	e.sessions.tracked.memory = &e.tunables.edge.MemoryBytes
+	e.sessions.tracked.memory = &e.tunables.connLimits.MemoryBytes
 	e.stats.commands = make([]commandStats, len(e.table.list))
 	return e
 }

@@ -116,14 +116,14 @@ func (c *Ctx) eventsSoFar() int {
 	return c.Events.Len()
 }
 
-// publishKeyEvent publishes an event on the keyspace channel, the keyevent channel or both, as selected by ways. index
-// is the log entry that caused the event.
-func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
+// publishKeyEvent publishes an event on the keyspace channel, the keyevent channel or both, as selected by classes.
+// index is the log entry that caused the event.
+func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, classes keyevent.Classes, index uint64, db int, key []byte, name string) {
 	// Clients can't subscribe to a longer channel name.
-	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax {
+	if classes&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax {
 		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
 	}
-	if ways&keyevent.Keyevent != 0 {
+	if classes&keyevent.Keyevent != 0 {
 		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyevent", db, len(name)), name...), Payload: key, Index: index})
 	}
 }
@@ -133,9 +133,9 @@ const channelPrefixMax = len("__keyspace@15__:")
 
 // eventChannel returns the prefix of a notification channel, such as "__keyspace@0__:". more is the number of bytes
 // that the caller will append.
-func eventChannel(way string, db, more int) []byte {
+func eventChannel(kind string, db, more int) []byte {
 	b := make([]byte, 0, channelPrefixMax+more)
-	b = append(append(b, "__"...), way...)
+	b = append(append(b, "__"...), kind...)
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }
 

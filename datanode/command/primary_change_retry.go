@@ -158,9 +158,9 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	again, until := e.env.Clock().Add(delay), t.since.Add(e.limits.HoldTimeout)
 	for !s.conn.closed.Load() && !s.conn.hurried.Load() && ctx.Err() == nil {
 		viewChanged := e.node.Changed()
-		goes, other := e.canRetry(s, again)
+		ready, other := e.canRetry(s, again)
 		left := until.Sub(e.env.Clock())
-		if goes || left <= 0 {
+		if ready || left <= 0 {
 			return
 		}
 		s.conn.waitFor(ctx, min(left, delay), viewChanged, other)

@@ -43,7 +43,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 		}
 		again := refused != "" && i.s.conn.closing // Retry if a new view has closed the session, which has no token to renew.
 		i.s.deauthenticate(e.env.Clock())
-		if !again || try == putBackTries {
+		if !again || try == restoreAttemptsMax {
 			return refused
 		}
 	}

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// holdersMax is the maximum number of namespaces with per-command counters. Each command that a namespace uses takes
-// 192 bytes, so the total is at most 48 MiB.
-const holdersMax = 1024
+// commandStatsOwnersMax is the maximum number of namespaces with per-command counters. Each command that a namespace
+// uses takes 192 bytes, so the total is at most 48 MiB.
+const commandStatsOwnersMax = 1024
 
 // commandStats counts the calls of one command, either for the whole node or for one namespace.
 type commandStats struct {
@@ -76,7 +76,7 @@ func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand 
 	if b := st.counters.byCommand.Load(); b != nil {
 		return b
 	}
-	if len(o.list) >= holdersMax {
+	if len(o.list) >= commandStatsOwnersMax {
 		least := 0
 		for i, other := range o.list {
 			if other.counters.commands.Load() < o.list[least].counters.commands.Load() {

@@ -7,7 +7,7 @@ import "testing"
 func TestCommandStatsOwners(t *testing.T) {
 	e := &Executor{table: NewTable(All())}
 	cmd := e.table.lookup("get")
-	all := make([]*namespaceState, holdersMax+2)
+	all := make([]*namespaceState, commandStatsOwnersMax+2)
 	call := func(i, n int) bool {
 		all[i].counters.commands.Add(uint64(n))
 		if st := e.commandStats(all[i], cmd); st != nil {
@@ -17,18 +17,18 @@ func TestCommandStatsOwners(t *testing.T) {
 	}
 	for i := range all {
 		all[i] = &namespaceState{id: uint64(i)}
-		if has, want := call(i, 10), i < holdersMax; has != want {
+		if has, want := call(i, 10), i < commandStatsOwnersMax; has != want {
 			t.Fatalf("namespace %d has counters: %v", i, has)
 		}
 	}
 	last := len(all) - 1
 	call(5, 3)
-	for i := range holdersMax {
+	for i := range commandStatsOwnersMax {
 		if i != 7 {
 			call(i, 10)
 		}
 	}
-	if !call(last, 10) || all[7].counters.byCommand.Load() != nil || len(e.stats.owners.list) != holdersMax {
+	if !call(last, 10) || all[7].counters.byCommand.Load() != nil || len(e.stats.owners.list) != commandStatsOwnersMax {
 		t.Error("the busier one doesn't have the place of the one that did least")
 	}
 	if st := (*all[5].counters.byCommand.Load()).of(cmd); st.times.calls() != 23 {

@@ -238,23 +238,23 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 			continue
 		}
 		delete(m.labelled, id)
-		kept := new(metricSums)
+		ownCounts := new(metricSums)
 		if st := all[id]; st != nil {
-			kept = st.counters.sums()
-			kept.plus(before, ^uint64(0))
+			ownCounts = st.counters.sums()
+			ownCounts.plus(before, ^uint64(0))
 		}
-		m.lost[id] = kept
+		m.lost[id] = ownCounts
 	}
 	for id := range chosen {
 		if m.labelled[id] != nil {
 			continue
 		}
 		counted := new(metricSums)
-		if kept := m.lost[id]; kept != nil { // The namespace had a label before, so its series continues from its last value.
+		if ownCounts := m.lost[id]; ownCounts != nil { // The namespace had a label before, so its series continues from its last value.
 			if st := all[id]; st != nil {
 				counted = st.counters.sums()
 			}
-			counted.plus(kept, ^uint64(0))
+			counted.plus(ownCounts, ^uint64(0))
 			delete(m.lost, id)
 		} else if st := all[id]; st != nil && m.crowded {
 			counted = st.counters.sums()
