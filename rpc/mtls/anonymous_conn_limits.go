@@ -53,7 +53,7 @@ type anonymousConn struct {
 // Read implements net.Conn.
 func (c *anonymousConn) Read(b []byte) (int, error) {
 	if c.left <= 0 {
-		return 0, errors.Join(errors.New("a connection without a certificate has sent too much"), c.Close())
+		return 0, errors.Join(errors.New("a connection without a certificate has exceeded its byte limit"), c.Close())
 	}
 	n, err := c.Conn.Read(b[:min(len(b), c.left)])
 	c.left -= n

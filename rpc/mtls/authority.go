@@ -74,7 +74,7 @@ func ReadAuthority(cert, key []byte) (*Authority, error) {
 	}
 	ec, ok := private.(*ecdsa.PrivateKey)
 	if !ok || !ec.PublicKey.Equal(ca.PublicKey) {
-		return nil, errors.New("the key of the cluster's certificate authority is not that of its certificate")
+		return nil, errors.New("the key of the cluster's certificate authority doesn't match its certificate")
 	}
 	return &Authority{CA: ca, key: ec}, nil
 }
@@ -143,11 +143,11 @@ func ReadRequest(der []byte) (public *ecdsa.PublicKey, sum [sha256.Size]byte, er
 		err = r.CheckSignature()
 	}
 	if err != nil {
-		return nil, sum, fmt.Errorf("request: it is no signed PKCS #10 request: %w", err)
+		return nil, sum, fmt.Errorf("request: not a signed PKCS #10 request: %w", err)
 	}
 	public, ok := r.PublicKey.(*ecdsa.PublicKey)
 	if !ok || public.Curve != elliptic.P256() {
-		return nil, sum, errors.New("request: it takes a key of ECDSA on P-256")
+		return nil, sum, errors.New("request: the key must be ECDSA on P-256")
 	}
 	return public, sha256.Sum256(r.RawSubjectPublicKeyInfo), nil
 }

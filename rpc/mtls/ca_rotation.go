@@ -123,7 +123,7 @@ func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unkno
 	if next == nil {
 		for _, cert := range certs[1:] {
 			if m.replaced(sha256.Sum256(cert.Raw)) {
-				return Peer{}, fmt.Errorf("%w any more: its certificate is of an authority that the cluster has replaced", ErrForeign)
+				return Peer{}, fmt.Errorf("%w any more: its certificate was signed by an authority that the cluster has replaced", ErrForeign)
 			}
 		}
 		return Peer{}, unknown

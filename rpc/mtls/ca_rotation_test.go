@@ -323,7 +323,7 @@ func TestTokensOverAReplacement(t *testing.T) {
 		"a new token, to come back":     {server: after, signer: after, token: n, directory: "c1"},
 		"an old token, too late":        {server: after, signer: after, token: c, want: ErrRefused, text: "replaced after the join token was made"},
 		"of another cluster":            {server: during, signer: during, token: newCluster(t, "c1", now), want: ErrForeign, text: "another cluster's"},
-		"for another cluster":           {server: after, signer: after, token: n, directory: "c2", want: ErrOtherCluster, text: "of cluster c2"},
+		"for another cluster":           {server: after, signer: after, token: n, directory: "c2", want: ErrOtherCluster, text: "belongs to cluster c2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			host := c.identity("m1", now, Meta)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-var errEnded = errors.New("the peer's certificate has ended")
+var errEnded = errors.New("the peer's certificate has expired")
 
 // CutWait is how long a connection may stay open after this node stops trusting the CA that signed the peer's
 // certificate. Running calls can finish in that time, while new calls use a new connection.

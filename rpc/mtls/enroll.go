@@ -54,7 +54,7 @@ func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer
 	at := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sha256.Sum256(c.Raw) == in.Token.CA })
 	switch {
 	case at < 0 && slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return slices.Contains(formerOf(c), in.Token.CA) }):
-		return Peer{}, fmt.Errorf("%w: its certificate authority was replaced after the join token was made: make another (atoll node invite)", ErrRefused)
+		return Peer{}, fmt.Errorf("%w: its certificate authority was replaced after the join token was made: create a new token (atoll node invite)", ErrRefused)
 	case at < 0:
 		return Peer{}, fmt.Errorf("%w: the join token is another cluster's", ErrForeign)
 	}
@@ -69,9 +69,9 @@ func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer
 	switch {
 	case err != nil:
 	case !p.Has(Meta):
-		err = fmt.Errorf("%w: node %q is no metadata node", ErrForeign, p.NodeID)
+		err = fmt.Errorf("%w: node %q is not a metadata node", ErrForeign, p.NodeID)
 	case in.ClusterID != "" && in.ClusterID != p.ClusterID:
-		err = fmt.Errorf("%w: the join token is of cluster %s, and this node's directory of cluster %s", ErrOtherCluster, p.ClusterID, in.ClusterID)
+		err = fmt.Errorf("%w: the join token is for cluster %s, but this node's directory belongs to cluster %s", ErrOtherCluster, p.ClusterID, in.ClusterID)
 	}
 	return p, err
 }
@@ -152,18 +152,18 @@ func (i *Identity) enrollOnce(ctx context.Context, in Invitation, r *atollpb.Enr
 func (i *Identity) accept(in Invitation, response *atollpb.EnrollResponse) error {
 	cert, err := x509.ParseCertificate(response.GetCert())
 	if err != nil {
-		return fmt.Errorf("read the certificate of the answer: %w", err)
+		return fmt.Errorf("read the certificate in the response: %w", err)
 	}
 	signed := cert.NotBefore.Add(clockSlop)
 	if off := i.now().Sub(signed); off > clockSlop || off < -clockSlop {
-		return fmt.Errorf("%w by %v: set the one that is wrong", ErrClock, off.Round(time.Second))
+		return fmt.Errorf("%w by %v: correct the clock that is wrong", ErrClock, off.Round(time.Second))
 	}
 	name, err := NameOf(cert)
 	if err != nil {
-		return fmt.Errorf("read the certificate of the answer: %w", err)
+		return fmt.Errorf("read the certificate in the response: %w", err)
 	}
 	if !in.pins(response, name.ClusterID, i.now()) {
-		return fmt.Errorf("%w: the answer has another authority than the join token", ErrForeign)
+		return fmt.Errorf("%w: the response's certificate authority is not the one that the join token pins", ErrForeign)
 	}
 	return i.Install(Credential{response.GetCert(), response.GetCa(), response.GetEndorsement(), response.GetTrusted()})
 }
@@ -202,7 +202,7 @@ func CheckClock(timeMs int64, now time.Time) error {
 	case timeMs == 0 || off.Abs() <= clockSlop:
 		return nil
 	case off > 0:
-		return fmt.Errorf("it is %v ahead: set the one that is wrong", off.Round(time.Second))
+		return fmt.Errorf("it is %v ahead: correct the clock that is wrong", off.Round(time.Second))
 	}
-	return fmt.Errorf("it is %v behind: set the one that is wrong", off.Abs().Round(time.Second))
+	return fmt.Errorf("it is %v behind: correct the clock that is wrong", off.Abs().Round(time.Second))
 }

@@ -118,7 +118,7 @@ func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
 	}
 	ec, ok := key.(*ecdsa.PrivateKey)
 	if !ok || ec.Curve != elliptic.P256() {
-		return nil, fmt.Errorf("%w: the key is not one of ECDSA on P-256", ErrDamage)
+		return nil, fmt.Errorf("%w: the key is not ECDSA on P-256", ErrDamage)
 	}
 	return ec, nil
 }
@@ -228,16 +228,16 @@ func (i *Identity) parse(data []byte) (*material, error) {
 		return nil, err
 	}
 	if len(certs) < 2 {
-		return nil, fmt.Errorf("%w: it takes the node's certificate and the authority's, in PEM", ErrDamage)
+		return nil, fmt.Errorf("%w: the file must hold the node's certificate and the authority's, in PEM", ErrDamage)
 	}
 	m.leaf, m.ca = certs[0], certs[1]
 	m.endorsement, m.trusted = sortCerts(certs[2:])
 	m.trusted = append([]*x509.Certificate{m.ca}, m.trusted...)
 	if !i.key.PublicKey.Equal(m.leaf.PublicKey) {
-		return nil, fmt.Errorf("%w: it is not of the node's key", ErrDamage)
+		return nil, fmt.Errorf("%w: it doesn't match the node's key", ErrDamage)
 	}
 	if err := m.leaf.CheckSignatureFrom(m.ca); err != nil {
-		return nil, fmt.Errorf("%w: it is not of the authority beside it: %w", ErrDamage, err)
+		return nil, fmt.Errorf("%w: it was not signed by the authority in the same file: %w", ErrDamage, err)
 	}
 	if m.peer, err = peerOf(m.leaf); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamage, err)
@@ -391,7 +391,7 @@ func (i *Identity) KeptAuthority() (*Authority, error) {
 	cert, rest := pem.Decode(data)
 	key, rest := pem.Decode(rest)
 	if cert == nil || key == nil {
-		return nil, fmt.Errorf("%s: %w: it takes the authority's certificate and key, in PEM", path, ErrDamage)
+		return nil, fmt.Errorf("%s: %w: the file must hold the authority's certificate and key, in PEM", path, ErrDamage)
 	}
 	a, err := ReadAuthority(cert.Bytes, key.Bytes)
 	if err != nil {

@@ -43,17 +43,17 @@ func ParseJoinToken(s string) (JoinToken, error) {
 	var t JoinToken
 	text, ok := strings.CutPrefix(s, tokenPrefix)
 	if !ok {
-		return t, fmt.Errorf("%w: it begins with %q", ErrToken, tokenPrefix)
+		return t, fmt.Errorf("%w: it must begin with %q", ErrToken, tokenPrefix)
 	}
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil || len(text) != base64.RawURLEncoding.EncodedLen(len(b)) { // the decoder skips line breaks
-		return t, fmt.Errorf("%w: it has characters that none has", ErrToken)
+		return t, fmt.Errorf("%w: it contains invalid characters", ErrToken)
 	}
 	switch {
 	case len(b) > 0 && b[0] != tokenVersion:
 		return t, fmt.Errorf("%w: it has version %d, this program knows version %d", ErrToken, b[0], tokenVersion)
 	case len(b) != 1+inviteIDBytes+InviteSecretBytes+sha256.Size:
-		return t, fmt.Errorf("%w: it is %d characters long: was it cut?", ErrToken, len(s))
+		return t, fmt.Errorf("%w: it is %d characters long: was it truncated?", ErrToken, len(s))
 	}
 	b = b[1:]
 	t.InviteID = hex.EncodeToString(b[:inviteIDBytes])

@@ -90,7 +90,7 @@ func NameOf(cert *x509.Certificate) (Name, error) {
 		case role == 0:
 			return Name{}, fmt.Errorf("%w: its certificate has the unknown role %q", ErrForeign, word)
 		case n.NodeID != "" && (n.NodeID != node || n.ClusterID != u.Host):
-			return Name{}, fmt.Errorf("%w: its certificate has two names", ErrForeign)
+			return Name{}, fmt.Errorf("%w: its certificate names two nodes", ErrForeign)
 		}
 		n.ClusterID, n.NodeID, n.Roles = u.Host, node, append(n.Roles, role)
 	}

@@ -329,7 +329,7 @@ func TestRaftIsForMetadataNodes(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	if err := <-s.refused; !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "no metadata node") {
+	if err := <-s.refused; !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), "not a metadata node") {
 		t.Errorf("refused because %v", err)
 	}
 	if _, err := meta.DialRaft(t.Context(), serve(t, data, known).addr); !errors.Is(err, ErrForeign) {
@@ -337,7 +337,7 @@ func TestRaftIsForMetadataNodes(t *testing.T) {
 	}
 	// A data node that has come by a metadata node's address is asked nothing.
 	_, err = atollpb.NewMetadataClient(serve(t, data, known).dial(t, data.DialOptions()...)).Report(t.Context(), reportOf("d1"))
-	if status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "not of the role meta") {
+	if status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "doesn't have the role meta") {
 		t.Errorf("a data node as a metadata node: %v", err)
 	}
 }
@@ -592,11 +592,11 @@ func TestEnroll(t *testing.T) {
 			return nil, status.Error(codes.OutOfRange, CheckClock(now.Add(24*time.Hour).UnixMilli(), now).Error())
 		}, ErrClock, "24h0m0s ahead"},
 		{"a token of another cluster", other.identity("m1", now, Meta), token, signer(c, now), ErrForeign, "the join token is another cluster's"},
-		{"a data node as the host", c.identity("d1", now, Data), token, signer(c, now), ErrForeign, "no metadata node"},
+		{"a data node as the host", c.identity("d1", now, Data), token, signer(c, now), ErrForeign, "not a metadata node"},
 		{"a host whose certificate has ended", c.identity("m1", now.Add(-91*24*time.Hour), Meta), token, signer(c, now), ErrForeign, "is a clock wrong?"},
-		{"a host whose clock is a day ahead", c.identity("m1", now, Meta), token, signer(c, now.Add(24*time.Hour)), ErrClock, "set the one that is wrong"},
+		{"a host whose clock is a day ahead", c.identity("m1", now, Meta), token, signer(c, now.Add(24*time.Hour)), ErrClock, "correct the clock that is wrong"},
 		{"a host whose clock is a day behind", c.identity("m1", now, Meta), token, signer(c, now.Add(-24*time.Hour)), ErrClock, "24h0m"},
-		{"an answer of another authority", c.identity("m1", now, Meta), token, signer(other, now), ErrForeign, "another authority"},
+		{"an answer of another authority", c.identity("m1", now, Meta), token, signer(other, now), ErrForeign, "not the one that the join token pins"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			s := serve(t, tt.server, known)

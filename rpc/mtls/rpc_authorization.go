@@ -151,7 +151,7 @@ func (a Access) check(ctx context.Context, p Peer, method string) error {
 	case !ok:
 		return status.Errorf(codes.Unimplemented, "%s is unknown", method)
 	case !p.Known():
-		return status.Error(codes.Unauthenticated, "the caller has shown no certificate: see atoll node invite")
+		return status.Error(codes.Unauthenticated, "the caller presented no certificate: see atoll node invite")
 	}
 	for _, r := range roles {
 		if !p.Has(r) {
@@ -167,7 +167,7 @@ func (a Access) check(ctx context.Context, p Peer, method string) error {
 		}
 		return nil
 	}
-	return status.Errorf(codes.PermissionDenied, "node %q has a certificate of the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)
+	return status.Errorf(codes.PermissionDenied, "node %q has a certificate for the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)
 }
 
 func words(roles []Role) string {
@@ -204,7 +204,7 @@ func checkClaim(p Peer, message any) error {
 		return nil
 	}
 	if claimed != p.NodeID {
-		return status.Errorf(codes.PermissionDenied, "node %q calls in the name of node %q", p.NodeID, claimed)
+		return status.Errorf(codes.PermissionDenied, "node %q claims to be node %q", p.NodeID, claimed)
 	}
 	return nil
 }
@@ -237,14 +237,14 @@ type serverRole struct{}
 func (serverRole) GetRequestMetadata(ctx context.Context, _ ...string) (map[string]string, error) {
 	r, ok := credentials.RequestInfoFromContext(ctx)
 	if !ok {
-		return nil, status.Error(codes.Internal, "a call without its connection")
+		return nil, status.Error(codes.Internal, "the call has no connection information")
 	}
 	info, ok := r.AuthInfo.(authInfo)
 	if !ok {
 		return nil, status.Error(codes.Unauthenticated, "the connection has no certificate")
 	}
 	if want := servedBy(r.Method); !info.peer.Has(want) {
-		return nil, status.Error(codes.Unimplemented, fmt.Sprintf("node %q is not of the role %s", info.peer.NodeID, RoleWord(want)))
+		return nil, status.Error(codes.Unimplemented, fmt.Sprintf("node %q doesn't have the role %s", info.peer.NodeID, RoleWord(want)))
 	}
 	return nil, nil
 }

@@ -30,11 +30,11 @@ const (
 // identifies.
 func verify(certs []*x509.Certificate, pool *x509.CertPool, now time.Time) (Peer, error) {
 	if len(certs) == 0 {
-		return Peer{}, fmt.Errorf("%w: it has shown no certificate", ErrForeign)
+		return Peer{}, fmt.Errorf("%w: it presented no certificate", ErrForeign)
 	}
 	chains, err := certs[0].Verify(x509.VerifyOptions{Roots: pool, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}})
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
-		return Peer{}, fmt.Errorf("%w: its certificate is not good at this time: %w; is a clock wrong?", ErrForeign, err)
+		return Peer{}, fmt.Errorf("%w: its certificate has expired or is not yet valid: %w; is a clock wrong?", ErrForeign, err)
 	}
 	if err != nil {
 		return Peer{}, fmt.Errorf("%w: %w", ErrForeign, err)
@@ -134,11 +134,11 @@ func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	case protoRaft:
 		p, err := i.check(s.PeerCertificates)
 		if err == nil && !p.Has(Meta) {
-			err = fmt.Errorf("%w: node %q is no metadata node, and wants to speak Raft", ErrForeign, p.NodeID)
+			err = fmt.Errorf("%w: node %q is not a metadata node, so it may not use Raft", ErrForeign, p.NodeID)
 		}
 		return i.keep(conn, p), rpc.PartRaft, err
 	}
-	return nil, 0, errors.New("the client names no protocol")
+	return nil, 0, errors.New("the client negotiated no ALPN protocol")
 }
 
 // DialRaft connects to the Raft part of a metadata node's cluster port.
@@ -147,7 +147,7 @@ func (i *Identity) DialRaft(ctx context.Context, addr string) (net.Conn, error) 
 	config, err := i.clientConfig(ctx, protoRaft, func(p Peer) error {
 		peer = p
 		if !p.Has(Meta) {
-			return fmt.Errorf("%w: node %q is no metadata node", ErrForeign, p.NodeID)
+			return fmt.Errorf("%w: node %q is not a metadata node", ErrForeign, p.NodeID)
 		}
 		return nil
 	})
@@ -189,7 +189,7 @@ func (i *Identity) ServerCredentials() credentials.TransportCredentials {
 func (c serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, ok := raw.(*tls.Conn)
 	if !ok {
-		return nil, nil, errors.New("a connection that is not of TLS")
+		return nil, nil, errors.New("not a TLS connection")
 	}
 	certs := conn.ConnectionState().PeerCertificates
 	if len(certs) == 0 {
@@ -202,7 +202,7 @@ func (c serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (serverCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	return nil, nil, errors.New("these credentials are a server's")
+	return nil, nil, errors.New("server credentials can't be used by a client")
 }
 
 // Info implements credentials.TransportCredentials.
@@ -237,7 +237,7 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, _ string, raw ne
 	}
 	s := conn.ConnectionState()
 	if s.NegotiatedProtocol != protoGRPC {
-		return nil, nil, errors.Join(errors.New("the peer speaks no gRPC"), conn.Close())
+		return nil, nil, errors.Join(errors.New("the peer didn't negotiate gRPC"), conn.Close())
 	}
 	p, err := c.who(s.PeerCertificates)
 	return c.keep(conn, p), infoOf(p), err

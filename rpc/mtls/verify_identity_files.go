@@ -54,6 +54,6 @@ func (i *Identity) verifyCert(path, nodeID string, say func(file, what string)) 
 	case err != nil:
 		say(path, err.Error())
 	case m.peer.NodeID != nodeID:
-		say(path, fmt.Sprintf("it is of node %q, and the directory of node %q", m.peer.NodeID, nodeID))
+		say(path, fmt.Sprintf("the certificate is for node %q, but the directory belongs to node %q", m.peer.NodeID, nodeID))
 	}
 }

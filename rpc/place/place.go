@@ -34,7 +34,7 @@ func Parse(text string) (p Place, err error) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		return refuse("it is no URL")
+		return refuse("it is not a URL")
 	case u.Scheme != "s3" && u.Scheme != "s3+http":
 		return refuse(fmt.Sprintf("its scheme is %q", u.Scheme))
 	case u.User != nil:
@@ -44,7 +44,7 @@ func Parse(text string) (p Place, err error) {
 	}
 	for key := range u.Query() {
 		if key != "region" {
-			return refuse(fmt.Sprintf("it has the parameter %q, and takes region alone", key))
+			return refuse(fmt.Sprintf("it has the parameter %q, and only region is allowed", key))
 		}
 	}
 	p = Place{Host: u.Host, TLS: u.Scheme == "s3", Region: u.Query().Get("region")}

@@ -41,7 +41,7 @@ type Certificates struct {
 // Open loads the files, which must be valid. Run Watch to pick up later changes.
 func Open(files Files) (*Certificates, error) {
 	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
-		return nil, errors.New("client certificates need a CA, and a CA the demand for them")
+		return nil, errors.New("a client CA must be set if, and only if, client certificates are requested")
 	}
 	c := &Certificates{files: files}
 	_, err := c.Reload()
@@ -109,7 +109,7 @@ func (c *Certificates) Watch(ctx context.Context, log *slog.Logger) {
 		}
 		switch changed, err := c.Reload(); {
 		case err != nil:
-			log.Error("the changed TLS files are no good; going on with the last good ones", "err", err)
+			log.Error("the changed TLS files are invalid; continuing with the last valid ones", "err", err)
 		case changed:
 			log.Info("TLS files reloaded", "not_after", c.current.Load().Certificates[0].Leaf.NotAfter)
 		}
