@@ -176,8 +176,8 @@ func infoOf(p Peer) authInfo {
 
 // serverCredentials are gRPC credentials for connections whose TLS handshake Accept has already done.
 type serverCredentials struct {
-	i      *Identity
-	guests *anonymousConns
+	i         *Identity
+	anonymous *anonymousConns
 }
 
 // ServerCredentials returns the gRPC server credentials for connections whose TLS handshake Accept has already done.
@@ -193,8 +193,8 @@ func (c serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 	}
 	certs := conn.ConnectionState().PeerCertificates
 	if len(certs) == 0 {
-		guest, err := c.guests.admit(conn)
-		return guest, infoOf(Peer{}), err
+		limited, err := c.anonymous.admit(conn)
+		return limited, infoOf(Peer{}), err
 	}
 	p, err := c.i.check(certs)
 	return c.i.keep(conn, p), infoOf(p), err
