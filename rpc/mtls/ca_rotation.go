@@ -99,13 +99,13 @@ func endorsedAmong(certs, trusted []*x509.Certificate, clusterID string, now tim
 	return nil, nil
 }
 
-// shownMax limits how many of a peer's certificates are examined. A peer needs four during a CA rotation: its own, the
+// presentedMax limits how many of a peer's certificates are examined. A peer needs four during a CA rotation: its own, the
 // new CA's, the old CA's, and the certificate in which the old CA names its successor.
-const shownMax = 4
+const presentedMax = 4
 
 // check verifies a peer of the same cluster.
 func (m *material) check(certs []*x509.Certificate, now time.Time) (Peer, error) {
-	certs = certs[:min(len(certs), shownMax)]
+	certs = certs[:min(len(certs), presentedMax)]
 	p, err := verify(certs, m.pool, now)
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
 		p, err = m.checkReplaced(certs, now, err)
@@ -131,13 +131,13 @@ func (m *material) checkReplaced(certs []*x509.Certificate, now time.Time, unkno
 	pool := x509.NewCertPool()
 	pool.AddCert(next)
 	p, err := verify(certs, pool, now)
-	if err == nil && by.Equal(m.ca) && !shows(certs, m.ca) {
+	if err == nil && by.Equal(m.ca) && !presents(certs, m.ca) {
 		return Peer{}, ErrReplaced // The peer no longer trusts this process's CA.
 	}
 	return p, err
 }
 
-func shows(certs []*x509.Certificate, ca *x509.Certificate) bool {
+func presents(certs []*x509.Certificate, ca *x509.Certificate) bool {
 	return slices.ContainsFunc(certs[1:], ca.Equal)
 }
 

@@ -50,7 +50,7 @@ type Invitation struct {
 // checkPinned verifies that the peer is a metadata node whose certificate was signed by the CA that the join token
 // pins, or by a successor that this CA has endorsed.
 func (in Invitation) checkPinned(certs []*x509.Certificate, now time.Time) (Peer, error) {
-	certs = certs[:min(len(certs), shownMax)]
+	certs = certs[:min(len(certs), presentedMax)]
 	at := slices.IndexFunc(certs, func(c *x509.Certificate) bool { return sha256.Sum256(c.Raw) == in.Token.CA })
 	switch {
 	case at < 0 && slices.ContainsFunc(certs, func(c *x509.Certificate) bool { return slices.Contains(formerOf(c), in.Token.CA) }):
