@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-var errEnded = errors.New("the peer's certificate has expired")
+var errExpired = errors.New("the peer's certificate has expired")
 
 // CutWait is how long a connection may stay open after this node stops trusting the CA that signed the peer's
 // certificate. Running calls can finish in that time, while new calls use a new connection.
@@ -29,7 +29,7 @@ type certConn struct {
 func (c *certConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if err == nil && c.now().After(c.peer.NotAfter) {
-		return 0, errors.Join(errEnded, c.Close())
+		return 0, errors.Join(errExpired, c.Close())
 	}
 	return n, err
 }
@@ -48,9 +48,9 @@ type conns struct {
 	open map[*certConn]struct{}
 }
 
-// keep wraps a connection in a certConn and tracks it, so that it is closed when the peer's certificate becomes
+// track wraps a connection in a certConn and tracks it, so that it is closed when the peer's certificate becomes
 // invalid.
-func (i *Identity) keep(conn net.Conn, p Peer) net.Conn {
+func (i *Identity) track(conn net.Conn, p Peer) net.Conn {
 	c := &certConn{conn, p, i.now, &i.conns}
 	i.conns.mu.Lock()
 	defer i.conns.mu.Unlock()

@@ -130,7 +130,7 @@ func (i *Identity) Reload() (changed bool, err error) {
 	changed, err = i.reload()
 	i.mu.Unlock()
 	if changed {
-		i.redialers.tell()
+		i.redialers.redial()
 	}
 	return changed, err
 }
@@ -161,7 +161,7 @@ func (i *Identity) Install(c Credential) error {
 	err := i.install(c)
 	i.mu.Unlock()
 	if err == nil {
-		i.redialers.tell()
+		i.redialers.redial()
 	}
 	return err
 }

@@ -30,12 +30,12 @@ func (r *redialers) Build(target resolver.Target, cc resolver.ClientConn, _ reso
 	}
 	r.list[d] = struct{}{}
 	r.mu.Unlock()
-	d.tell()
+	d.redial()
 	return d, nil
 }
 
-// tell makes every client reconnect.
-func (r *redialers) tell() {
+// redial makes every client reconnect.
+func (r *redialers) redial() {
 	r.mu.Lock()
 	var all []*redialer
 	for d := range r.list {
@@ -43,7 +43,7 @@ func (r *redialers) tell() {
 	}
 	r.mu.Unlock()
 	for _, d := range all {
-		d.tell()
+		d.redial()
 	}
 }
 
@@ -58,7 +58,7 @@ type redialer struct {
 // the address as new.
 type certKey struct{}
 
-func (d *redialer) tell() {
+func (d *redialer) redial() {
 	var by [sha256.Size]byte
 	if m := d.of.i.current.Load(); m != nil {
 		by = sha256.Sum256(m.pem)

@@ -132,7 +132,7 @@ func TestConnectionsEndWithTheirCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer accepted.Close()
-	for _, want := range []error{nil, errEnded} {
+	for _, want := range []error{nil, errExpired} {
 		if _, err := dialed.Write([]byte("x")); err != nil {
 			t.Fatal(err)
 		}

@@ -106,10 +106,10 @@ func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context
 		conn := tls.Server(raw, config)
 		err := conn.HandshakeContext(ctx) // the caller has set a deadline
 		if err == nil {
-			var told net.Conn
+			var routed net.Conn
 			var part rpc.Part
-			if told, part, err = i.part(conn); err == nil {
-				return told, part, nil
+			if routed, part, err = i.part(conn); err == nil {
+				return routed, part, nil
 			}
 		}
 		if !errors.Is(err, ErrNoIdentity) {
@@ -136,7 +136,7 @@ func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 		if err == nil && !p.Has(Meta) {
 			err = fmt.Errorf("%w: node %q is not a metadata node, so it may not use Raft", ErrForeign, p.NodeID)
 		}
-		return i.keep(conn, p), rpc.PartRaft, err
+		return i.track(conn, p), rpc.PartRaft, err
 	}
 	return nil, 0, errors.New("the client negotiated no ALPN protocol")
 }
@@ -158,7 +158,7 @@ func (i *Identity) DialRaft(ctx context.Context, addr string) (net.Conn, error) 
 	if err != nil {
 		return nil, fmt.Errorf("dial raft: %w", err)
 	}
-	return i.keep(conn, peer), nil
+	return i.track(conn, peer), nil
 }
 
 // authInfo attaches the peer's identity to a gRPC connection.
@@ -197,7 +197,7 @@ func (c serverCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.
 		return limited, infoOf(Peer{}), err
 	}
 	p, err := c.i.check(certs)
-	return c.i.keep(conn, p), infoOf(p), err
+	return c.i.track(conn, p), infoOf(p), err
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
@@ -219,7 +219,7 @@ func (serverCredentials) OverrideServerName(string) error { return nil }
 // clientCredentials are the gRPC credentials for outgoing connections to other nodes.
 type clientCredentials struct {
 	serverCredentials
-	keep   func(net.Conn, Peer) net.Conn
+	track  func(net.Conn, Peer) net.Conn
 	config func(context.Context) (*tls.Config, error)
 	who    func([]*x509.Certificate) (Peer, error)
 }
@@ -240,7 +240,7 @@ func (c clientCredentials) ClientHandshake(ctx context.Context, _ string, raw ne
 		return nil, nil, errors.Join(errors.New("the peer didn't negotiate gRPC"), conn.Close())
 	}
 	p, err := c.who(s.PeerCertificates)
-	return c.keep(conn, p), infoOf(p), err
+	return c.track(conn, p), infoOf(p), err
 }
 
 // Clone implements credentials.TransportCredentials.
@@ -248,7 +248,7 @@ func (c clientCredentials) Clone() credentials.TransportCredentials { return c }
 
 // ClientCredentials returns gRPC's credentials for connections to processes of the cluster.
 func (i *Identity) ClientCredentials() credentials.TransportCredentials {
-	return clientCredentials{keep: i.keep, who: i.check, config: func(ctx context.Context) (*tls.Config, error) {
+	return clientCredentials{track: i.track, who: i.check, config: func(ctx context.Context) (*tls.Config, error) {
 		return i.clientConfig(ctx, protoGRPC, nil)
 	}}
 }
@@ -258,7 +258,7 @@ func (i *Identity) ClientCredentials() credentials.TransportCredentials {
 // because gRPC itself only reports a failed connection.
 func (i *Identity) pinnedCredentials(in Invitation, refused func(error)) credentials.TransportCredentials {
 	who := func(certs []*x509.Certificate) (Peer, error) { return in.checkPinned(certs, i.now()) }
-	return clientCredentials{keep: i.keep, who: who, config: func(context.Context) (*tls.Config, error) {
+	return clientCredentials{track: i.track, who: who, config: func(context.Context) (*tls.Config, error) {
 		return &tls.Config{
 			MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC},
 			InsecureSkipVerify: true, // VerifyConnection verifies the peer against the pinned CA.
