@@ -106,14 +106,19 @@ func (a *Authority) Issue(public any, name Name, now time.Time) (Credential, err
 	if err != nil {
 		return Credential{}, err
 	}
-	c := Credential{Cert: cert, CA: a.CA.Raw}
-	if a.endorsement != nil {
-		c.Endorsement = a.endorsement.Raw
+	return credential(cert, a.CA, a.endorsement, a.trusted), nil
+}
+
+// credential returns a node's DER certificate together with the DER of its CAs. endorsement may be nil.
+func credential(cert []byte, ca, endorsement *x509.Certificate, trusted []*x509.Certificate) Credential {
+	c := Credential{Cert: cert, CA: ca.Raw}
+	if endorsement != nil {
+		c.Endorsement = endorsement.Raw
 	}
-	for _, t := range a.trusted {
+	for _, t := range trusted {
 		c.Trusted = append(c.Trusted, t.Raw)
 	}
-	return c, nil
+	return c
 }
 
 // Succeeds reports whether ca is the certificate of this CA, or of an earlier CA that this CA replaces.

@@ -160,13 +160,8 @@ func (i *Identity) Trust(authorities [][]byte) error {
 	if m == nil || len(m.trusted) == 1 || !contains(authorities, m.ca.Raw) {
 		return nil
 	}
-	c := m.credential()
-	c.Trusted = nil
-	for _, cert := range m.trusted[1:] {
-		if contains(authorities, cert.Raw) {
-			c.Trusted = append(c.Trusted, cert.Raw)
-		}
-	}
+	c := credential(m.leaf.Raw, m.ca, m.endorsement, m.trusted[1:])
+	c.Trusted = slices.DeleteFunc(c.Trusted, func(ca []byte) bool { return !contains(authorities, ca) })
 	if len(c.Trusted) == len(m.trusted)-1 {
 		return nil
 	}

@@ -155,7 +155,7 @@ func (i *Identity) accept(in Invitation, response *atollpb.EnrollResponse) error
 		return fmt.Errorf("read the certificate in the response: %w", err)
 	}
 	signed := cert.NotBefore.Add(clockSlop)
-	if off := i.now().Sub(signed); off > clockSlop || off < -clockSlop {
+	if off := i.now().Sub(signed); off.Abs() > clockSlop {
 		return fmt.Errorf("%w by %v: correct the clock that is wrong", ErrClock, off.Round(time.Second))
 	}
 	name, err := NameOf(cert)

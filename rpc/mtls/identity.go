@@ -58,14 +58,6 @@ type material struct {
 	trusted     []*x509.Certificate // ca, followed by other CAs that are trusted during a CA rotation.
 }
 
-func (m *material) credential() Credential {
-	c := Credential{Cert: m.leaf.Raw, CA: m.ca.Raw}
-	if m.endorsement != nil {
-		c.Endorsement = m.endorsement.Raw
-	}
-	return c
-}
-
 func newIdentity(dir string) *Identity {
 	i := &Identity{dir: dir, ready: make(chan struct{}), now: time.Now}
 	i.redialers.i = i

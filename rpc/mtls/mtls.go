@@ -119,3 +119,11 @@ func peerOf(cert *x509.Certificate) (Peer, error) {
 	}
 	return Peer{Name: n, KeySHA256: sha256.Sum256(cert.RawSubjectPublicKeyInfo), PublicKey: cert.PublicKey, NotAfter: cert.NotAfter}, nil
 }
+
+// AppendLife appends the validity period of c, the certificate of the named port, to list. It does nothing if c is nil.
+func AppendLife(list []*atollpb.CertificateLife, port string, c *x509.Certificate) []*atollpb.CertificateLife {
+	if c == nil {
+		return list
+	}
+	return append(list, &atollpb.CertificateLife{Port: port, NotBeforeMs: c.NotBefore.UnixMilli(), NotAfterMs: c.NotAfter.UnixMilli()})
+}

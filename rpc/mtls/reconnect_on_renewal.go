@@ -2,6 +2,8 @@ package mtls
 
 import (
 	"crypto/sha256"
+	"maps"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc/attributes"
@@ -37,10 +39,7 @@ func (r *redialers) Build(target resolver.Target, cc resolver.ClientConn, _ reso
 // redial makes every client reconnect.
 func (r *redialers) redial() {
 	r.mu.Lock()
-	var all []*redialer
-	for d := range r.list {
-		all = append(all, d)
-	}
+	all := slices.Collect(maps.Keys(r.list))
 	r.mu.Unlock()
 	for _, d := range all {
 		d.redial()

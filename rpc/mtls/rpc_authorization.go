@@ -2,7 +2,7 @@ package mtls
 
 import (
 	"context"
-	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -152,22 +152,18 @@ func (a Access) check(ctx context.Context, p Peer, method string) error {
 		return status.Errorf(codes.Unimplemented, "%s is unknown", method)
 	case !p.Known():
 		return status.Error(codes.Unauthenticated, "the caller presented no certificate: see atoll node invite")
+	case !slices.ContainsFunc(roles, p.Has):
+		return status.Errorf(codes.PermissionDenied, "node %q has a certificate for the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)
 	}
-	for _, r := range roles {
-		if !p.Has(r) {
-			continue
+	if !p.Has(Meta) {
+		if err := a.Enrolled(ctx, p); err != nil {
+			return err
 		}
-		if !p.Has(Meta) {
-			if err := a.Enrolled(ctx, p); err != nil {
-				return err
-			}
-		}
-		if a.Shown != nil {
-			a.Shown(p)
-		}
-		return nil
 	}
-	return status.Errorf(codes.PermissionDenied, "node %q has a certificate for the roles %s, which may not call %s", p.NodeID, words(p.Roles), method)
+	if a.Shown != nil {
+		a.Shown(p)
+	}
+	return nil
 }
 
 func words(roles []Role) string {
@@ -215,10 +211,7 @@ func PeerOf(ctx context.Context) Peer {
 	if !ok {
 		return Peer{}
 	}
-	info, ok := p.AuthInfo.(authInfo)
-	if !ok {
-		return Peer{}
-	}
+	info, _ := p.AuthInfo.(authInfo)
 	return info.peer
 }
 
@@ -244,7 +237,7 @@ func (serverRole) GetRequestMetadata(ctx context.Context, _ ...string) (map[stri
 		return nil, status.Error(codes.Unauthenticated, "the connection has no certificate")
 	}
 	if want := servedBy(r.Method); !info.peer.Has(want) {
-		return nil, status.Error(codes.Unimplemented, fmt.Sprintf("node %q doesn't have the role %s", info.peer.NodeID, RoleWord(want)))
+		return nil, status.Errorf(codes.Unimplemented, "node %q doesn't have the role %s", info.peer.NodeID, RoleWord(want))
 	}
 	return nil, nil
 }
