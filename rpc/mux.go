@@ -37,7 +37,7 @@ type Mux struct {
 	listener net.Listener
 	grpc     *muxListener
 	raft     *muxListener
-	done     chan struct{}
+	cancel   context.CancelFunc
 	once     sync.Once
 	wg       sync.WaitGroup
 	pending  chan struct{}
@@ -52,9 +52,10 @@ func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 // is closed. The callback's reads and writes time out after five seconds, and its context ends at Close. At most 1,024
 // callbacks run at once.
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
-	m := &Mux{which: which, listener: l, done: make(chan struct{}), pending: make(chan struct{}, muxPendingMax)}
+	ctx, cancel := context.WithCancel(context.Background())
+	m := &Mux{which: which, listener: l, cancel: cancel, pending: make(chan struct{}, muxPendingMax)}
 	m.grpc, m.raft = newMuxListener(l.Addr()), newMuxListener(l.Addr())
-	m.wg.Go(m.accept)
+	m.wg.Go(func() { m.accept(ctx) })
 	return m
 }
 
@@ -69,7 +70,7 @@ func (m *Mux) Raft() net.Listener { return m.raft }
 func (m *Mux) Close() error {
 	var err error
 	m.once.Do(func() {
-		close(m.done)
+		m.cancel()
 		err = m.listener.Close()
 		_ = m.grpc.Close()
 		_ = m.raft.Close()
@@ -78,7 +79,7 @@ func (m *Mux) Close() error {
 	return err
 }
 
-func (m *Mux) accept() {
+func (m *Mux) accept(ctx context.Context) {
 	for {
 		conn, err := m.listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
@@ -88,7 +89,7 @@ func (m *Mux) accept() {
 		}
 		if err != nil { // For example, too many open files: wait for some to close.
 			select {
-			case <-m.done:
+			case <-ctx.Done():
 				return
 			case <-time.After(50 * time.Millisecond):
 			}
@@ -101,27 +102,26 @@ func (m *Mux) accept() {
 			continue
 		}
 		m.wg.Go(func() {
-			m.route(conn)
+			m.route(ctx, conn)
 			<-m.pending
 		})
 	}
 }
 
 // route identifies the connection's protocol and passes the connection to the matching listener.
-func (m *Mux) route(conn net.Conn) {
-	ctx := closedContext{m.done}
+func (m *Mux) route(ctx context.Context, conn net.Conn) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	_ = conn.SetDeadline(time.Now().Add(firstByteWait))
-	told, part, err := m.which(ctx, conn)
+	routed, part, err := m.which(ctx, conn)
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
 	}
 	switch {
 	case err == nil && part == PartRaft:
-		m.raft.give(told)
+		m.raft.give(routed)
 	case err == nil && part == PartGRPC:
-		m.grpc.give(told)
+		m.grpc.give(routed)
 	default:
 		_ = conn.Close()
 	}
@@ -140,21 +140,6 @@ func byFirstByte(_ context.Context, conn net.Conn) (net.Conn, Part, error) {
 		return &prefixedConn{Conn: conn, prefix: first[:]}, PartGRPC, nil
 	}
 	return nil, 0, errors.New("neither Raft nor gRPC")
-}
-
-// closedContext is a context that ends when a channel closes.
-type closedContext struct{ done <-chan struct{} }
-
-func (closedContext) Deadline() (time.Time, bool) { return time.Time{}, false }
-func (c closedContext) Done() <-chan struct{}     { return c.done }
-func (closedContext) Value(any) any               { return nil }
-func (c closedContext) Err() error {
-	select {
-	case <-c.done:
-		return context.Canceled
-	default:
-		return nil
-	}
 }
 
 // prefixedConn replays the byte that was read to route the connection.
