@@ -11,9 +11,12 @@ import (
 	"log/slog"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // reloadEvery is how often the files are checked for changes.
@@ -65,7 +68,7 @@ func (c *Certificates) Reload() (changed bool, err error) {
 		}
 		held[i] = b
 	}
-	if c.current.Load() != nil && bytes.Equal(held[0], c.tried[0]) && bytes.Equal(held[1], c.tried[1]) && bytes.Equal(held[2], c.tried[2]) {
+	if c.current.Load() != nil && slices.EqualFunc(held[:], c.tried[:], bytes.Equal) {
 		return false, nil
 	}
 	c.tried = held
@@ -99,14 +102,7 @@ func (c *Certificates) parse(held [3][]byte) (*tls.Config, error) {
 
 // Watch periodically reloads the certificate files if they have changed, until ctx ends.
 func (c *Certificates) Watch(ctx context.Context, log *slog.Logger) {
-	tick := time.NewTicker(reloadEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, reloadEvery) {
 		switch changed, err := c.Reload(); {
 		case err != nil:
 			log.Error("the changed TLS files are invalid; continuing with the last valid ones", "err", err)
