@@ -10,30 +10,30 @@ const (
 	pauseMin = 5 * time.Second
 	pauseMax = 10 * time.Minute
 	kindsMax = 8
-	restful  = time.Minute // A failure starts a new outage if the previous failure is older than this.
+	quietMin = time.Minute // A failure starts a new outage if the previous failure is older than this.
 )
 
 // Teller decides which failures of one operation are logged: the first of an outage, then one after 5 s, 10 s and so
 // on, up to an interval of 10 minutes. The first failure of each new kind is logged too, for up to 8 kinds. The zero
 // value is ready to use. It is not safe for concurrent use.
 type Teller struct {
-	last   time.Time // time of the last failure
-	told   time.Time
-	pause  time.Duration
-	untold int
-	kinds  []string
+	last     time.Time // time of the last failure
+	logged   time.Time
+	pause    time.Duration
+	unlogged int
+	kinds    []string
 }
 
 // Failed records a failure of the given kind, such as an error's text, and reports whether to log it. If so, times is
 // the number of failures since the last logged one, including this failure.
 func (t *Teller) Failed(now time.Time, kind string) (tell bool, times int) {
-	if now.Sub(t.last) > max(restful, 2*t.pause) {
+	if now.Sub(t.last) > max(quietMin, 2*t.pause) {
 		*t = Teller{}
 	}
 	t.last = now
-	t.untold++
+	t.unlogged++
 	fresh := len(t.kinds) < kindsMax && !slices.Contains(t.kinds, kind)
-	due := now.Sub(t.told) >= t.pause
+	due := now.Sub(t.logged) >= t.pause
 	if !fresh && !due {
 		return false, 0
 	}
@@ -41,8 +41,8 @@ func (t *Teller) Failed(now time.Time, kind string) (tell bool, times int) {
 		t.kinds = append(t.kinds, kind)
 	}
 	if due {
-		t.told, t.pause = now, min(max(2*t.pause, pauseMin), pauseMax)
+		t.logged, t.pause = now, min(max(2*t.pause, pauseMin), pauseMax)
 	}
-	times, t.untold = t.untold, 0
+	times, t.unlogged = t.unlogged, 0
 	return true, times
 }

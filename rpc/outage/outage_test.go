@@ -30,13 +30,13 @@ func TestTeller(t *testing.T) {
 	if tell, times := o.Failed(now, "a"); !tell || times != 1 {
 		t.Errorf("the next outage: told %v, %d times", tell, times)
 	}
-	told := 0
+	logged := 0
 	for i := range 100 { // within a second
 		if tell, _ := o.Failed(now.Add(time.Duration(i)*time.Millisecond), fmt.Sprint("kind ", i/2)); tell {
-			told++
+			logged++
 		}
 	}
-	if told != kindsMax-1 {
-		t.Errorf("told %d times of 50 other kinds", told)
+	if logged != kindsMax-1 {
+		t.Errorf("told %d times of 50 other kinds", logged)
 	}
 }
