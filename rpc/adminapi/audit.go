@@ -135,50 +135,26 @@ func (c *Client) Events(ctx context.Context, after uint64, f func(audit.Record) 
 
 // LabelledEvents is Events with the labels of tokens.
 func (c *Client) LabelledEvents(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
-	return c.stream(ctx, "/v1/events", after, "audit", func(data []byte) error {
-		var r LabelledRecord
-		if err := json.Unmarshal(data, &r); err != nil {
-			return fmt.Errorf("decode the record of a change: %w", err)
-		}
-		return f(r)
-	})
+	return stream(ctx, c, "/v1/events", after, "audit", "the record of a change", f)
 }
 
 // Watch calls f with each change of the metadata after the given revision, until the context ends, f returns an error,
 // or the stream breaks.
 func (c *Client) Watch(ctx context.Context, after uint64, f func(StateChange) error) error {
-	return c.stream(ctx, "/v1/watch", after, "change", func(data []byte) error {
-		var s StateChange
-		if err := json.Unmarshal(data, &s); err != nil {
-			return fmt.Errorf("decode a change: %w", err)
-		}
-		return f(s)
-	})
+	return stream(ctx, c, "/v1/watch", after, "change", "a change", f)
 }
 
-// stream reads server-sent events and calls f with the data of each event that has the given name.
-func (c *Client) stream(ctx context.Context, path string, after uint64, name string, f func([]byte) error) error {
+// stream reads server-sent events and calls f with the decoded data of each event that has the given name. what
+// describes that data in errors.
+func stream[T any](ctx context.Context, c *Client, path string, after uint64, name, what string, f func(T) error) error {
 	if after > 0 {
 		path += "?after=" + numeral(after)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
+	resp, err := c.open(ctx, path, "text/event-stream, application/problem+json")
 	if err != nil {
-		return fmt.Errorf("build request: %w", err)
-	}
-	req.Header.Set("Accept", "text/event-stream, application/problem+json")
-	req.Header.Set("Authorization", "Bearer "+c.token)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return fmt.Errorf("call the admin API: %w", err)
+		return err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		data, err := io.ReadAll(io.LimitReader(resp.Body, replyBytesMax))
-		if err != nil {
-			return fmt.Errorf("read the admin API's answer: %w", err)
-		}
-		return problemOf(resp, data)
-	}
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, replyBytesMax)
 	event := ""
@@ -190,7 +166,11 @@ func (c *Client) stream(ctx context.Context, path string, after uint64, name str
 		case field == "data" && event == "reset":
 			return ErrReset
 		case field == "data" && event == name:
-			if err := f([]byte(value)); err != nil {
+			var data T
+			if err := json.Unmarshal([]byte(value), &data); err != nil {
+				return fmt.Errorf("decode %s: %w", what, err)
+			}
+			if err := f(data); err != nil {
 				return err
 			}
 		}

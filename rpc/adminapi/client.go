@@ -193,6 +193,32 @@ func (c *Client) do(ctx context.Context, method, path string, in any, opts []Opt
 	return data, nil
 }
 
+// open sends a GET request whose response is streamed. accept is the Accept header, or empty for none. The caller must
+// close the body of the response.
+func (c *Client) open(ctx context.Context, path, accept string) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+path, nil)
+	if err != nil {
+		return nil, fmt.Errorf("build request: %w", err)
+	}
+	if accept != "" {
+		req.Header.Set("Accept", accept)
+	}
+	req.Header.Set("Authorization", "Bearer "+c.token)
+	resp, err := c.http.Do(req)
+	if err != nil {
+		return nil, fmt.Errorf("call the admin API: %w", err)
+	}
+	if resp.StatusCode == http.StatusOK {
+		return resp, nil
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(io.LimitReader(resp.Body, replyBytesMax))
+	if err != nil {
+		return nil, fmt.Errorf("read the admin API's answer: %w", err)
+	}
+	return nil, problemOf(resp, data)
+}
+
 // doubt wraps a request's error with ErrMaybe, unless the request was a read or a dry run. The server may have applied
 // the request.
 func doubt(req *http.Request, err error) error {

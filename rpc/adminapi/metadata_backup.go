@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 )
 
@@ -18,23 +17,11 @@ const (
 // Backup writes a snapshot of the metadata to w and returns its revision. The snapshot contains the cluster's secret
 // keys, and a checksum that a restore verifies. After an error the caller must discard the output.
 func (c *Client) Backup(ctx context.Context, w io.Writer) (revision uint64, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.base+BackupPath, nil)
+	resp, err := c.open(ctx, BackupPath, "")
 	if err != nil {
-		return 0, fmt.Errorf("build request: %w", err)
-	}
-	req.Header.Set("Authorization", "Bearer "+c.token)
-	resp, err := c.http.Do(req)
-	if err != nil {
-		return 0, fmt.Errorf("call the admin API: %w", err)
+		return 0, err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode != http.StatusOK {
-		data, err := io.ReadAll(io.LimitReader(resp.Body, replyBytesMax))
-		if err != nil {
-			return 0, fmt.Errorf("read the admin API's answer: %w", err)
-		}
-		return 0, problemOf(resp, data)
-	}
 	if revision, err = strconv.ParseUint(resp.Header.Get(RevisionHeader), 10, 64); err != nil {
 		return 0, fmt.Errorf("the answer has no %s", RevisionHeader)
 	}
