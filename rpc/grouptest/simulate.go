@@ -3,6 +3,7 @@ package grouptest
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 )
@@ -159,7 +160,7 @@ func (v *Violation) shorten() *Violation {
 	for size := len(best) / 2; size > 0; {
 		shorter := false
 		for at := 0; at+size <= len(best); {
-			rest := append(append([]Step(nil), best[:at]...), best[at+size:]...)
+			rest := slices.Concat(best[:at], best[at+size:])
 			if took, broken := v.run(rest); broken != "" {
 				best, why, shorter = took, broken, true
 			} else {

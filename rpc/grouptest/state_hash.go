@@ -3,6 +3,7 @@ package grouptest
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/rpc/group"
@@ -29,15 +30,11 @@ func newStateHasher(nodes int) *stateHasher {
 
 func (k *stateHasher) permute(names []byte, nodes int) {
 	if len(names) == nodes {
-		k.names = append(k.names, append([]byte(nil), names...))
+		k.names = append(k.names, slices.Clone(names))
 		return
 	}
 	for i := range byte(nodes) {
-		used := false
-		for _, n := range names {
-			used = used || n == i
-		}
-		if !used {
+		if !slices.Contains(names, i) {
 			k.permute(append(names, i), nodes)
 		}
 	}
@@ -84,12 +81,7 @@ func (k *stateHasher) sorted(name []byte) bool {
 	for i, n := range name {
 		by[n] = k.likes[i]
 	}
-	for i := 1; i < len(name); i++ {
-		if by[i-1] > by[i] {
-			return false
-		}
-	}
-	return true
+	return slices.IsSorted(by[:len(name)])
 }
 
 // collect records which revisions and boot numbers occur in the world, so that they can be hashed by rank.
@@ -253,4 +245,77 @@ func (k *stateHasher) world(w *World) {
 func (k *stateHasher) entry(e entry) {
 	k.order(e.epoch)
 	k.put(e.boot<<4 | byte(e.kind))
+}
+
+// node hashes the parts of a member's state that affect its future steps.
+func (k *stateHasher) node(w *World, n *node) {
+	k.member(n.Member)
+	k.flags(n.up, n.lead != nil, n.view.Primary == n.Member, n.view.Revision == w.record.Revision)
+	if n.view.Primary == n.Member && n.view.Revision != w.record.Revision {
+		k.record(n.view)
+	}
+	k.put(byte(len(n.log)), byte(n.synced), byte(n.rows))
+	for _, e := range n.log {
+		k.entry(e)
+	}
+	k.order(n.vote.Promised)
+	k.order(n.vote.Followed)
+	k.member(n.vote.Source)
+	if w.FailoverAfter > 0 {
+		k.age(w, n.clock, n.given.Last)
+		k.age(w, n.clock, n.given.Older)
+		k.order(n.given.Epoch)
+		k.member(n.note.Self)
+		k.order(n.note.Epoch)
+		k.flags(n.note.Settled)
+	}
+	if w.faults < w.Faults || !n.up {
+		k.note(n)
+	}
+	if n.lead != nil {
+		k.lead(w, n)
+	}
+}
+
+func (k *stateHasher) note(n *node) {
+	// The primary state stored on disk (n.note) is stale, and can't affect later steps.
+	if n.view.Primary != n.Member || n.note.Self != n.Member || n.note.Epoch < n.view.Epoch {
+		return
+	}
+	k.order(n.note.Epoch)
+	k.order(n.note.Revision)
+	k.flags(n.note.Settled)
+	k.put(byte(n.note.Heir))
+	k.asked(n.note.Asked)
+}
+
+func (k *stateHasher) asked(list []group.Ask) {
+	for _, a := range list {
+		k.member(a.Member)
+		k.put(byte(a.Needs))
+		k.flags(a.Sent)
+	}
+}
+
+func (k *stateHasher) lead(w *World, n *node) {
+	p := n.lead
+	k.order(p.Epoch)
+	k.order(p.Known.Revision)
+	k.put(byte(p.Began))
+	k.asked(p.Asked)
+	k.age(w, n.clock, p.Leased)
+	if w.FailoverAfter > 0 {
+		k.put(byte(max(0, p.Opens-n.clock) / time.Millisecond))
+	}
+	for name := range byte(len(k.name)) {
+		for _, peer := range p.Peers {
+			if k.name[peer.Member.Node[0]-'A'] != name {
+				continue
+			}
+			k.member(peer.Member)
+			k.put(byte(peer.Written), byte(peer.Synced))
+			k.flags(peer.Silent, peer.Confirmed == 0)
+			k.age(w, n.clock, peer.Confirmed)
+		}
+	}
 }
