@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -36,10 +37,8 @@ func (c *BeginAuthority) apply(t *txn) (Result, *Error) {
 	case a.Next != nil:
 		return Result{}, refuse(CodePrecondition, "", "the certificate authority is being replaced already: see atoll tls show, and end it with atoll tls finish")
 	}
-	for _, f := range []namedBytes{{"cert", c.Cert}, {"key", c.Key}, {"endorsement", c.Endorsement}} {
-		if err := f.check(); err != nil {
-			return Result{}, err
-		}
+	if err := cmp.Or(validateDER("cert", c.Cert), validateDER("key", c.Key), validateDER("endorsement", c.Endorsement)); err != nil {
+		return Result{}, err
 	}
 	if !bytes.Equal(c.OfSHA256, sumOf(a)) {
 		return Result{}, refuse(CodeConflict, "of_sha256", "the certificate authority has been replaced since: try again")
@@ -181,15 +180,10 @@ func (r reader) Unrenewed() []string {
 	return late
 }
 
-// namedBytes is a certificate, key or endorsement with its field name, for validation.
-type namedBytes struct {
-	name string
-	b    []byte
-}
-
-func (f namedBytes) check() *Error {
-	if len(f.b) == 0 || len(f.b) > authorityBytesMax {
-		return refuse(CodeInvalid, f.name, "%s takes 1 to %d bytes", f.name, authorityBytesMax)
+// validateDER checks the size of a certificate, key or endorsement.
+func validateDER(field string, der []byte) *Error {
+	if len(der) == 0 || len(der) > authorityBytesMax {
+		return refuse(CodeInvalid, field, "%s takes 1 to %d bytes", field, authorityBytesMax)
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -45,16 +46,12 @@ func (n *MetadataNode) fields(f *fields) {
 }
 
 func (n *MetadataNode) validate() *Error {
-	if err := validateID("node_id", n.ID); err != nil {
-		return err
-	}
-	if err := validateID("incarnation", n.Incarnation); err != nil {
-		return err
-	}
-	if err := validateAddr("cluster_addr", n.ClusterAddr); err != nil {
-		return err
-	}
-	return validateText("http_addr", n.HTTPAddr, AddrBytesMax)
+	return cmp.Or(
+		validateID("node_id", n.ID),
+		validateID("incarnation", n.Incarnation),
+		validateAddr("cluster_addr", n.ClusterAddr),
+		validateText("http_addr", n.HTTPAddr, AddrBytesMax),
+	)
 }
 
 func (c *InitCluster) fields(f *fields) {
@@ -72,10 +69,7 @@ func (c *InitCluster) apply(t *txn) (Result, *Error) {
 	if t.Cluster() != nil {
 		return Result{}, refuse(CodePrecondition, "", "the cluster is initialised already")
 	}
-	if err := validateID("cluster_id", c.ClusterID); err != nil {
-		return Result{}, err
-	}
-	if err := validateID("metadata_history_id", c.MetadataHistoryID); err != nil {
+	if err := cmp.Or(validateID("cluster_id", c.ClusterID), validateID("metadata_history_id", c.MetadataHistoryID)); err != nil {
 		return Result{}, err
 	}
 	if len(c.TokenKey) != HashBytes {

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	grouprules "github.com/atolldb/atoll/rpc/group"
@@ -47,10 +48,7 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 }
 
 func (c *ConfigureMember) configure(r grouprules.Record, revision uint64) (grouprules.Record, *Error) {
-	if err := validateSwitch("leads", c.Leads); err != nil {
-		return r, err
-	}
-	if err := validateSwitch("draining", c.Draining); err != nil {
+	if err := cmp.Or(validateSwitch("leads", c.Leads), validateSwitch("draining", c.Draining)); err != nil {
 		return r, err
 	}
 	i := slices.IndexFunc(r.Nodes, func(n grouprules.Node) bool { return n.Node == c.NodeID })

@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -40,13 +41,7 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	if err := ValidateName(c.Name); err != nil {
-		return Result{}, err
-	}
-	if err := t.offers("durability", c.Durability); err != nil {
-		return Result{}, err
-	}
-	if err := t.nameFree(c.Name); err != nil {
+	if err := cmp.Or(ValidateName(c.Name), t.offers("durability", c.Durability), t.nameFree(c.Name)); err != nil {
 		return Result{}, err
 	}
 	namespace := &atollpb.Namespace{
@@ -185,16 +180,12 @@ func (c *UpdateNamespace) setNotify(namespace *atollpb.Namespace) *Error {
 }
 
 func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
-	if err := t.offers("durability", c.Durability); err != nil {
-		return err
-	}
-	if err := validateSwitch("suspended", c.Suspended); err != nil {
-		return err
-	}
-	if err := validateSwitch("read_only", c.ReadOnly); err != nil {
-		return err
-	}
-	if err := validateSwitch("ignore_select", c.IgnoreSelect); err != nil {
+	if err := cmp.Or(
+		t.offers("durability", c.Durability),
+		validateSwitch("suspended", c.Suspended),
+		validateSwitch("read_only", c.ReadOnly),
+		validateSwitch("ignore_select", c.IgnoreSelect),
+	); err != nil {
 		return err
 	}
 	renamed := c.Name != "" && c.Name != old.Name
@@ -209,10 +200,7 @@ func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	if !renamed {
 		return nil
 	}
-	if err := ValidateName(c.Name); err != nil {
-		return err
-	}
-	return t.nameFree(c.Name)
+	return cmp.Or(ValidateName(c.Name), t.nameFree(c.Name))
 }
 
 // activeNamespace returns the active namespace with this id, after checking its revision.

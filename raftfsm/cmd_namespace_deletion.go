@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -107,10 +108,7 @@ func (c *UndeleteNamespace) apply(t *txn) (Result, *Error) {
 	if c.Name != "" {
 		namespace.Name = c.Name
 	}
-	if err := ValidateName(namespace.Name); err != nil {
-		return Result{}, err
-	}
-	if err := t.nameFree(namespace.Name); err != nil {
+	if err := cmp.Or(ValidateName(namespace.Name), t.nameFree(namespace.Name)); err != nil {
 		return Result{}, err
 	}
 	namespace.State = atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE

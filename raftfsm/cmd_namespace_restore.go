@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"cmp"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -32,18 +34,12 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	if err := validateText("only", c.Only, restoreOnlyMax); err != nil {
-		return Result{}, err
-	}
-	if err := validateText("source", c.Source, NameBytesMax); err != nil {
+	if err := cmp.Or(validateText("only", c.Only, restoreOnlyMax), validateText("source", c.Source, NameBytesMax)); err != nil {
 		return Result{}, err
 	}
 	id := c.ID
 	if id == 0 {
-		if err := ValidateName(c.Name); err != nil {
-			return Result{}, err
-		}
-		if err := t.nameFree(c.Name); err != nil {
+		if err := cmp.Or(ValidateName(c.Name), t.nameFree(c.Name)); err != nil {
 			return Result{}, err
 		}
 		id = t.index

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -56,25 +57,15 @@ func (c *RegisterNode) fields(f *fields) {
 }
 
 func (c *RegisterNode) validate() *Error {
-	if err := validateID("node_id", c.NodeID); err != nil {
-		return err
-	}
-	if err := validateID("incarnation", c.Incarnation); err != nil {
-		return err
-	}
-	if err := validateAddr("resp_addr", c.RESPAddr); err != nil {
-		return err
-	}
-	if err := validateAddr("cluster_addr", c.ClusterAddr); err != nil {
-		return err
-	}
-	if err := validateText("version", c.Version, LabelBytesMax); err != nil {
-		return err
-	}
-	if err := validateText("boot", c.Boot, LabelBytesMax); err != nil {
-		return err
-	}
-	return validateID("new_history_id", c.NewHistoryID)
+	return cmp.Or(
+		validateID("node_id", c.NodeID),
+		validateID("incarnation", c.Incarnation),
+		validateAddr("resp_addr", c.RESPAddr),
+		validateAddr("cluster_addr", c.ClusterAddr),
+		validateText("version", c.Version, LabelBytesMax),
+		validateText("boot", c.Boot, LabelBytesMax),
+		validateID("new_history_id", c.NewHistoryID),
+	)
 }
 
 func (c *RegisterNode) apply(t *txn) (Result, *Error) {

@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"crypto/subtle"
 	"iter"
@@ -42,10 +43,8 @@ func (c *SetAuthority) apply(t *txn) (Result, *Error) {
 	case t.Authority() != nil:
 		return Result{}, refuse(CodePrecondition, "", "the cluster has a certificate authority already")
 	}
-	for _, f := range []namedBytes{{"cert", c.Cert}, {"key", c.Key}} {
-		if err := f.check(); err != nil {
-			return Result{}, err
-		}
+	if err := cmp.Or(validateDER("cert", c.Cert), validateDER("key", c.Key)); err != nil {
+		return Result{}, err
 	}
 	a := &atollpb.CertificateAuthority{Cert: c.Cert, Key: c.Key, CreatedMs: t.timeMs}
 	t.note("authority", cluster.ClusterId, nil, a)

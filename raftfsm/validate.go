@@ -1,11 +1,12 @@
 package raftfsm
 
 import (
-	"github.com/atolldb/atoll/rpc/ident"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/atolldb/atoll/rpc/ident"
 )
 
 // The size limits of values that callers supply, in bytes.
