@@ -81,15 +81,7 @@ func (t *txn) audit(n int, p *Proposal) int {
 		r.Previous = last.Hash
 	}
 	r.Hash = r.Sum()
-	t.insert(tableAudit, r)
-	if n < AuditMax {
-		return n + 1
-	}
-	for oldest := range all[*audit.Record](t.reader, tableAudit, indexID) {
-		t.delete(tableAudit, oldest)
-		break
-	}
-	return n
+	return t.insertBounded(tableAudit, indexID, r, n, AuditMax)
 }
 
 // actionOf returns a command's name in the audit log. That is the result of its action method if it has one, and

@@ -108,8 +108,7 @@ func (c *FinishAuthority) apply(t *txn) (Result, *Error) {
 	t.putAuthority(a.Next)
 	// Join tokens pin the authority that a new node trusts, so the existing invitations are no longer usable.
 	for _, i := range slices.Collect(t.Invites()) {
-		t.note("invite", i.Id, i, nil)
-		t.delete(tableInvites, i)
+		t.removeInvite(i)
 	}
 	return t.done(), nil
 }

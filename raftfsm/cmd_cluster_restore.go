@@ -51,8 +51,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	}
 	// Delete all invitations, because they may have been used or revoked since the backup was made.
 	for _, i := range slices.Collect(t.Invites()) {
-		t.note("invite", i.Id, i, nil)
-		t.delete(tableInvites, i)
+		t.removeInvite(i)
 	}
 	cluster = clone(cluster)
 	cluster.MetadataHistoryId = c.MetadataHistoryID

@@ -115,6 +115,13 @@ func (t *txn) recordOf(id uint32) (*atollpb.Group, grouprules.Record, *Error) {
 	return group, r, nil
 }
 
+// putRecord stores a copy of a group with another failover configuration.
+func (t *txn) putRecord(group *atollpb.Group, r grouprules.Record) {
+	group = clone(group)
+	r.Put(group)
+	t.putGroup(group)
+}
+
 // ConfigureGroup changes the settings of a group. Zero fields leave their setting unchanged.
 type ConfigureGroup struct {
 	GroupID          uint32
@@ -144,12 +151,9 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	if err != nil {
 		return Result{}, err
 	}
-	if next.Revision == r.Revision {
-		return t.done(), nil
+	if next.Revision != r.Revision {
+		t.putRecord(group, next)
 	}
-	group = clone(group)
-	next.Put(group)
-	t.putGroup(group)
 	return t.done(), nil
 }
 
@@ -228,9 +232,7 @@ func (t *txn) enlist(c *RegisterNode) {
 	default:
 		return
 	}
-	group = clone(group)
-	r.Put(group)
-	t.putGroup(group)
+	t.putRecord(group, r)
 }
 
 // beginRecord returns a group's initial failover configuration. The primary starts as the only member of the in-sync

@@ -40,9 +40,7 @@ func (c *ConfigureMember) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	if next.Revision != r.Revision {
-		group = clone(group)
-		next.Put(group)
-		t.putGroup(group)
+		t.putRecord(group, next)
 	}
 	return t.done(), nil
 }

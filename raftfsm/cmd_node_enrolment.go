@@ -117,8 +117,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 			open++
 			continue
 		}
-		t.note("invite", i.Id, i, nil)
-		t.delete(tableInvites, i)
+		t.removeInvite(i)
 	}
 	if open >= InvitesMax {
 		return Result{}, refuse(CodePrecondition, "", "there are %d invitations already: delete some (atoll node uninvite)", open)
@@ -143,8 +142,7 @@ func (c *DeleteInvite) apply(t *txn) (Result, *Error) {
 	if i == nil {
 		return Result{}, refuse(CodeNotFound, "id", "invite %q was not found", c.ID)
 	}
-	t.note("invite", i.Id, i, nil)
-	t.delete(tableInvites, i)
+	t.removeInvite(i)
 	return t.done(), nil
 }
 
@@ -256,16 +254,17 @@ func (c *EnrollNode) apply(t *txn) (Result, *Error) {
 // enrol binds a key to a node id. If the node already has this key, the roles are added to its existing roles.
 func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite string) {
 	old := t.NodeKey(nodeID)
-	if old != nil && bytes.Equal(old.KeySha256, key) {
+	sameKey := old != nil && bytes.Equal(old.KeySha256, key)
+	if sameKey {
 		roles = append(slices.Clone(roles), old.Roles...)
 	}
 	slices.Sort(roles)
 	roles = slices.Compact(roles)
-	if old != nil && bytes.Equal(old.KeySha256, key) && slices.Equal(old.Roles, roles) {
+	if sameKey && slices.Equal(old.Roles, roles) {
 		return
 	}
 	k := &atollpb.NodeKey{NodeId: nodeID, KeySha256: key, Roles: roles, EnrolledMs: t.timeMs, InviteId: invite}
-	if old != nil && bytes.Equal(old.KeySha256, key) {
+	if sameKey {
 		k.AuthoritySha256 = old.AuthoritySha256
 	}
 	t.note("node_key", nodeID, old, k)
@@ -304,6 +303,11 @@ func (t *txn) expel(nodeID string) bool {
 func (t *txn) putInvite(i *atollpb.Invite) {
 	t.note("invite", i.Id, t.Invite(i.Id), i)
 	t.insert(tableInvites, i)
+}
+
+func (t *txn) removeInvite(i *atollpb.Invite) {
+	t.note("invite", i.Id, i, nil)
+	t.delete(tableInvites, i)
 }
 
 func validateKey(nodeID string, key []byte, roles []atollpb.NodeRole) *Error {

@@ -78,7 +78,8 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("apply index %d: %w: %w", index, beyond(format), ErrUnknownCommand)
 	}
 	if p.RequestID != "" {
-		next.requests = t.remember(state.requests, &request{id: p.RequestID, digest: p.Digest, result: result})
+		r := &request{id: p.RequestID, digest: p.Digest, result: result}
+		next.requests = t.insertBounded(tableRequests, indexRevision, r, state.requests, RequestsMax)
 	}
 	if c, ok := p.Command.(interface{ unaudited() bool }); !ok || !c.unaudited() {
 		next.audits = t.audit(state.audits, &p)
@@ -89,20 +90,6 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 	f.state.Store(next)
 	f.feed.append(t.delta)
 	return Outcome{Result: result}, nil
-}
-
-// remember stores an applied request, so that its retries are recognised. If the table is full, it drops the oldest
-// request. n is the table's size before the call, and the result is the new size.
-func (t *txn) remember(n int, r *request) int {
-	t.insert(tableRequests, r)
-	if n < RequestsMax {
-		return n + 1
-	}
-	for oldest := range all[*request](t.reader, tableRequests, indexRevision) {
-		t.delete(tableRequests, oldest)
-		break
-	}
-	return n
 }
 
 // Restore replaces the state with the content of a snapshot. After an error the old state remains. The buffer of recent

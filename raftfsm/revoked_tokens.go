@@ -31,15 +31,8 @@ func (t *txn) rememberRevoked(token *atollpb.Token, deleted bool) {
 	if t.Format() < 2 {
 		return
 	}
-	t.insert(tableRevoked, &revoked{token.Hash, t.index, token.NamespaceId, t.Namespace(token.NamespaceId).GetName(), deleted})
-	if t.revoked < RevokedMax {
-		t.revoked++
-		return
-	}
-	for oldest := range all[*revoked](t.reader, tableRevoked, indexRevision) {
-		t.delete(tableRevoked, oldest)
-		break
-	}
+	r := &revoked{token.Hash, t.index, token.NamespaceId, t.Namespace(token.NamespaceId).GetName(), deleted}
+	t.revoked = t.insertBounded(tableRevoked, indexRevision, r, t.revoked, RevokedMax)
 }
 
 // mayReturn checks that a token may be restored from its hash. It refuses a token that is remembered as individually

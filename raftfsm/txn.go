@@ -53,6 +53,20 @@ func (t *txn) delete(table string, record any) {
 	}
 }
 
+// insertBounded adds a record to a table of n records, and returns the table's new size. If the table already had nMax
+// records, it drops the first one in the order of index.
+func (t *txn) insertBounded(table, index string, record any, n, nMax int) int {
+	t.insert(table, record)
+	if n < nMax {
+		return n + 1
+	}
+	for oldest := range all[any](t.reader, table, index) {
+		t.delete(table, oldest)
+		break
+	}
+	return n
+}
+
 // put adds a record to a list. It replaces any earlier record with the same id.
 func put[T any, K comparable](list []T, record T, id func(T) K) []T {
 	if i := slices.IndexFunc(list, func(r T) bool { return id(r) == id(record) }); i >= 0 {
