@@ -24,7 +24,8 @@ const (
 type Command interface {
 	// fields encodes or decodes the command's payload.
 	fields(*fields)
-	// apply changes the state or returns a refusal. After a refusal, all of its changes are rolled back.
+	// apply changes the state, or returns a refusal and the zero Result. After a refusal, all of its changes are rolled
+	// back.
 	apply(*txn) (Result, *Error)
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/hashicorp/go-memdb"
 
 	"github.com/atolldb/atoll/rpc"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // FSM applies committed commands, one at a time and in log order. State and Feed may be called from any goroutine and
@@ -46,32 +45,21 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		return Outcome{}, fmt.Errorf("apply index %d: %w", index, err)
 	}
 	state := f.state.Load()
-	next := &State{revision: state.revision, applied: index, requests: state.requests, audits: state.audits, revoked: state.revoked}
 	if index <= state.applied {
 		return Outcome{}, fmt.Errorf("apply index %d after %d: %w", index, state.applied, ErrCorruptCommand)
 	}
-	outcome, known := state.Recall(p.RequestID, p.Digest)
-	if known {
-		next.reader = state.reader
-		f.state.Store(next)
+	next := *state
+	next.applied = index
+	if outcome, known := state.Recall(p.RequestID, p.Digest); known {
+		f.state.Store(&next)
 		return outcome, nil
 	}
-	t := &txn{
-		reader: reader{txn: f.db.Txn(true)}, index: index, timeMs: p.TimeMs, before: state.revision, revoked: state.revoked,
-		delta: &atollpb.ViewFrame{FromRevision: state.revision, Revision: index, Last: true},
-	}
+	t := state.begin(f.db, index, p.TimeMs)
 	result, refusal := p.Command.apply(t)
-	if refusal != nil {
+	if refusal != nil || !t.changed() {
 		t.txn.Abort()
-		next.reader = state.reader
-		f.state.Store(next)
-		return Outcome{Refusal: refusal}, nil
-	}
-	if !t.changed() {
-		t.txn.Abort()
-		next.reader = state.reader
-		f.state.Store(next)
-		return Outcome{Result: result}, nil
+		f.state.Store(&next)
+		return Outcome{Result: result, Refusal: refusal}, nil
 	}
 	if format := t.Format(); format > rpc.FormatNewest { // a newer release wrote this log
 		t.txn.Abort()
@@ -87,7 +75,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 	t.txn.Commit()
 	next.revision, next.revoked = index, t.revoked
 	next.reader = newReader(f.db)
-	f.state.Store(next)
+	f.state.Store(&next)
 	f.feed.append(t.delta)
 	return Outcome{Result: result}, nil
 }

@@ -48,10 +48,7 @@ func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) {
 		return Result{}, nil, refusal
 	}
 	db := s.base.Snapshot()
-	t := &txn{
-		reader: reader{txn: db.Txn(true)}, index: s.applied + 1, timeMs: timeMs, before: s.revision, revoked: s.revoked,
-		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: s.applied + 1, Last: true},
-	}
+	t := s.begin(db, s.applied+1, timeMs)
 	defer t.txn.Abort() // without effect after Commit
 	result, refusal := c.apply(t)
 	if refusal != nil {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/hashicorp/go-memdb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -24,13 +25,16 @@ type txn struct {
 	noted   map[[2]string]int // index into touched by record kind and id; one command can change many tokens
 }
 
-// changed reports whether the command has written anything. It checks both t.delta and t.touched, because the delta
-// holds only the records that data nodes receive.
-func (t *txn) changed() bool {
-	d := t.delta
-	return len(t.touched) > 0 || d.Cluster != nil || len(d.Namespaces)+len(d.RemovedNamespaces)+len(d.Tokens)+
-		len(d.RemovedTokens)+len(d.Nodes)+len(d.RemovedNodes)+len(d.Groups) > 0
+// begin starts the transaction of the command at a log index. db must hold the state s.
+func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
+	return &txn{
+		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked,
+		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: index, Last: true},
+	}
 }
+
+// changed reports whether the command has written anything. Every write to the delta is also noted for the audit log.
+func (t *txn) changed() bool { return len(t.touched) > 0 }
 
 // done returns a Result with only the revision set: the command's log index, or the previous revision if nothing
 // changed.
