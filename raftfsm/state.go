@@ -89,6 +89,22 @@ func all[T any](r reader, table, index string, key ...any) iter.Seq[T] {
 	}
 }
 
+// above iterates in index order over the records whose key is greater than after. key returns a record's key in the
+// index.
+func above[T any, K comparable](r reader, table, index string, after K, key func(T) K) iter.Seq[T] {
+	return func(yield func(T) bool) {
+		rows, err := r.txn.LowerBound(table, index, after)
+		if err != nil {
+			panic(err)
+		}
+		for obj := rows.Next(); obj != nil; obj = rows.Next() {
+			if record, ok := obj.(T); ok && key(record) != after && !yield(record) {
+				return
+			}
+		}
+	}
+}
+
 // Cluster returns the cluster's record, or nil before it is initialised.
 func (r reader) Cluster() *atollpb.ClusterInfo {
 	return first[*atollpb.ClusterInfo](r, tableCluster, indexID, []byte{0})
@@ -107,18 +123,7 @@ func (r reader) NamespaceByName(name string) *atollpb.Namespace {
 // Namespaces iterates in name order over the active namespaces whose names sort after the argument. An empty argument
 // selects all of them.
 func (r reader) Namespaces(after string) iter.Seq[*atollpb.Namespace] {
-	return func(yield func(*atollpb.Namespace) bool) {
-		rows, err := r.txn.LowerBound(tableNamespaces, indexName, after)
-		if err != nil {
-			panic(err)
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			n, ok := obj.(*atollpb.Namespace)
-			if ok && n.Name != after && !yield(n) {
-				return
-			}
-		}
-	}
+	return above(r, tableNamespaces, indexName, after, (*atollpb.Namespace).GetName)
 }
 
 // AllNamespaces iterates in id order over all namespaces, including deleted ones.
@@ -129,7 +134,7 @@ func (r reader) AllNamespaces() iter.Seq[*atollpb.Namespace] {
 // InGrace iterates in id order over the deleted namespaces that can still be undeleted. It skips ids up to and
 // including after.
 func (r reader) InGrace(after uint64) iter.Seq[*atollpb.Namespace] {
-	return above(r, indexGrace, after)
+	return above(r, tableNamespaces, indexGrace, after, (*atollpb.Namespace).GetId)
 }
 
 // Due iterates over the deleted namespaces that can still be undeleted, earliest purge time first.
@@ -141,9 +146,9 @@ func (r reader) Due() iter.Seq[*atollpb.Namespace] {
 // to and including after.
 func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 	return func(yield func(*atollpb.Namespace) bool) {
-		grace, stopGrace := iter.Pull(above(r, indexGrace, after))
+		grace, stopGrace := iter.Pull(r.InGrace(after))
 		defer stopGrace()
-		dead, stopDead := iter.Pull(above(r, indexDeleted, after))
+		dead, stopDead := iter.Pull(above(r, tableNamespaces, indexDeleted, after, (*atollpb.Namespace).GetId))
 		defer stopDead()
 		g, inGrace := grace()
 		d, isDead := dead()
@@ -159,21 +164,6 @@ func (r reader) Deleted(after uint64) iter.Seq[*atollpb.Namespace] {
 				return
 			}
 			d, isDead = dead()
-		}
-	}
-}
-
-// above iterates over the namespaces with ids above after, in an index that is keyed by id.
-func above(r reader, index string, after uint64) iter.Seq[*atollpb.Namespace] {
-	return func(yield func(*atollpb.Namespace) bool) {
-		rows, err := r.txn.LowerBound(tableNamespaces, index, after)
-		if err != nil {
-			panic(err)
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if n, ok := obj.(*atollpb.Namespace); ok && n.Id != after && !yield(n) {
-				return
-			}
 		}
 	}
 }
@@ -206,17 +196,7 @@ func (r reader) AllTokens() iter.Seq[*atollpb.Token] {
 
 // TokensAfter iterates, by id, over all tokens whose id is greater than after.
 func (r reader) TokensAfter(after string) iter.Seq[*atollpb.Token] {
-	return func(yield func(*atollpb.Token) bool) {
-		rows, err := r.txn.LowerBound(tableTokens, indexID, after)
-		if err != nil {
-			panic(err)
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if t, ok := obj.(*atollpb.Token); ok && t.Id != after && !yield(t) {
-				return
-			}
-		}
-	}
+	return above(r, tableTokens, indexID, after, (*atollpb.Token).GetId)
 }
 
 // Node returns the data node with this id, or nil.
