@@ -1,6 +1,7 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 )
@@ -40,30 +41,20 @@ const (
 	CodeUpgradePending Code = 9
 )
 
-// String returns the code's name, as used in error messages and the admin API.
-func (c Code) String() string {
-	switch c {
-	case CodeExists:
-		return "exists"
-	case CodeTokenExists:
-		return "token_exists"
-	case CodeNotFound:
-		return "not_found"
-	case CodeForbidden:
-		return "forbidden"
-	case CodeInvalid:
-		return "invalid"
-	case CodeConflict:
-		return "conflict"
-	case CodePrecondition:
-		return "precondition"
-	case CodeRequestReused:
-		return "request_reused"
-	case CodeUpgradePending:
-		return "upgrade_pending"
-	}
-	return fmt.Sprintf("code(%d)", uint8(c))
+var codeNames = map[Code]string{
+	CodeExists:         "exists",
+	CodeTokenExists:    "token_exists",
+	CodeNotFound:       "not_found",
+	CodeForbidden:      "forbidden",
+	CodeInvalid:        "invalid",
+	CodeConflict:       "conflict",
+	CodePrecondition:   "precondition",
+	CodeRequestReused:  "request_reused",
+	CodeUpgradePending: "upgrade_pending",
 }
+
+// String returns the code's name, as used in error messages and the admin API.
+func (c Code) String() string { return cmp.Or(codeNames[c], fmt.Sprintf("code(%d)", uint8(c))) }
 
 // Error says why the state machine refused a command. A refused command stays in the Raft log, but changes nothing.
 type Error struct {

@@ -15,8 +15,8 @@ const (
 var errFields = errors.New("malformed fields")
 
 // fields encodes a record's fields to buf or, if reading is set, decodes them from buf. This lets a single method per
-// record type describe both directions. Integers are varints, and strings and byte slices have a length prefix. The
-// first error is sticky.
+// record type describe both directions. Integers are varints, and strings and byte slices have a length prefix. An
+// error is sticky.
 type fields struct {
 	buf     []byte
 	reading bool
@@ -25,9 +25,7 @@ type fields struct {
 }
 
 func (f *fields) fail() {
-	if f.err == nil {
-		f.err = errFields
-	}
+	f.err = errFields
 	f.buf = nil
 }
 

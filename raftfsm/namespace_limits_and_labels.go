@@ -1,6 +1,8 @@
 package raftfsm
 
 import (
+	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -33,34 +35,21 @@ const (
 	LimitValueBytes        LimitKind = 7
 )
 
-// LimitKinds returns every kind, in the order of their numbers.
-func LimitKinds() []LimitKind {
-	return []LimitKind{
-		LimitKeys, LimitBytes, LimitConnections, LimitCommandsPerSecond, LimitInBytesPerSecond,
-		LimitOutBytesPerSecond, LimitValueBytes,
-	}
+var limitNames = map[LimitKind]string{
+	LimitKeys:              "keys",
+	LimitBytes:             "bytes",
+	LimitConnections:       "connections",
+	LimitCommandsPerSecond: "commands_per_second",
+	LimitInBytesPerSecond:  "in_bytes_per_second",
+	LimitOutBytesPerSecond: "out_bytes_per_second",
+	LimitValueBytes:        "value_bytes",
 }
 
+// LimitKinds returns every kind, in the order of their numbers.
+func LimitKinds() []LimitKind { return slices.Sorted(maps.Keys(limitNames)) }
+
 // String returns the kind's name, as in the admin API.
-func (k LimitKind) String() string {
-	switch k {
-	case LimitKeys:
-		return "keys"
-	case LimitBytes:
-		return "bytes"
-	case LimitConnections:
-		return "connections"
-	case LimitCommandsPerSecond:
-		return "commands_per_second"
-	case LimitInBytesPerSecond:
-		return "in_bytes_per_second"
-	case LimitOutBytesPerSecond:
-		return "out_bytes_per_second"
-	case LimitValueBytes:
-		return "value_bytes"
-	}
-	return "unknown"
-}
+func (k LimitKind) String() string { return cmp.Or(limitNames[k], "unknown") }
 
 // LimitOf returns a pointer to the field of l that holds the limit of kind k, or nil for an unknown kind.
 func LimitOf(l *atollpb.Limits, k LimitKind) **atollpb.Limit {

@@ -1,5 +1,7 @@
 package raftfsm
 
+import "slices"
+
 // runes is a range of code points, both ends included.
 type runes struct{ first, last rune }
 
@@ -25,10 +27,5 @@ func isSpace(r rune) bool { return inRunes(spaceRunes[:], r) }
 func isFormat(r rune) bool { return inRunes(formatRunes[:], r) }
 
 func inRunes(table []runes, r rune) bool {
-	for _, t := range table {
-		if t.first <= r && r <= t.last {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(table, func(t runes) bool { return t.first <= r && r <= t.last })
 }
