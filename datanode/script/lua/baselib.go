@@ -278,11 +278,7 @@ func baseToNumber(c *Call) error {
 }
 
 func baseToString(c *Call) error {
-	v, err := c.ToText(c.Any(1))
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(c.ToText(c.Any(1)))
 }
 
 // ToText implements tostring. It returns the result of __tostring, which need not be a string, or else the value's

@@ -159,6 +159,14 @@ func (c *Call) Return(results ...Value) error {
 	return nil
 }
 
+// returnUnless returns v to the script, unless err is set.
+func (c *Call) returnUnless(v Value, err error) error {
+	if err != nil {
+		return err
+	}
+	return c.Return(v)
+}
+
 // Call calls a function, or a value with a __call metamethod. The results are valid until the next call.
 func (c *Call) Call(f Value, args ...Value) ([]Value, error) {
 	return c.State.call(f, args, -1)
@@ -166,11 +174,7 @@ func (c *Call) Call(f Value, args ...Value) ([]Value, error) {
 
 // Call1 calls a function for its first result, or Nil.
 func (c *Call) Call1(f Value, args ...Value) (Value, error) {
-	results, err := c.State.call(f, args, 1)
-	if err != nil {
-		return Nil, err
-	}
-	return results[0], nil
+	return c.thread.call1(f, args...)
 }
 
 // ToInt truncates as C does on x86: a value outside the range of int64 becomes math.MinInt64.

@@ -34,11 +34,7 @@ func jsonEncode(c *Call, config *jsonConfig) error {
 	if err := e.value(c.Arg(1), 0, 1); err != nil {
 		return err
 	}
-	v, err := e.out.String()
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(e.out.String())
 }
 
 func (e *jsonEncoder) refuse(v Value, why string) error {

@@ -61,7 +61,7 @@ func (s *State) metamethod(v Value, e event) Value { return s.metatable(v).event
 
 func (v Value) callable() bool { return v.bits == tagClosure || v.bits == tagGo }
 
-// call1 calls a metamethod for one result.
+// call1 calls a function for one result.
 func (t *thread) call1(fn Value, args ...Value) (Value, error) {
 	results, err := t.state.call(fn, args, 1)
 	if err != nil {

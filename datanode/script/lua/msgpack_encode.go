@@ -1,6 +1,7 @@
 package lua
 
 import (
+	"cmp"
 	endian "encoding/binary"
 	"math"
 )
@@ -44,16 +45,12 @@ func packPack(c *Call) error {
 			return err
 		}
 	}
-	v, err := p.out.String()
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(p.out.String())
 }
 
 func (p *packer) value(v Value, depth int) error {
 	if err := p.call.Steps(2); err != nil || !p.out.Grow(16) {
-		return p.call.firstError(p.out.firstError(err))
+		return cmp.Or(err, p.out.err, p.call.err)
 	}
 	b := p.out.bytes
 	switch {
@@ -78,13 +75,6 @@ func (p *packer) value(v Value, depth int) error {
 		p.out.bytes = append(b, 0xc0)
 	}
 	return p.out.err
-}
-
-func (b *Buffer) firstError(err error) error {
-	if err != nil {
-		return err
-	}
-	return b.err
 }
 
 // appendPackedSize appends the header of a string, array or map of size n. A size below short is stored in the first

@@ -1,5 +1,7 @@
 package lua
 
+import "cmp"
+
 // resultList collects a function's results when their number isn't known in advance. They are stored on the thread's
 // stack, so that heap walks count their memory while the list grows.
 type resultList struct {
@@ -50,21 +52,10 @@ func (r *resultList) pop() Value {
 // done makes the collected values the function's results.
 func (r *resultList) done() error {
 	c := r.call
-	if err := c.Steps(1); err != nil || r.err != nil || c.err != nil {
-		if err == nil {
-			err = r.err
-		}
-		return c.firstError(err)
+	if err := cmp.Or(c.Steps(1), r.err, c.err); err != nil {
+		return err
 	}
 	copy(c.thread.stack[c.base-1:], c.thread.stack[r.from:r.from+r.count])
 	c.results = r.count
 	return nil
-}
-
-// firstError returns err if it is not nil, and otherwise the recorded argument error.
-func (c *Call) firstError(err error) error {
-	if err != nil {
-		return err
-	}
-	return c.err
 }

@@ -82,11 +82,7 @@ func (m *matcher) values(to *[groupsMax]Value, start, end int) (int, error) {
 
 func (m *matcher) returnValues(start, end int) error {
 	if m.level <= 1 {
-		v, err := m.value(0, start, end)
-		if err != nil {
-			return err
-		}
-		return m.call.Return(v)
+		return m.call.returnUnless(m.value(0, start, end))
 	}
 	var values [groupsMax]Value
 	n, err := m.values(&values, start, end)

@@ -55,11 +55,7 @@ func stringFormat(c *Call) error {
 			return err
 		}
 	}
-	v, err := b.String()
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(b.String())
 }
 
 // read reads what follows a "%", and returns its size.

@@ -47,11 +47,7 @@ func (c *Call) returnText(text string) error {
 	if c.err != nil {
 		return c.err
 	}
-	v, err := c.text(text)
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(c.text(text))
 }
 
 // position converts an index into a string of n bytes, which counts from the end if negative, to an index from the

@@ -1,6 +1,7 @@
 package lua
 
 import (
+	"cmp"
 	endian "encoding/binary"
 	"fmt"
 	"math"
@@ -159,14 +160,10 @@ func structPack(c *Call) error {
 		}
 		argument++
 	}
-	if err := c.Steps(0); err != nil || c.err != nil {
-		return c.firstError(err)
-	}
-	v, err := b.String()
-	if err != nil {
+	if err := cmp.Or(c.Steps(0), c.err); err != nil {
 		return err
 	}
-	return c.Return(v)
+	return c.returnUnless(b.String())
 }
 
 // packed returns a number argument. A missing argument is reported as nil, because Redis' lua_struct pushes a nil after

@@ -36,11 +36,7 @@ func tableConcat(c *Call) error {
 			return b.Err()
 		}
 	}
-	v, err := b.String()
-	if err != nil {
-		return err
-	}
-	return c.Return(v)
+	return c.returnUnless(b.String())
 }
 
 func tableForeach(c *Call) error {
