@@ -183,12 +183,9 @@ func baseLoadString(c *Call) error {
 }
 
 func baseLoad(c *Call) error {
-	name, reader := c.StrOr(2, "=(load)"), c.Arg(1)
+	name, reader := c.StrOr(2, "=(load)"), c.function(1)
 	if c.err != nil {
 		return c.err
-	}
-	if !reader.callable() {
-		return c.typeError(1, "function")
 	}
 	b := c.Buffer()
 	defer b.Free()

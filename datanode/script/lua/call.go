@@ -1,8 +1,6 @@
 package lua
 
-import (
-	"math"
-)
+import "math"
 
 // Call is one call of a Go function from Lua. It provides the arguments, and the methods to return results, raise
 // errors and call Lua functions. It is valid until the function returns.

@@ -28,12 +28,10 @@ const errorSteps = 200 // The cost of formatting and catching an error.
 // caught returns the value that pcall returns for an error, or false if pcall must not catch it.
 func (s *State) caught(err error) (Value, bool) {
 	s.steps -= errorSteps
-	var killed *Killed
-	if s.killed != nil || errors.As(err, &killed) {
+	if _, killed := errors.AsType[*Killed](err); killed || s.killed != nil {
 		return Nil, false
 	}
-	var raised *Error
-	if errors.As(err, &raised) {
+	if raised, ok := errors.AsType[*Error](err); ok {
 		return raised.Value, true
 	}
 	return s.String(err.Error()), true

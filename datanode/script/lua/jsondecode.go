@@ -453,11 +453,6 @@ func hexRune(text string) (rune, bool) {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0, false
 	}
-	for i := 2; i < 6; i++ {
-		if characters[text[i]]&kindHex == 0 {
-			return 0, false
-		}
-	}
 	n, err := strconv.ParseUint(text[2:6], 16, 16)
 	return rune(n), err == nil
 }

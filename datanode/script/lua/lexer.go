@@ -2,6 +2,7 @@ package lua
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -61,10 +62,8 @@ func keyword(name string) token {
 	if len(name) < 2 || len(name) > 8 {
 		return tokenName
 	}
-	for i, text := range tokenTexts[:tokenConcat-tokenAnd] {
-		if text == name {
-			return tokenAnd + token(i)
-		}
+	if i := slices.Index(tokenTexts[:tokenConcat-tokenAnd], name); i >= 0 {
+		return tokenAnd + token(i)
 	}
 	return tokenName
 }

@@ -200,12 +200,8 @@ func (t *thread) equal(x, y Value) (bool, error) {
 	if x.bits != y.bits || x.bits != tagTable && x.bits != tagUserdata {
 		return false, nil
 	}
-	fn := t.state.metamethod(x, eventEqual)
-	if fn.bits == tagNil || !RawEqual(fn, t.state.metamethod(y, eventEqual)) {
-		return false, nil
-	}
-	v, err := t.call1(fn, x, y)
-	return v.Truth(), err
+	holds, _, err := t.ordered(eventEqual, x, y)
+	return holds, err
 }
 
 func (t *thread) length(v Value) (Value, error) {

@@ -1,8 +1,6 @@
 package lua
 
-import (
-	"math"
-)
+import "math"
 
 // unpacker reads values of MessagePack onto the stack.
 type unpacker struct {

@@ -207,16 +207,8 @@ func (t *Table) position(key Value) uint32 {
 		return 0
 	case tagTrue:
 		return 1 & mask
-	case tagTable:
-		return key.table().id % (mask | 1)
-	case tagClosure:
-		return key.closure().id % (mask | 1)
-	case tagGo:
-		return key.function().id % (mask | 1)
-	case tagUserdata:
-		return key.userdata().id % (mask | 1)
-	case tagThread:
-		return key.thread().id % (mask | 1)
+	case tagTable, tagClosure, tagGo, tagUserdata, tagThread:
+		return key.id() % (mask | 1)
 	}
 	return t.numberPosition(key.float())
 }
