@@ -50,11 +50,9 @@ type Execution struct {
 // to check three things:
 //
 //   - Time. A script that runs for more than one time slice is "long", and needs a semaphore slot for each further
-//     slice.
-//
-// There is one slot fewer than processors, so one processor always stays free for other work. The kernel may run two
-// of Go's processors on one CPU, so a long script also yields several times per slice. Turns shares the slots fairly
-// between namespaces.
+//     slice. There is one slot fewer than processors, so one processor always stays free for other work. The kernel may
+//     run two of Go's processors on one CPU, so a long script also yields several times per slice. Turns shares the
+//     slots fairly between namespaces.
 //   - Memory. All memory that the server holds for the script is charged to the script's namespace.
 //   - The Host, which may want the script to end.
 type Engine struct {
@@ -185,9 +183,7 @@ func (s *state) begin(x *Execution) {
 	s.lua.Seed(rand.Int32()) // Redis doesn't reset its generator between scripts.
 }
 
-const (
-	retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retains.
-)
+const retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retains.
 
 // release clears a state and returns it to the pool, from which any namespace may take it.
 func (e *Engine) release(s *state) {

@@ -114,16 +114,7 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	err = s.load(code)
 	s.reusable = true
 	if err != nil {
-		var raised *lua.Error
-		switch {
-		case errors.Is(s.ended, errLoadTime):
-			err = registering(string(errLoadTime))
-		case errors.As(err, &raised):
-			err = s.loadFailed(raised)
-		default:
-			err = s.clientError(err)
-		}
-		return nil, err
+		return nil, s.loadError(err)
 	}
 	if len(s.loading.functions) == 0 {
 		return nil, errNoFunctions
@@ -131,8 +122,15 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	return &datatype.Library{Name: name, Functions: s.loading.functions}, nil
 }
 
-// loadFailed returns the reply to an error that a library's code has raised.
-func (s *state) loadFailed(raised *lua.Error) error {
+// loadError converts the reason why a library's code failed to the error for its client.
+func (s *state) loadError(err error) error {
+	if errors.Is(s.ended, errLoadTime) {
+		return registering(string(errLoadTime))
+	}
+	raised, ok := errors.AsType[*lua.Error](err)
+	if !ok {
+		return s.clientError(err)
+	}
 	text, err := s.reason(raised)
 	if err != nil {
 		return err

@@ -12,14 +12,12 @@ import (
 // is allocated. A refused charge ends the script.
 //
 //   - Lua values, including KEYS and ARGV, library buffers and what loadstring compiles. The interpreter reserves
-//     memory
-// for them in steps (reserve). They also have a separate limit per script.
+//     memory for them in steps (reserve). They also have a separate limit per script.
 //   - The arguments and the reply of a command, until the reply has been converted to a Lua value. Memory that the
-// command keeps until the commit is charged by its transaction.
+//     command keeps until the commit is charged by its transaction.
 //   - The text of an uncaught error.
 //   - The goroutine's stack in a deep recursion: in a pattern, in nested tables that are encoded or decoded, or in
-//     calls
-// through Go.
+//     calls through Go.
 //   - Compiled code: while it is compiled, while it is cached, and while it runs.
 //
 // The script's own reply is bounded by the Reply that it is written to.

@@ -153,11 +153,11 @@ func (s *state) setResp(c *lua.Call) error {
 	if c.Len() != 1 {
 		return fail(c, "ERR redis.setresp() requires one argument.")
 	}
-	if n, _ := lua.ToNumber(c.Arg(1)); n != 2 && n != 3 {
+	n, _ := lua.ToNumber(c.Arg(1))
+	if n != 2 && n != 3 {
 		return fail(c, "ERR RESP version must be 2 or 3.")
-	} else {
-		s.resp = int(n)
 	}
+	s.resp = int(n)
 	return c.Return()
 }
 

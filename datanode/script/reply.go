@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"strconv"
 	"strings"
 
@@ -267,7 +268,7 @@ func (w *writer) pairs(t *lua.Table, depth int, mapped bool) {
 }
 
 // all yields the pairs of a table.
-func all(t *lua.Table) func(yield func(key, v lua.Value) bool) {
+func all(t *lua.Table) iter.Seq2[lua.Value, lua.Value] {
 	return func(yield func(key, v lua.Value) bool) {
 		for key, v, err := t.Next(lua.Nil); err == nil && !key.IsNil(); key, v, err = t.Next(key) {
 			if !yield(key, v) {
@@ -279,8 +280,8 @@ func all(t *lua.Table) func(yield func(key, v lua.Value) bool) {
 
 // raised writes the reply for an error that the script didn't catch. name is the script's SHA or function name.
 func (s *state) raised(err error, name string, out *family.Reply) error {
-	var raised *lua.Error
-	if !errors.As(err, &raised) {
+	raised, ok := errors.AsType[*lua.Error](err)
+	if !ok {
 		return s.clientError(err)
 	}
 	text, err := s.reason(raised)
