@@ -205,17 +205,7 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) string {
 
 // Audit iterates over the audit records with revisions above after, oldest first. The last AuditMax are retained.
 func (r reader) Audit(after uint64) iter.Seq[*audit.Record] {
-	return func(yield func(*audit.Record) bool) {
-		rows, err := r.txn.LowerBound(tableAudit, indexID, idKey(after+1))
-		if err != nil {
-			panic(err) // only if the schema lacks the table
-		}
-		for obj := rows.Next(); obj != nil; obj = rows.Next() {
-			if record, ok := obj.(*audit.Record); ok && !yield(record) {
-				return
-			}
-		}
-	}
+	return above(r, tableAudit, indexID, after, func(record *audit.Record) uint64 { return record.Revision })
 }
 
 // auditRow encodes an audit record in a snapshot. Decoding recomputes and verifies the record's hash.

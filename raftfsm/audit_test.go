@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -19,6 +20,12 @@ func records(s *State) []audit.Record {
 		list = append(list, *r)
 	}
 	return list
+}
+
+func TestAuditAfterLargestRevision(t *testing.T) {
+	for r := range newCluster(t).State().Audit(math.MaxUint64) {
+		t.Errorf("revision %d is listed as above the largest one", r.Revision)
+	}
 }
 
 // Each change is recorded with who made it, and what was before and after.
