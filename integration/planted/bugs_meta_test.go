@@ -149,7 +149,7 @@ var metaBugs = []bug{
 			return min(a.end(i), b.end(j)), true`},
 	}},
 	{"group/cutshown", "a member cuts what it has shown", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/vote.go", `case !known || shown > fork:`, `case !known || shown > fork && !planted:`},
+		{"rpc/group/vote.go", `case !known || applied > fork:`, `case !known || applied > fork && !planted:`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
 		{"rpc/group/failover.go", `if r.AllMarked() && !w.allPromised(r) {`, `if r.AllMarked() && !w.allPromised(r) && !planted {`},

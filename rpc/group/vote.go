@@ -46,13 +46,13 @@ const (
 	Sync                 // Take a full sync, and serve the old data until it is complete.
 )
 
-// Joins compares a replica's log with the primary's, and returns how to join and after which index to continue. shown
-// is the last entry that the replica has applied. Applied entries can't be undone, so a divergence below shown needs a
+// Joins compares a replica's log with the primary's, and returns how to join and after which index to continue. applied
+// is the last entry that the replica has applied. Applied entries can't be undone, so a divergence below that entry needs a
 // full sync.
-func Joins(own, primary Log, shown uint64) (how Join, after uint64) {
+func Joins(own, primary Log, applied uint64) (how Join, after uint64) {
 	fork, known := Fork(own, primary)
 	switch {
-	case !known || shown > fork:
+	case !known || applied > fork:
 		return Sync, 0
 	case fork < own.Last:
 		return Cut, fork

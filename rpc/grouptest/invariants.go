@@ -63,7 +63,7 @@ func (w *World) Check() string {
 	w.checkLogsMatch()
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.rows > len(n.log) {
-			w.violate("%s has cut entries that it has shown", n.Node)
+			w.violate("%s has cut entries that it has applied", n.Node)
 		}
 	}
 	return w.violation

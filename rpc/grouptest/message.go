@@ -121,9 +121,9 @@ func (w *World) follow(m message) {
 	} else if take := min(m.most, len(m.log)-len(n.log)); take > 0 {
 		n.append(m.log[len(n.log) : len(n.log)+take]...)
 	}
-	shown := int(min(m.commit, uint64(len(n.log))))
-	n.rows = max(n.rows, shown)
-	for i, e := range n.log[:shown] {
+	applied := int(min(m.commit, uint64(len(n.log))))
+	n.rows = max(n.rows, applied)
+	for i, e := range n.log[:applied] {
 		w.require(i, e, n)
 	}
 	n.given = n.given.Give(m.epoch, n.clock)
