@@ -93,7 +93,7 @@ func (c *Cache) take(s *Script, code *Code, err error) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, _ = c.keep(s, code, false) // If it doesn't fit, Code compiles it again for each call.
+	s, _ = c.insert(s, code, false) // If it doesn't fit, Code compiles it again for each call.
 	return s, nil
 }
 
@@ -124,7 +124,7 @@ func (c *Cache) Load(source []byte) (*Script, error) {
 			return nil, err
 		}
 	}
-	if s, err := c.keep(s, code, true); err == nil {
+	if s, err := c.insert(s, code, true); err == nil {
 		return s, nil
 	}
 	return nil, errNoRoom
@@ -152,16 +152,16 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, _ = c.keep(s, code, false) // it can run without being cached
+	_, _ = c.insert(s, code, false) // it can run without being cached
 	return code, nil
 }
 
-// keep caches a script and returns it, or returns the copy that another client has cached meanwhile.
-func (c *Cache) keep(s *Script, code *Code, pin bool) (*Script, error) {
+// insert caches a script and returns it, or returns the copy that another client has cached meanwhile.
+func (c *Cache) insert(s *Script, code *Code, pin bool) (*Script, error) {
 	for {
-		kept, err := c.add(s, code, pin)
+		cached, err := c.add(s, code, pin)
 		if !c.reclaims(code.bytes, err) {
-			return kept, err
+			return cached, err
 		}
 	}
 }
@@ -176,11 +176,11 @@ func (c *Cache) reclaims(bytes int, err error) bool {
 func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if kept := c.by[s.SHA]; kept != nil {
-		if pin && kept.element != nil {
-			c.unlist(kept)
+	if cached := c.by[s.SHA]; cached != nil {
+		if pin && cached.element != nil {
+			c.unlist(cached)
 		}
-		return kept, nil
+		return cached, nil
 	}
 	if err := c.retain(code.bytes); err != nil {
 		c.remember(s)

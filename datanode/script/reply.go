@@ -64,13 +64,13 @@ func (p *parser) value() lua.Value {
 		return p.table(nameBig, p.lua.Bytes(t.Text))
 	case '=':
 		v := p.table(nameFormat, p.lua.Bytes(t.Text[:3]))
-		p.keep(v.AsTable().Set(nameString, p.lua.Bytes(t.Text[4:])))
+		p.noteError(v.AsTable().Set(nameString, p.lua.Bytes(t.Text[4:])))
 		return p.table(nameVerbatim, v)
 	}
 	return lua.Nil // the null of RESP3
 }
 
-func (p *parser) keep(err error) {
+func (p *parser) noteError(err error) {
 	if p.err == nil {
 		p.err = err
 	}
@@ -79,7 +79,7 @@ func (p *parser) keep(err error) {
 // ok reports whether parsing may continue. It checks that the Lua values created so far haven't exhausted the script's
 // memory.
 func (p *parser) ok() bool {
-	p.keep(p.lua.Steps(0))
+	p.noteError(p.lua.Steps(0))
 	return p.err == nil
 }
 
@@ -87,7 +87,7 @@ func (p *parser) table(name, v lua.Value) lua.Value {
 	p.lua.Anchor(v)
 	defer p.lua.Unanchor()
 	t := p.lua.NewTable(0, 1)
-	p.keep(t.Set(name, v))
+	p.noteError(t.Set(name, v))
 	return t.Value()
 }
 
@@ -96,7 +96,7 @@ func (p *parser) array(n int) lua.Value {
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
 	for i := 1; i <= n && p.ok(); i++ {
-		p.keep(t.SetInt(i, p.value()))
+		p.noteError(t.SetInt(i, p.value()))
 	}
 	return t.Value()
 }
@@ -112,7 +112,7 @@ func (p *parser) pairs(n int, mapped bool) lua.Value {
 		if mapped {
 			v = p.value()
 		}
-		p.keep(t.Set(key, v))
+		p.noteError(t.Set(key, v))
 	}
 	return t.Value()
 }

@@ -160,9 +160,9 @@ func (w *walker) visit(v Value) {
 		}
 	case tagGo:
 		f := v.function()
-		w.bytes += functionBytes + valueBytes*len(f.kept)
-		for _, kept := range f.kept {
-			w.add(kept)
+		w.bytes += functionBytes + valueBytes*len(f.refs)
+		for _, ref := range f.refs {
+			w.add(ref)
 		}
 	case tagThread:
 		t := v.thread()

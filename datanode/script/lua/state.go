@@ -234,7 +234,7 @@ type Function func(c *Call) error
 type function struct {
 	name     string
 	call     Function
-	kept     []Value // values that call refers to, listed so that heap walks count them
+	refs     []Value // values that call refers to, listed so that heap walks count them
 	iterator iterator
 	id       uint32
 	mark     uint32
@@ -250,12 +250,12 @@ const (
 )
 
 // NewFunction wraps f as a Lua function. The name is only for debugging; error messages take the name from the call
-// site. All Lua values that f refers to must be passed as kept, so that their memory counts as long as the function is
+// site. All Lua values that f refers to must be passed as refs, so that their memory counts as long as the function is
 // live.
-func (s *State) NewFunction(name string, f Function, kept ...Value) Value {
+func (s *State) NewFunction(name string, f Function, refs ...Value) Value {
 	s.ids++
-	_ = s.Alloc(functionBytes + valueBytes*len(kept)) // The next check reports a failure.
-	return (&function{name: name, call: f, kept: kept, id: s.ids}).value()
+	_ = s.Alloc(functionBytes + valueBytes*len(refs)) // The next check reports a failure.
+	return (&function{name: name, call: f, refs: refs, id: s.ids}).value()
 }
 
 // Register adds functions to a table.

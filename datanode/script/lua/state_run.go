@@ -231,7 +231,7 @@ func (s *State) Reset() {
 		c.thread, c.err = nil, nil
 	}
 	for _, t := range s.lists[:s.listsUsed] {
-		if len(t.array) > keptList {
+		if len(t.array) > reusedListMax {
 			t.array = nil
 		}
 		clear(t.array)
@@ -257,8 +257,8 @@ func (s *seal) restore(g *Table) {
 }
 
 const (
-	keptStack = 1024 // Largest stack, in values, that Reset keeps for reuse.
-	keptList  = 64
+	reusedStackMax = 1024 // Largest stack, in values, that Reset keeps for reuse.
+	reusedListMax  = 64
 )
 
 // reset empties a thread, and frees a stack or frame list that has grown unusually large.
@@ -266,7 +266,7 @@ func (t *thread) reset() {
 	t.close(0)
 	t.frame, t.depth, t.top = &t.root, 0, 0
 	t.full, t.limit = false, callsFirst
-	if len(t.stack) > keptStack {
+	if len(t.stack) > reusedStackMax {
 		t.stack = make([]Value, firstStack+window)
 	} else {
 		clear(t.stack[:t.used])
