@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf16"
@@ -12,8 +11,11 @@ import (
 
 // Escape makes untrusted text, such as a label, safe to print on a terminal. Unprintable characters, including
 // newlines, escape codes and bidirectional overrides, become \uXXXX. All output goes through Escape or an EscapeWriter.
-func Escape(s string) string {
-	if !strings.ContainsFunc(s, needsEscape) {
+func Escape(s string) string { return escapeFunc(s, needsEscape) }
+
+// escapeFunc escapes invalid UTF-8, and the characters for which unsafe returns true.
+func escapeFunc(s string, unsafe func(rune) bool) string {
+	if !strings.ContainsFunc(s, unsafe) {
 		return s
 	}
 	var b strings.Builder
@@ -22,7 +24,7 @@ func Escape(s string) string {
 		switch {
 		case r == utf8.RuneError && n == 1:
 			fmt.Fprintf(&b, `\x%02x`, s[0])
-		case !needsEscape(r):
+		case !unsafe(r):
 			b.WriteString(s[:n])
 		case r > 0xffff: // Use a surrogate pair, as JSON does.
 			high, low := utf16.EncodeRune(r)
@@ -43,26 +45,9 @@ func needsEscape(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneErro
 type EscapeWriter struct{ W io.Writer }
 
 func (v EscapeWriter) Write(p []byte) (int, error) {
-	if !slices.ContainsFunc(p, func(c byte) bool { return c >= 0x7f || c < ' ' && !isLayout(c) }) {
-		return v.W.Write(p)
-	}
-	var b strings.Builder
-	for text := string(p); text != ""; {
-		n := strings.IndexFunc(text, func(r rune) bool { return r < ' ' && isLayout(byte(r)) })
-		if n < 0 {
-			n = len(text)
-		}
-		b.WriteString(Escape(text[:n]))
-		if text = text[n:]; text != "" {
-			b.WriteByte(text[0])
-			text = text[1:]
-		}
-	}
-	if _, err := io.WriteString(v.W, b.String()); err != nil {
+	text := escapeFunc(string(p), func(r rune) bool { return r != '\n' && r != '\t' && needsEscape(r) })
+	if _, err := io.WriteString(v.W, text); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
-
-// isLayout reports whether c is a control character that EscapeWriter lets through.
-func isLayout(c byte) bool { return c == '\n' || c == '\t' }

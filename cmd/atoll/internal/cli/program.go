@@ -42,22 +42,15 @@ type Program struct {
 
 // NewRoot builds the top-level "atoll" command with the given subcommands.
 func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
-	root := &cobra.Command{
-		Use:           "atoll",
-		Short:         "A multi-tenant, disk-first database that speaks the Redis protocol",
-		Args:          UnknownCommand,
-		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
-		SilenceUsage:  true,
-		SilenceErrors: true,
-		// Cobra's suggestions would make an error longer than one line.
-		DisableSuggestions: true,
-	}
+	root := Group("atoll", "A multi-tenant, disk-first database that speaks the Redis protocol", commands...)
+	root.SilenceUsage = true
+	root.SilenceErrors = true
+	root.DisableSuggestions = true // Cobra's suggestions would make an error longer than one line.
 	root.Version = CurrentBuild().String()
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(flagError)
 	root.SetOut(p.Stdout)
 	root.SetErr(p.Stderr)
-	root.AddCommand(commands...)
 	config.AcceptValueForms(root)
 	return root
 }
