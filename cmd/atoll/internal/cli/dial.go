@@ -110,7 +110,7 @@ func clientTLS(c *config.Config) (*tls.Config, error) {
 	}
 	tlsConfig, err := TrustCAFile(file)
 	if err != nil {
-		return nil, fmt.Errorf("--ca (%s): %w", config.EnvName("ca"), err)
+		return nil, config.KeyError("ca", err)
 	}
 	return tlsConfig, nil
 }

@@ -110,6 +110,11 @@ func (c *Config) valueError(key string, err error) error {
 	if from := c.Source[key]; from != "" && from != "--"+key && from != EnvName(key) {
 		return fmt.Errorf("config file %s: %s: %w", from, key, err)
 	}
+	return KeyError(key, err)
+}
+
+// KeyError prefixes an error with the flag and the environment variable of a key.
+func KeyError(key string, err error) error {
 	return fmt.Errorf("--%s (%s): %w", key, EnvName(key), err)
 }
 

@@ -20,8 +20,7 @@ type Setting struct {
 func (c *Config) Settings(changed bool) []Setting {
 	list := []Setting{}
 	for _, k := range table {
-		s := Setting{Key: k.Name, Value: c.displayValue(k), From: c.Source[k.Name]}
-		s.From = cmp.Or(s.From, "default")
+		s := Setting{Key: k.Name, Value: c.displayValue(k), From: cmp.Or(c.Source[k.Name], "default")}
 		defaultValue, err := k.Parse(k.Default)
 		if changed && err == nil && k.format(defaultValue) == k.format(c.values[k.Name]) {
 			continue

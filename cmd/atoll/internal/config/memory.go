@@ -99,7 +99,8 @@ func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
 		if _, set := c.Source[s.key]; set {
 			continue
 		}
-		least, most := sizeBounds(s.key)
+		k, _ := FindKey(s.key)
+		least, most := boundsOf(k, ParseSize)
 		size := left / percent * s.percent / s.times / mebibyte * mebibyte
 		if size < least {
 			return nil, false
@@ -107,19 +108,6 @@ func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
 		shares[s.key] = min(size, most)
 	}
 	return shares, left >= 0
-}
-
-// sizeBounds returns the bounds of a key that takes a size.
-func sizeBounds(name string) (least, most int64) {
-	k, _ := FindKey(name)
-	least, err := ParseSize(k.Min)
-	if err == nil {
-		most, err = ParseSize(k.max)
-	}
-	if err != nil {
-		panic(fmt.Sprintf("bounds of config key %s: %v", name, err))
-	}
-	return least, most
 }
 
 // ConfiguredMemory returns the most memory that a data node may use according to its configuration.

@@ -66,7 +66,7 @@ func (k Key) Parse(raw any) (any, error) {
 		if _, ok := raw.(string); !ok { // YAML has parsed an unquoted 0700 as the number 448.
 			return nil, errors.New("expected an octal number in quotes")
 		}
-		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 8, 64) })
+		return bounded(k, s, parseMode)
 	case kindInt:
 		return bounded(k, s, ParseCount)
 	case kindSize:
@@ -114,26 +114,37 @@ func parseList(raw any, check func(string) error) ([]string, error) {
 	return list, nil
 }
 
+func parseMode(s string) (int64, error) {
+	mode, err := strconv.ParseInt(s, 8, 64)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a %s", s, kindMode)
+	}
+	return mode, nil
+}
+
 func bounded[T int64 | time.Duration](k Key, s string, parse func(string) (T, error)) (T, error) {
 	v, err := parse(s)
-	if err != nil && k.Kind != kindMode {
+	if err != nil {
 		return 0, err
 	}
-	if err != nil {
-		return 0, fmt.Errorf("%q is not a %s", s, k.Kind)
+	if least, most := boundsOf(k, parse); v < least || v > most {
+		return 0, fmt.Errorf("%s is out of bounds: expected %s", s, k.Bounds())
 	}
-	lowest, highest := T(math.MinInt64), T(math.MaxInt64)
+	return v, nil
+}
+
+// boundsOf parses the minimum and the maximum of a key.
+func boundsOf[T int64 | time.Duration](k Key, parse func(string) (T, error)) (least, most T) {
+	var err error
+	least, most = math.MinInt64, math.MaxInt64
 	if k.Min != "" {
-		lowest, err = parse(k.Min)
+		least, err = parse(k.Min)
 	}
 	if err == nil && k.max != "" {
-		highest, err = parse(k.max)
+		most, err = parse(k.max)
 	}
 	if err != nil {
 		panic(fmt.Sprintf("bounds of config key %s: %v", k.Name, err))
 	}
-	if v < lowest || v > highest {
-		return 0, fmt.Errorf("%s is out of bounds: expected %s", s, k.Bounds())
-	}
-	return v, nil
+	return least, most
 }

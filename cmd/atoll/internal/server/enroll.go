@@ -85,7 +85,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 		from = "join-token-file"
 		data, err := config.ReadText(file)
 		if _, joined := n.identity.Own(); err != nil && !joined {
-			return t, false, fmt.Errorf("--%s (%s): %w", from, config.EnvName(from), err)
+			return t, false, config.KeyError(from, err)
 		}
 		text = strings.TrimSpace(string(data)) // The file may have been deleted after the node joined.
 	}
@@ -93,7 +93,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 		return t, false, nil
 	}
 	if t, err = mtls.ParseJoinToken(text); err != nil {
-		return t, false, fmt.Errorf("--%s (%s): %w", from, config.EnvName(from), err)
+		return t, false, config.KeyError(from, err)
 	}
 	return t, true, nil
 }

@@ -76,7 +76,7 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 	}
 	if path := n.config.Text("resp-socket"); path != "" {
 		if l.respSocket, err = listenSocket(ctx, path, fs.FileMode(n.config.Int("resp-socket-mode"))); err != nil {
-			return fmt.Errorf("--resp-socket (%s): %w", config.EnvName("resp-socket"), err)
+			return config.KeyError("resp-socket", err)
 		}
 	}
 	return nil
@@ -130,7 +130,7 @@ func listenError(key, addr string, err error) error {
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return &addrInUseError{keys: []string{key}, addrs: []string{addr}}
 	}
-	return fmt.Errorf("--%s (%s): %w", key, config.EnvName(key), err)
+	return config.KeyError(key, err)
 }
 
 // addrInUseError names the addresses that another process listens on.

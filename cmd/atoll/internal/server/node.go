@@ -86,7 +86,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	n.setUpClusterPort(data)
 	if source != nil {
 		if err := n.restore(ctx, source); err != nil {
-			return fmt.Errorf("--from (%s): %w", config.EnvName("from"), err)
+			return config.KeyError("from", err)
 		}
 	}
 	if meta {
@@ -416,10 +416,10 @@ func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 		}
 		data, err := config.ReadText(file)
 		if err != nil {
-			return b, fmt.Errorf("--%s-file (%s): %w", k.name, config.EnvName(k.name+"-file"), err)
+			return b, config.KeyError(k.name+"-file", err)
 		}
 		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // An empty key file must not silently disable encryption.
-			return b, fmt.Errorf("--%s-file (%s): %s is empty", k.name, config.EnvName(k.name+"-file"), file)
+			return b, config.KeyError(k.name+"-file", fmt.Errorf("%s is empty", file))
 		}
 	}
 	return b, nil

@@ -21,13 +21,12 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	if c.Text("from") == "" {
 		return nil, nil
 	}
-	wrap := func(err error) error { return fmt.Errorf("--from (%s): %w", config.EnvName("from"), err) }
 	if len(c.List("join")) > 0 {
-		return nil, wrap(errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
+		return nil, config.KeyError("from", errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
 	}
 	from, needsRestore, err := n.restoreSource()
 	if err != nil {
-		return nil, wrap(err)
+		return nil, config.KeyError("from", err)
 	}
 	if !needsRestore {
 		n.log.Info("the data directory was already restored from this save, and continues with its own data", "from", from)
@@ -38,7 +37,7 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}
 	if err := r.open(ctx, c); err != nil {
-		return nil, wrap(err)
+		return nil, config.KeyError("from", err)
 	}
 	return r, nil
 }
