@@ -152,7 +152,7 @@ func (d *Dir) identify(nodeID string) error {
 			nodeID = "node-" + strings.ToLower(rand.Text()[:10])
 		}
 		d.NodeID, d.Created = nodeID, true
-		return d.writeMarker(marker{Format: markerFormat, NodeID: nodeID})
+		return d.writeMarker(d.Path)
 	}
 	if err != nil {
 		return err
@@ -180,12 +180,13 @@ func parseMarker(data []byte) (marker, error) {
 	return m, nil
 }
 
-func (d *Dir) writeMarker(m marker) error {
-	data, err := json.Marshal(m)
+// writeMarker writes this node's marker file into dir.
+func (d *Dir) writeMarker(dir string) error {
+	data, err := json.Marshal(marker{Format: markerFormat, NodeID: d.NodeID})
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(d.Path, MarkerFile), append(data, '\n'))
+	return atomicfile.Write(filepath.Join(dir, MarkerFile), append(data, '\n'))
 }
 
 // Sub creates a subdirectory if necessary, and returns its path.

@@ -1,7 +1,6 @@
 package datadir
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -47,11 +46,7 @@ func (d *Dir) markCopy(dir string) error {
 	if os.Link(filepath.Join(d.Path, MarkerFile), filepath.Join(dir, MarkerFile)) == nil {
 		return nil
 	}
-	mark, err := json.Marshal(marker{Format: markerFormat, NodeID: d.NodeID})
-	if err != nil {
-		return err
-	}
-	return atomicfile.Write(filepath.Join(dir, MarkerFile), append(mark, '\n'))
+	return d.writeMarker(dir)
 }
 
 // replaced returns the directories that MoveDataAway has created, newest first.

@@ -85,9 +85,8 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 // listenTCP listens on the address in a configuration key, and also returns the address to advertise.
 func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener net.Listener, advertised string, err error) {
 	addr := n.config.Text(key)
-	var lc net.ListenConfig
-	if listener, err = lc.Listen(ctx, "tcp", addr); err != nil {
-		return nil, "", listenError(key, addr, err)
+	if listener, err = listenAddr(ctx, key, addr); err != nil {
+		return nil, "", err
 	}
 	if advertised, err = n.advertise(key, listener.Addr()); err != nil {
 		return nil, "", errors.Join(err, listener.Close())
@@ -126,11 +125,16 @@ func (n *node) httpTLS(l *listeners) (err error) {
 	return nil
 }
 
-func listenError(key, addr string, err error) error {
+// listenAddr listens on addr, which is the value of a configuration key.
+func listenAddr(ctx context.Context, key, addr string) (net.Listener, error) {
+	l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
 	if errors.Is(err, syscall.EADDRINUSE) {
-		return &addrInUseError{keys: []string{key}, addrs: []string{addr}}
+		return nil, &addrInUseError{keys: []string{key}, addrs: []string{addr}}
 	}
-	return config.KeyError(key, err)
+	if err != nil {
+		return nil, config.KeyError(key, err)
+	}
+	return l, nil
 }
 
 // addrInUseError names the addresses that another process listens on.

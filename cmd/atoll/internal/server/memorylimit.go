@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"math"
 	"runtime/debug"
+	"slices"
 	"strings"
 
 	"github.com/KimMachineGun/automemlimit/memlimit"
@@ -16,10 +17,8 @@ import (
 // the cgroup's memory limit, or 0 if there is none. The kernel enforces that limit, but the Go runtime doesn't know
 // about it.
 func memoryLimit(c *config.Config, environ []string, data bool, container int64) int64 {
-	for _, e := range environ {
-		if strings.HasPrefix(e, "GOMEMLIMIT=") {
-			return 0
-		}
+	if slices.ContainsFunc(environ, func(e string) bool { return strings.HasPrefix(e, "GOMEMLIMIT=") }) {
+		return 0
 	}
 	most := config.SoftLimit(container)
 	if !data {

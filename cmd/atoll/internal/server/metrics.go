@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -19,6 +20,7 @@ import (
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/metric"
+	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
 // scrapesMax limits concurrent scrapes. Any more get a 503.
@@ -57,10 +59,9 @@ func (n *node) listenMetrics(ctx context.Context) (net.Listener, error) {
 	if addr == "" {
 		return nil, nil
 	}
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", addr)
+	l, err := listenAddr(ctx, "metrics-addr", addr)
 	if err != nil {
-		return nil, listenError("metrics-addr", addr, err)
+		return nil, err
 	}
 	if !isLoopback(l.Addr()) {
 		if !n.config.Bool("allow-plaintext") {
@@ -105,4 +106,42 @@ func (n *node) serveMetrics(ctx context.Context) error {
 	}
 	<-stopped
 	return nil
+}
+
+// certificates are a process's certificates by metric label: one for each TLS port, and the cluster's CA.
+type certificates map[string]*x509.Certificate
+
+// certificates returns the certificates in use now. They are renewed while the process runs.
+func (n *node) certificates() certificates {
+	all := certificates{}
+	all["cluster"], all["authority"] = n.identity.Certificates()
+	all["http"] = leafOf(n.httpCerts)
+	if n.data != nil {
+		all["resp"] = leafOf(n.data.Certificates())
+	}
+	return all
+}
+
+// leafOf returns the current leaf certificate of c, or nil if c is nil.
+func leafOf(c *tlsfiles.Certificates) *x509.Certificate {
+	if c == nil {
+		return nil
+	}
+	return c.Current().Certificates[0].Leaf
+}
+
+// certificateMetrics exports the validity period of each certificate, so that an alert can compute the fraction of its
+// lifetime that is left.
+func certificateMetrics(read func() certificates) prometheus.Collector {
+	return metric.New([]string{"certificate"}, func(emit func(*x509.Certificate, ...string)) {
+		for of, c := range read() {
+			if c != nil {
+				emit(c, of)
+			}
+		}
+	},
+		metric.Of("atoll_tls_not_before_seconds", "Unix time at which the certificate becomes valid. Covers the certificates of the cluster port, the cluster's certificate authority, and the RESP and HTTP ports.",
+			func(c *x509.Certificate) float64 { return float64(c.NotBefore.Unix()) }),
+		metric.Of("atoll_tls_not_after_seconds", "Unix time at which the certificate expires.",
+			func(c *x509.Certificate) float64 { return float64(c.NotAfter.Unix()) }))
 }

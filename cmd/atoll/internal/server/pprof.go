@@ -15,10 +15,9 @@ import (
 // listenProfiles listens on pprof-addr. It must be a loopback address, since profiles are unauthenticated, reveal what
 // the process does, and cost CPU time.
 func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
-	var lc net.ListenConfig
-	l, err := lc.Listen(ctx, "tcp", addr)
+	l, err := listenAddr(ctx, "pprof-addr", addr)
 	if err != nil {
-		return nil, listenError("pprof-addr", addr, err)
+		return nil, err
 	}
 	if !isLoopback(l.Addr()) {
 		return nil, errors.Join(fmt.Errorf("--pprof-addr (%s): %s is not a loopback address", config.EnvName("pprof-addr"), addr), l.Close())

@@ -105,8 +105,8 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 	}
 	r.log.Warn(noScheduleText)
 	token := filepath.Join(r.meta.Path, datadir.AdminTokenFile)
-	t := &cli.Table{Header: []string{"CLUSTER", "METADATA NODE", "DATA NODE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}}
-	t.Add(restored.ClusterID, r.meta.NodeID, r.data.NodeID, restored.Namespaces, restored.Tokens, token)
+	t := cli.Row([]string{"CLUSTER", "METADATA NODE", "DATA NODE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"},
+		restored.ClusterID, r.meta.NodeID, r.data.NodeID, restored.Namespaces, restored.Tokens, token)
 	out := map[string]any{
 		"cluster_id": restored.ClusterID, "meta_node_id": r.meta.NodeID, "node_id": r.data.NodeID,
 		"namespaces": restored.Namespaces, "tokens": restored.Tokens, "admin_token_file": token,
