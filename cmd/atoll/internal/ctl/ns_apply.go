@@ -33,6 +33,11 @@ type applyStep struct {
 	result   *stepResult
 }
 
+// notef adds a line to the step's list of changes.
+func (s *applyStep) notef(format string, args ...any) {
+	s.Changes = append(s.Changes, fmt.Sprintf(format, args...))
+}
+
 // stepResult is the outcome of an applyStep.
 type stepResult struct {
 	Applied bool                    `json:"applied"`          // all of its changes were made
@@ -219,8 +224,8 @@ func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep
 	}
 	for _, n := range deleted {
 		if i, ok := made[n.Name]; ok && n.PurgeAt != nil {
-			steps[i].Changes = append(steps[i].Changes, fmt.Sprintf("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
-				n.PurgeAt.Format(time.DateTime), n.ID))
+			steps[i].notef("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
+				n.PurgeAt.Format(time.DateTime), n.ID)
 		}
 	}
 	return nil
@@ -253,10 +258,9 @@ func (d namespaceSpec) creation() applyStep {
 // change returns the step that updates an existing namespace to match the spec.
 func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	s := applyStep{Action: "update", Name: d.Name, update: &adminapi.UpdateNamespace{}, revision: n.ModifiedRevision}
-	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
 	if d.Durability != "" && d.Durability != n.Durability {
 		s.update.Durability = d.Durability
-		say("durability: %s -> %s", n.Durability, d.Durability)
+		s.notef("durability: %s -> %s", n.Durability, d.Durability)
 	}
 	if d.Labels != nil {
 		s.update.Labels = map[string]*string{}
@@ -264,13 +268,13 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 			value := (*d.Labels)[key]
 			if was, ok := n.Labels[key]; !ok || was != value {
 				s.update.Labels[key] = &value
-				say("label %s: %q -> %q", key, was, value)
+				s.notef("label %s: %q -> %q", key, was, value)
 			}
 		}
 		for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 			if _, ok := (*d.Labels)[key]; !ok {
 				s.update.Labels[key] = nil
-				say("label %s: %q -> none", key, n.Labels[key])
+				s.notef("label %s: %q -> none", key, n.Labels[key])
 			}
 		}
 	}
@@ -279,19 +283,19 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	}
 	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
 		s.update.Suspended = d.Suspended
-		say("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
+		s.notef("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
 	}
 	if d.ReadOnly != nil && *d.ReadOnly != n.ReadOnly {
 		s.update.ReadOnly = d.ReadOnly
-		say("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
+		s.notef("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
 	}
 	if d.Notify != nil && !sameEvents(*d.Notify, n.NotifyEvents) {
 		s.update.NotifyEvents = d.Notify
-		say("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
+		s.notef("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
 	}
 	if d.IgnoreSelect != nil && *d.IgnoreSelect != n.IgnoreSelect {
 		s.update.IgnoreSelect = d.IgnoreSelect
-		say("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
+		s.notef("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
 	}
 	if len(s.Changes) == 0 {
 		s.update = nil

@@ -1,10 +1,12 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -20,37 +22,27 @@ const parallelRequests = 32
 // error. It returns the number of successful calls and the error of the first failed element in list order, so the
 // error doesn't depend on scheduling.
 func forEachParallel[T any](list []T, do func(T) error) (int, error) {
-	var mu sync.Mutex // Guards the variables below.
-	next, done, failed := 0, 0, len(list)
-	var failure error
-	take := func() int {
-		mu.Lock()
-		defer mu.Unlock()
-		if failure != nil {
-			return len(list)
+	errs := make([]error, len(list))
+	var done atomic.Int64
+	var failed atomic.Bool
+	var calls sync.WaitGroup
+	slots := make(chan struct{}, parallelRequests)
+	for i, e := range list {
+		slots <- struct{}{}
+		if failed.Load() {
+			break
 		}
-		next++
-		return next - 1
-	}
-	note := func(i int, err error) {
-		mu.Lock()
-		defer mu.Unlock()
-		if err == nil {
-			done++
-		} else if i < failed {
-			failed, failure = i, err
-		}
-	}
-	var workers sync.WaitGroup
-	for range min(parallelRequests, len(list)) {
-		workers.Go(func() {
-			for i := take(); i < len(list); i = take() {
-				note(i, do(list[i]))
+		calls.Go(func() {
+			if errs[i] = do(e); errs[i] != nil {
+				failed.Store(true)
+			} else {
+				done.Add(1)
 			}
+			<-slots
 		})
 	}
-	workers.Wait()
-	return done, failure
+	calls.Wait()
+	return int(done.Load()), cmp.Or(errs...)
 }
 
 func (a *adminCall) listNamespaces(ctx context.Context) ([]adminapi.Namespace, error) {
@@ -61,7 +53,7 @@ func (a *adminCall) listNamespaces(ctx context.Context) ([]adminapi.Namespace, e
 
 // applyRequest is one request of a step.
 type applyRequest struct {
-	send      func(context.Context, *adminapi.Client, ...adminapi.Option) (adminapi.Change, error)
+	send      func(context.Context, ...adminapi.Option) (adminapi.Change, error)
 	canDryRun bool // The request can be validated with a dry run.
 }
 
@@ -74,25 +66,25 @@ func (a *adminCall) requests(s applyStep) []applyRequest {
 	}
 	var list []applyRequest
 	if s.create != nil {
-		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
-			out, err := c.CreateNamespace(ctx, *s.create, o...)
+		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := a.client.CreateNamespace(ctx, *s.create, o...)
 			return out.Change, err
 		}})
 	}
 	if s.update != nil {
-		list = append(list, applyRequest{canDryRun: s.create == nil, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
-			out, err := c.UpdateNamespace(ctx, s.Name, *s.update, append(o, match...)...)
+		list = append(list, applyRequest{canDryRun: s.create == nil, send: func(ctx context.Context, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := a.client.UpdateNamespace(ctx, s.Name, *s.update, append(o, match...)...)
 			return out.Change, err
 		}})
 	}
 	for _, t := range s.tokens {
-		list = append(list, applyRequest{canDryRun: s.create == nil && t.create != nil, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
+		list = append(list, applyRequest{canDryRun: s.create == nil && t.create != nil, send: func(ctx context.Context, o ...adminapi.Option) (adminapi.Change, error) {
 			return a.changeToken(ctx, s, t, o)
 		}})
 	}
 	if s.Action == "delete" {
-		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
-			out, err := c.DeleteNamespace(ctx, s.Name, append(o, match...)...)
+		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := a.client.DeleteNamespace(ctx, s.Name, append(o, match...)...)
 			return out.Change, err
 		}})
 	}
@@ -104,7 +96,7 @@ func (a *adminCall) requests(s applyStep) []applyRequest {
 func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
 	for tries := 3; ; tries-- {
 		within, cancel := a.withTimeout(ctx)
-		change, err := c.send(within, a.client, options...)
+		change, err := c.send(within, options...)
 		cancel()
 		if tries == 1 || !errors.Is(err, adminapi.ErrMaybe) || ctx.Err() != nil {
 			return change, err

@@ -35,14 +35,13 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	if d.Tokens == nil {
 		return nil
 	}
-	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
 	have := slices.DeleteFunc(slices.Clone(existing.byNamespace[d.Name]), func(t adminapi.Token) bool { return !isTenantToken(t) })
 	kept := map[string]bool{}
 	for _, want := range *d.Tokens {
 		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, existing.now) })
 		if i >= 0 {
 			kept[have[i].ID] = true
-			if err := want.change(s, have[i], existing.now, say); err != nil {
+			if err := want.change(s, have[i], existing.now); err != nil {
 				return err
 			}
 			continue
@@ -59,7 +58,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 		} else if !existing.acceptsHash(create.Hash) {
 			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
 		}
-		say("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
+		s.notef("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
 		s.tokens = append(s.tokens, tokenStep{create: create})
 	}
 	if !existing.prune {
@@ -75,7 +74,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	}
 	for _, t := range have {
 		if !kept[t.ID] && !cli.Expired(t, existing.now) {
-			say("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
+			s.notef("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
 			s.tokens = append(s.tokens, tokenStep{id: t.ID})
 		}
 	}
@@ -114,7 +113,7 @@ func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
 
 // change adds the update that makes a token match the spec. A token that was rotated is left alone: it expires when the
 // rotation's grace period ends, whatever the manifest says.
-func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
+func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
 	}
@@ -124,7 +123,7 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say
 	update := &adminapi.UpdateToken{}
 	if t.Label != nil && *t.Label != have.Label {
 		update.Label = t.Label
-		say("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
+		s.notef("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
 	}
 	is, want := expiryOf(have), t.Expires
 	if end := t.ttlEnd(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
@@ -132,7 +131,7 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say
 	}
 	if want != nil && !want.Equal(is.Time) {
 		update.ExpiresAt = want.String()
-		say("token %s expires-at: %s -> %s", have.ID, is, want)
+		s.notef("token %s expires-at: %s -> %s", have.ID, is, want)
 	}
 	if update.Label != nil || update.ExpiresAt != "" {
 		s.tokens = append(s.tokens, tokenStep{update: update, id: have.ID})
@@ -143,7 +142,7 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say
 // loadClusterTokens fetches the cluster's tokens, if the manifest has tokens to compare or prune.
 func (a *adminCall) loadClusterTokens(ctx context.Context, want manifest, have []adminapi.Namespace, prune bool) (clusterTokens, error) {
 	existing := clusterTokens{prune: prune, now: time.Now(), revoked: map[string]bool{}}
-	if !slices.ContainsFunc(want.Namespaces, func(d namespaceSpec) bool { return d.Tokens != nil && len(*d.Tokens) > 0 || prune && d.Tokens != nil }) {
+	if !slices.ContainsFunc(want.Namespaces, func(d namespaceSpec) bool { return len(d.tokens()) > 0 || prune && d.Tokens != nil }) {
 		return existing, nil
 	}
 	ctx, cancel := a.withTimeout(ctx)
@@ -169,10 +168,10 @@ func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []admin
 	type missing struct{ namespace, id, hash string }
 	var list []missing
 	for _, d := range want.Namespaces {
-		if d.Tokens == nil || !names[d.Name] {
+		if !names[d.Name] {
 			continue
 		}
-		for _, t := range *d.Tokens {
+		for _, t := range d.tokens() {
 			if existing.acceptsHash(t.Hash) && !slices.ContainsFunc(existing.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
 				list = append(list, missing{d.Name, t.ID, t.Hash})
 			}
