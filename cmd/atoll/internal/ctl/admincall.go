@@ -84,6 +84,14 @@ func checkUTF8(flags *pflag.FlagSet, args []string) (err error) {
 	return err
 }
 
+// argOr returns a command's optional argument, or fallback if it was omitted.
+func argOr(args []string, fallback string) string {
+	if len(args) == 0 {
+		return fallback
+	}
+	return args[0]
+}
+
 // adminCall is the state of one run of a command that calls the admin API.
 type adminCall struct {
 	*config.Config

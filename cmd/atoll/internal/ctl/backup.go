@@ -22,20 +22,13 @@ func BackupCommand(p *cli.Program) *cobra.Command {
 			return a.listBackups(ctx)
 		}),
 		adminCommand(p, "show [NAME]", "Show a backup (default: the newest)", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-			b, err := a.client.ShowBackup(ctx, backupNamed(args))
+			b, err := a.client.ShowBackup(ctx, argOr(args, "latest"))
 			if err != nil {
 				return err
 			}
 			return a.print(b, backupDetails(b))
 		}),
 		backupRun(p), backupVerify(p), backupKey(p))
-}
-
-func backupNamed(args []string) string {
-	if len(args) == 0 {
-		return "latest"
-	}
-	return args[0]
 }
 
 func backupSchedule(p *cli.Program) *cobra.Command {

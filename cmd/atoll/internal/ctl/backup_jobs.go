@@ -147,7 +147,9 @@ func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.Bac
 
 func backupVerify(p *cli.Program) *cobra.Command {
 	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup (default: the newest) and verify its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, backupNamed(args)) })
+		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) {
+			return a.client.ShowBackup(ctx, argOr(args, "latest"))
+		})
 		if err != nil {
 			return err
 		}

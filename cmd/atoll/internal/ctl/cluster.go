@@ -19,14 +19,11 @@ func ClusterCommand(p *cli.Program) *cobra.Command {
 		if requireToken == "" && durability == "" {
 			return errors.New("nothing to change: give --default-durability or --require-token")
 		}
-		in := adminapi.UpdateCluster{DefaultDurability: durability}
-		if requireToken != "" {
-			on, err := onOff("--require-token", requireToken)
-			if err != nil {
-				return err
-			}
-			in.RequireToken = &on
+		required, err := optionalOnOff("--require-token", requireToken)
+		if err != nil {
+			return err
 		}
+		in := adminapi.UpdateCluster{DefaultDurability: durability, RequireToken: required}
 		out, err := a.client.UpdateCluster(ctx, in, a.options()...)
 		if err != nil {
 			return err

@@ -49,10 +49,7 @@ func debugBundle(p *cli.Program) *cobra.Command {
 			if profile < 0 || profile > time.Minute {
 				return fmt.Errorf("--profile: %s is out of bounds: expected 0s to 1m", profile)
 			}
-			path := "atoll-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
-			if len(args) > 0 {
-				path = args[0]
-			}
+			path := argOr(args, "atoll-debug-"+time.Now().UTC().Format("20060102-150405")+".tar.gz")
 			b := &bundler{Program: p, config: c, profile: profile}
 			if path == "-" {
 				return b.writeTo(ctx, p.Stdout)

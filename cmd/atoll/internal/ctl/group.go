@@ -238,12 +238,8 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 			return err
 		}
 		in := adminapi.UpdateGroup{MinInSync: members, FailoverAfterMs: after.Milliseconds()}
-		if failover != "" {
-			on, err := onOff("--failover", failover)
-			if err != nil {
-				return err
-			}
-			in.Failover = &on
+		if in.Failover, err = optionalOnOff("--failover", failover); err != nil {
+			return err
 		}
 		if in == (adminapi.UpdateGroup{}) {
 			return errors.New("nothing to change: give --min-insync, --failover or --failover-after")

@@ -37,10 +37,7 @@ func HealthCommand(p *cli.Program) *cobra.Command {
 		func(ctx context.Context, c *config.Config, args []string) error {
 			ctx, cancel := context.WithTimeout(ctx, c.Duration("timeout"))
 			defer cancel()
-			what := "server"
-			if len(args) > 0 {
-				what = args[0]
-			}
+			what := argOr(args, "server")
 			if what == "meta" && writes {
 				return errors.New("--writes doesn't apply to a metadata node, which takes no client writes: use health data or health server")
 			}

@@ -55,10 +55,7 @@ certificate authority is replaced: see atoll tls. To add a metadata node, start 
 
 func metaTransfer(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "transfer [ID]", "Transfer the metadata leadership to another node", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		var in adminapi.Transfer
-		if len(args) > 0 {
-			in.Target = args[0]
-		}
+		in := adminapi.Transfer{Target: argOr(args, "")}
 		if _, err := a.client.TransferLeadership(ctx, in); err != nil {
 			return err
 		}

@@ -44,32 +44,13 @@ func stateText(n adminapi.Namespace) string {
 type tokenFlags struct {
 	secret, role, label string
 	ttl                 time.Duration
-	// This is a new namespace's first token. --label then sets the namespace's labels, so the token uses --token-label.
-	first bool
 }
 
-func (f *tokenFlags) labelFlag() string {
-	if f.first {
-		return "token-label"
-	}
-	return "label"
-}
-
-func (f *tokenFlags) add(flags *pflag.FlagSet) {
+func (f *tokenFlags) add(flags *pflag.FlagSet, labelFlag string) {
 	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads one line from stdin (default: generated)")
 	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only or read-write; on the default namespace also viewer, operator or admin, for the admin API")
-	flags.StringVar(&f.label, f.labelFlag(), "", "description of the token, at most 128 bytes")
+	flags.StringVar(&f.label, labelFlag, "", "description of the token, at most 128 bytes")
 	config.AddDuration(flags, &f.ttl, "ttl", 0, "lifetime of the token, such as 90d (default, or 0: it never expires)")
-}
-
-// given returns the name of the first token flag that the user has set, or "" if there is none.
-func (f *tokenFlags) given(flags *pflag.FlagSet) string {
-	for _, name := range []string{"secret", "role", f.labelFlag(), "ttl"} {
-		if flags.Changed(name) {
-			return name
-		}
-	}
-	return ""
 }
 
 // token builds the token request from the flags.
@@ -86,10 +67,45 @@ func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 		return t, errors.New("--ttl: expected a positive duration")
 	}
 	if f.ttl > 0 {
-		at := a.keyTime().Add(f.ttl).UTC()
-		t.ExpiresAt = &at
+		t.ExpiresAt = new(a.keyTime().Add(f.ttl).UTC())
 	}
 	return t, nil
+}
+
+// firstTokenFlags are the flags that describe a new namespace's first token.
+type firstTokenFlags struct {
+	tokenFlags
+	none  bool
+	flags *pflag.FlagSet
+}
+
+// add defines the flags. --label sets the namespace's labels, so the token uses --token-label.
+func (f *firstTokenFlags) add(flags *pflag.FlagSet, noneHelp string) {
+	f.flags = flags
+	f.tokenFlags.add(flags, "token-label")
+	flags.BoolVar(&f.none, "no-token", false, noneHelp)
+}
+
+// given returns the name of the first token flag that the user has set, or "" if there is none.
+func (f *firstTokenFlags) given() string {
+	for _, name := range []string{"secret", "role", "token-label", "ttl"} {
+		if f.flags.Changed(name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// request returns the request for the token, or nil with --no-token.
+func (f *firstTokenFlags) request(a *adminCall) (*adminapi.CreateToken, error) {
+	if given := f.given(); f.none && given != "" {
+		return nil, fmt.Errorf("--no-token and --%s can't be combined", given)
+	}
+	if f.none {
+		return nil, nil
+	}
+	token, err := f.token(a)
+	return &token, err
 }
 
 // readSecret reads a one-line secret. Secrets are passed this way because other users can see a process's arguments.
@@ -112,18 +128,18 @@ func readSecret(source string, r io.Reader) (string, error) {
 const durabilityHelp = "when a write is acknowledged: async (at once, fsynced within a second), local (after fsync), replicated (written by every in-sync member) or durable (fsynced by every in-sync member)"
 
 func nsCreate(p *cli.Program) *cobra.Command {
-	flags, settings := tokenFlags{first: true}, settingFlags{}
+	var token firstTokenFlags
+	var settings settingFlags
 	var durability string
-	var noToken, ignoreSelect bool
-	var c *cobra.Command
-	c = adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
+	var ignoreSelect bool
+	c := adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in := adminapi.CreateNamespace{Name: args[0], Durability: durability, IgnoreSelect: ignoreSelect}
 			err := settings.create(&in)
 			if err != nil {
 				return err
 			}
-			if in.Token, err = flags.firstToken(c.Flags(), noToken, a); err != nil {
+			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
 			out, err := a.client.CreateNamespace(ctx, in, a.options()...)
@@ -133,24 +149,11 @@ func nsCreate(p *cli.Program) *cobra.Command {
 			return a.printCreated(out)
 		})
 	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
-	flags.add(c.Flags())
+	token.add(c.Flags(), "don't create a token")
 	settings.add(c.Flags())
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
-	c.Flags().BoolVar(&noToken, "no-token", false, "don't create a token")
 	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
 	return c
-}
-
-// firstToken returns the request for a new namespace's token, or nil with --no-token.
-func (f *tokenFlags) firstToken(flags *pflag.FlagSet, noToken bool, a *adminCall) (*adminapi.CreateToken, error) {
-	if given := f.given(flags); noToken && given != "" {
-		return nil, fmt.Errorf("--no-token and --%s can't be combined", given)
-	}
-	if noToken {
-		return nil, nil
-	}
-	token, err := f.token(a)
-	return &token, err
 }
 
 // printCreated prints a created or undeleted namespace with its first token.
@@ -226,22 +229,15 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	c = adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in := adminapi.UpdateNamespace{Durability: durability}
-			if err := settings.update(&in); err != nil {
+			err := settings.update(&in)
+			if err != nil {
 				return err
 			}
-			if readOnly != "" {
-				on, err := onOff("--read-only", readOnly)
-				if err != nil {
-					return err
-				}
-				in.ReadOnly = &on
+			if in.ReadOnly, err = optionalOnOff("--read-only", readOnly); err != nil {
+				return err
 			}
-			if ignoreSelect != "" {
-				on, err := onOff("--ignore-select", ignoreSelect)
-				if err != nil {
-					return err
-				}
-				in.IgnoreSelect = &on
+			if in.IgnoreSelect, err = optionalOnOff("--ignore-select", ignoreSelect); err != nil {
+				return err
 			}
 			if c.Flags().Changed("notify-events") {
 				in.NotifyEvents = &notify

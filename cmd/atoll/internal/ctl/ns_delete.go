@@ -61,15 +61,13 @@ func (a *adminCall) listDeleted(ctx context.Context) error {
 }
 
 func nsUndelete(p *cli.Program) *cobra.Command {
-	flags := tokenFlags{first: true}
+	var token firstTokenFlags
 	var name string
-	var noToken bool
-	var c *cobra.Command
-	c = adminCommand(p, "undelete NAME-or-ID", "Restore a deleted namespace during its grace period, with a new token", cobra.ExactArgs(1), []string{"wait"},
+	c := adminCommand(p, "undelete NAME-or-ID", "Restore a deleted namespace during its grace period, with a new token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in := adminapi.Undelete{Name: name}
 			var err error
-			if in.Token, err = flags.firstToken(c.Flags(), noToken, a); err != nil {
+			if in.Token, err = token.request(a); err != nil {
 				return err
 			}
 			id, err := a.deletedID(ctx, args[0])
@@ -83,9 +81,8 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 			return a.printCreated(out)
 		})
 	c.Long = c.Short + ".\nA numeric argument is read as an ID. The namespace's old tokens stay revoked."
-	flags.add(c.Flags())
+	token.add(c.Flags(), "don't create a token")
 	c.Flags().StringVar(&name, "as", "", "restore it under this name (default: its previous name)")
-	c.Flags().BoolVar(&noToken, "no-token", false, "don't create a token")
 	return c
 }
 

@@ -22,15 +22,12 @@ const restorePoll = 250 * time.Millisecond
 
 // copyFlags are the flags that "atoll ns restore" and "atoll ns clone" share.
 type copyFlags struct {
-	token   tokenFlags
-	noToken bool
-	only    string
+	token firstTokenFlags
+	only  string
 }
 
 func (f *copyFlags) add(c *cobra.Command) {
-	f.token.first = true
-	f.token.add(c.Flags())
-	c.Flags().BoolVar(&f.noToken, "no-token", false, "don't create a token for a new namespace")
+	f.token.add(c.Flags(), "don't create a token for a new namespace")
 	c.Flags().StringVar(&f.only, "only", "", "only keys that match this glob pattern, as in KEYS; they overwrite existing keys")
 }
 
@@ -39,10 +36,9 @@ func nsRestore(p *cli.Program) *cobra.Command {
 	var when, into string
 	var yes bool
 	var at time.Time
-	var c *cobra.Command
-	c = untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
+	c := untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
+			return a.restore(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
 
@@ -84,14 +80,13 @@ The restore continues if this command is interrupted: ns restores shows its prog
 
 func nsClone(p *cli.Program) *cobra.Command {
 	var flags copyFlags
-	var c *cobra.Command
-	c = untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace's current data into a new namespace", cobra.ExactArgs(2), nil,
+	c := untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace's current data into a new namespace", cobra.ExactArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			source, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Namespace, error) { return a.client.Namespace(ctx, args[0]) })
 			if err == nil && source.Importing { // An error can be ignored here, since the clone request below reports it.
 				fmt.Fprintf(a.Stderr, "atoll: %s is importing, so the copy may be incomplete\n", args[0])
 			}
-			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
+			return a.restore(ctx, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
 
@@ -108,12 +103,12 @@ type restoreResult struct {
 }
 
 // restore begins a restore, waits for it, and makes a token for a new namespace.
-func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, in adminapi.RestoreNamespace, flags *copyFlags) error {
-	token, err := flags.token.firstToken(c.Flags(), flags.noToken, a)
+func (a *adminCall) restore(ctx context.Context, name string, in adminapi.RestoreNamespace, flags *copyFlags) error {
+	token, err := flags.token.request(a)
 	if err != nil {
 		return err
 	}
-	if given := flags.token.given(c.Flags()); in.Into == "" && (given != "" || flags.noToken) {
+	if in.Into == "" && (flags.token.given() != "" || flags.token.none) {
 		return errors.New("a token goes with --into: a restore in place doesn't change the tokens of NAME")
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {

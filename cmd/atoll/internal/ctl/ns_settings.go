@@ -33,33 +33,25 @@ func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
 	if err := f.update(&update); err != nil {
 		return err
 	}
+	in.Labels, in.Limits = map[string]string{}, map[string]adminapi.SetLimit{}
 	for key, value := range update.Labels {
 		if value == nil {
 			return fmt.Errorf("--label %s-: a new namespace has no label to remove", key)
 		}
-		if in.Labels == nil {
-			in.Labels = map[string]string{}
-		}
 		in.Labels[key] = *value
 	}
 	for name, limit := range update.Limits {
-		if limit == nil {
-			continue
+		if limit != nil {
+			in.Limits[name] = *limit
 		}
-		if in.Limits == nil {
-			in.Limits = map[string]adminapi.SetLimit{}
-		}
-		in.Limits[name] = *limit
 	}
 	return nil
 }
 
 // update copies the labels and limits into an update request.
 func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
+	in.Labels, in.Limits = map[string]*string{}, map[string]*adminapi.SetLimit{}
 	for _, label := range f.labels {
-		if in.Labels == nil {
-			in.Labels = map[string]*string{}
-		}
 		key, value, set := strings.Cut(label, "=")
 		removed, remove := strings.CutSuffix(key, "-")
 		if !set && remove {
@@ -76,9 +68,6 @@ func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 		}
 	}
 	for _, limit := range f.limits {
-		if in.Limits == nil {
-			in.Limits = map[string]*adminapi.SetLimit{}
-		}
 		name, text, ok := strings.Cut(limit, "=")
 		name = limitName(name)
 		if _, twice := in.Limits[name]; twice {
@@ -140,6 +129,15 @@ func onOff(what, word string) (bool, error) {
 	return false, fmt.Errorf("%s: %q is neither on nor off", what, word)
 }
 
+// optionalOnOff is onOff for a flag that may be omitted, which gives nil.
+func optionalOnOff(flag, word string) (*bool, error) {
+	if word == "" {
+		return nil, nil
+	}
+	on, err := onOff(flag, word)
+	return &on, err
+}
+
 func nsRename(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "rename OLD NEW", "Rename a namespace, keeping its id, data and tokens", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
@@ -153,16 +151,14 @@ func nsRename(p *cli.Program) *cobra.Command {
 func nsSuspend(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "suspend NAME", "Suspend a namespace: close its sessions and reject new ones", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			on := true
-			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &on})
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: new(true)})
 		})
 }
 
 func nsResume(p *cli.Program) *cobra.Command {
 	return adminCommand(p, "resume NAME", "Resume a suspended namespace", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			off := false
-			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &off})
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: new(false)})
 		})
 }
 

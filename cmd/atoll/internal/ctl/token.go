@@ -34,7 +34,7 @@ func tokenCreate(p *cli.Program) *cobra.Command {
 			a.warnLagging(out.Change)
 			return a.print(out, secretTable(out.Token))
 		})
-	flags.add(c.Flags())
+	flags.add(c.Flags(), "label")
 	return c
 }
 
