@@ -105,6 +105,19 @@ type adminCall struct {
 
 func (a *adminCall) print(v any, t *cli.Table) error { return a.Program.Print(a.Config, v, t) }
 
+// printTables prints tables with an empty line between them. The caller handles JSON and YAML output.
+func (a *adminCall) printTables(tables ...*cli.Table) error {
+	for i, t := range tables {
+		if i > 0 {
+			fmt.Fprintln(a.Stdout)
+		}
+		if err := a.print(nil, t); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // keyTime returns the creation time that is embedded in the idempotency key, or else the current time. Relative times
 // such as --ttl count from the returned time, so that a retry with the same key sends an identical request.
 func (a *adminCall) keyTime() time.Time {

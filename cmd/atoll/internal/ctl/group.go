@@ -31,13 +31,17 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 func groupTable(list ...adminapi.Group) *cli.Table {
 	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING"}}
 	for _, g := range list {
-		target := ""
-		if g.Promotion != nil {
-			target = g.Promotion.Target
-		}
-		t.Add(g.ID, g.Primary, g.Replicas, g.Epoch, target)
+		t.Add(g.ID, g.Primary, g.Replicas, g.Epoch, promoting(g))
 	}
 	return t
+}
+
+// promoting returns the node that is being promoted in a group, or "".
+func promoting(g adminapi.Group) string {
+	if g.Promotion == nil {
+		return ""
+	}
+	return g.Promotion.Target
 }
 
 // failoverTable shows each group's primary, its number of live in-sync members, and whether failover is automatic.
@@ -120,13 +124,8 @@ func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
 		if g.LastFailover != nil {
 			tables = append(tables, lastFailoverTable(*g.LastFailover))
 		}
-		for k, t := range tables {
-			if k > 0 {
-				fmt.Fprintln(a.Stdout)
-			}
-			if err := a.print(nil, t); err != nil {
-				return err
-			}
+		if err := a.printTables(tables...); err != nil {
+			return err
 		}
 		if g.Stuck != "" {
 			fmt.Fprintf(a.Stderr, "atoll: group %d has no primary that answers, and can't fail over automatically: %s\n", g.ID, g.Stuck)
@@ -137,20 +136,14 @@ func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
 
 func leaderTable(g adminapi.GroupStatus) *cli.Table {
 	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "SINCE", "EPOCH", "MIN IN SYNC", "FAILOVER", "PROMOTING"}}
-	failover, since, target := g.Failover, any(""), ""
+	failover := g.Failover
 	if g.Failover == adminapi.FailoverOn {
 		failover += " after " + (time.Duration(g.FailoverAfterMs) * time.Millisecond).String()
 	}
 	if len(g.WaitsFor) > 0 {
 		failover += ": waits for " + strings.Join(g.WaitsFor, ", ")
 	}
-	if g.PrimarySince != nil {
-		since = *g.PrimarySince
-	}
-	if g.Promotion != nil {
-		target = g.Promotion.Target
-	}
-	t.Add(g.ID, g.Primary, since, g.Epoch, g.MinInSync, failover, target)
+	t.Add(g.ID, g.Primary, timeOr(g.PrimarySince, ""), g.Epoch, g.MinInSync, failover, promoting(g.Group))
 	return t
 }
 
@@ -176,17 +169,14 @@ func behindText(m adminapi.GroupMember) cli.Cell {
 	if m.BehindEntries == nil || m.Role == "primary" {
 		return cli.Cell{}
 	}
-	entries := fmt.Sprintf("%d entries", *m.BehindEntries)
-	c := cli.Cell{Piped: entries, Terminal: entries}
-	if m.BehindBytes != nil {
-		c.Piped += fmt.Sprintf(", %d bytes", *m.BehindBytes)
-		c.Terminal += ", " + cli.ByteSize(*m.BehindBytes).String()
+	parts := []any{*m.BehindEntries, " entries"}
+	if n := m.BehindBytes; n != nil {
+		parts = append(parts, ", ", cli.Cell{Piped: fmt.Sprintf("%d bytes", *n), Terminal: cli.ByteSize(*n).String()})
 	}
 	if m.BehindMs != nil {
-		age := ", " + (time.Duration(*m.BehindMs) * time.Millisecond).String()
-		c.Piped, c.Terminal = c.Piped+age, c.Terminal+age
+		parts = append(parts, ", ", time.Duration(*m.BehindMs)*time.Millisecond)
 	}
-	return c
+	return cli.JoinCells(parts...)
 }
 
 func noteText(m adminapi.GroupMember) string {

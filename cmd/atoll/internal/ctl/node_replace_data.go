@@ -52,9 +52,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
-			fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", next, kept)
-			t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, d.NodeID, primary, kept)
-			return a.print(replaceResult{d.NodeID, primary, kept}, t)
+			return a.printReplaced(replaceResult{d.NodeID, primary, kept}, next)
 		})
 	c.Long = c.Short + `.
 
@@ -76,9 +74,13 @@ func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	if kept == "" {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
-	fmt.Fprintf(a.Stderr, "atoll: the node's data was already moved away: start the node. Its old data is in %s until you delete it\n", kept)
-	t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, d.NodeID, "", kept)
-	return a.print(replaceResult{NodeID: d.NodeID, OldDataDir: kept}, t)
+	return a.printReplaced(replaceResult{NodeID: d.NodeID, OldDataDir: kept}, "the node's data was already moved away: start the node")
+}
+
+func (a *adminCall) printReplaced(r replaceResult, advice string) error {
+	fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", advice, r.OldDataDir)
+	t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, r.NodeID, r.Primary, r.OldDataDir)
+	return a.print(r, t)
 }
 
 // otherPrimary returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date

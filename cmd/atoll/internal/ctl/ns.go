@@ -159,12 +159,8 @@ func nsCreate(p *cli.Program) *cobra.Command {
 // printCreated prints a created or undeleted namespace with its first token.
 func (a *adminCall) printCreated(out adminapi.CreatedNamespace) error {
 	a.warnLagging(out.Change)
-	t := &cli.Table{Header: []string{"NAME", "ID", "DURABILITY", "TOKEN"}}
-	secret := ""
-	if out.Token != nil {
-		secret = out.Token.Secret
-	}
-	t.Add(out.Namespace.Name, out.Namespace.ID, out.Namespace.Durability, secret)
+	secret := secretOf(out.Token)
+	t := cli.Row([]string{"NAME", "ID", "DURABILITY", "TOKEN"}, out.Namespace.Name, out.Namespace.ID, out.Namespace.Durability, secret)
 	if err := a.print(out, t); err != nil {
 		return err
 	}

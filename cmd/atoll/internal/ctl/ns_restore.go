@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -177,16 +178,8 @@ func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi
 }
 
 func (a *adminCall) printRestored(out restoreResult) error {
-	t := &cli.Table{Header: []string{"NAMESPACE", "DATA OF", "KEYS", "TOKEN"}}
-	secret := ""
-	if out.Token != nil {
-		secret = out.Token.Secret
-	}
-	of := out.BegunAt
-	if out.At != nil {
-		of = *out.At
-	}
-	t.Add(out.Into, of, out.Keys, secret)
+	of := *cmp.Or(out.At, &out.BegunAt)
+	t := cli.Row([]string{"NAMESPACE", "DATA OF", "KEYS", "TOKEN"}, out.Into, of, out.Keys, secretOf(out.Token))
 	if err := a.print(out, t); err != nil || out.Refused == 0 {
 		return err
 	}

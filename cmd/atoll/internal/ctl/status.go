@@ -150,12 +150,10 @@ func (a *adminCall) printStatus(s statusResult) error {
 	if len(s.Nodes) > 0 {
 		tables = append(tables, diskTable(s.Nodes))
 	}
-	for _, t := range tables {
-		if err := a.print(nil, t); err != nil {
-			return err
-		}
-		fmt.Fprintln(a.Stdout)
+	if err := a.printTables(tables...); err != nil {
+		return err
 	}
+	fmt.Fprintln(a.Stdout)
 	return nil
 }
 

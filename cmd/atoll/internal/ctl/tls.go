@@ -84,19 +84,15 @@ func (a *adminCall) printAuthority(answer any, of adminapi.Authority) error {
 	if of.Next != nil {
 		t.Add(adminapi.AuthorityNext, of.Next.SHA256, of.Next.CreatedAt, of.Next.NotAfter)
 	}
-	if err := a.print(nil, t); err != nil {
-		return err
-	}
-	fmt.Fprintln(a.Stdout)
 	nodes := &cli.Table{Header: []string{"NODE", "ROLES", "CERTIFICATE"}}
 	var removed []string
 	for _, n := range of.Nodes {
-		nodes.Add(n.ID, strings.Join(n.Roles, ","), n.Certificate)
+		nodes.Add(n.ID, n.Roles, n.Certificate)
 		if n.Removed {
 			removed = append(removed, n.ID)
 		}
 	}
-	if err := a.print(nil, nodes); err != nil {
+	if err := a.printTables(t, nodes); err != nil {
 		return err
 	}
 	a.printRotationHints(of, removed)

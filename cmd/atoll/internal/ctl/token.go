@@ -38,6 +38,14 @@ func tokenCreate(p *cli.Program) *cobra.Command {
 	return c
 }
 
+// secretOf returns a new token's secret, or "" if no token was created.
+func secretOf(t *adminapi.CreatedToken) string {
+	if t == nil {
+		return ""
+	}
+	return t.Secret
+}
+
 func secretTable(t adminapi.CreatedToken) *cli.Table {
 	return cli.Row([]string{"NAMESPACE", "ID", "ROLE", "TOKEN"}, t.Namespace, t.ID, t.Role, t.Secret)
 }
