@@ -11,9 +11,8 @@ import (
 // completer completes the names of commands, and of the subcommands of container commands such as CLIENT.
 type completer struct {
 	commands []datanode.Command
-	// The state for cycling through completions with TAB. stem is the line when TAB was first pressed, and found has
-	// its completions.
-	stem  string
+	// The state for cycling through completions with TAB. found has the completions of the line as it was when TAB was
+	// first pressed.
 	found []string
 	next  int
 	shown string // the line that the last TAB made
@@ -29,7 +28,7 @@ func (c *completer) complete(line string, pos int, key rune) (string, int, bool)
 		return line, pos, true
 	}
 	if c.found == nil || line != c.shown {
-		c.stem, c.found, c.next = line, c.candidates(line), 0
+		c.found, c.next = c.candidates(line), 0
 	}
 	if len(c.found) == 0 {
 		return line, pos, true

@@ -105,31 +105,21 @@ func (v *reply) prettyPairs(b *strings.Builder, indent string) {
 	}
 }
 
-// quote writes a string as redis-cli does: bytes outside of printable ASCII as \xHH.
+// shortEscapes are the bytes that redis-cli writes as a backslash and one character.
+var shortEscapes = [256]string{'\\': `\\`, '"': `\"`, '\n': `\n`, '\r': `\r`, '\t': `\t`, '\a': `\a`, '\b': `\b`}
+
+// quote writes a string as redis-cli does: other bytes outside of printable ASCII as \xHH.
 func quote(s string) string {
 	var b strings.Builder
 	b.WriteByte('"')
-	for i := range len(s) {
-		switch c := s[i]; c {
-		case '\\', '"':
-			b.WriteByte('\\')
-			b.WriteByte(c)
-		case '\n':
-			b.WriteString(`\n`)
-		case '\r':
-			b.WriteString(`\r`)
-		case '\t':
-			b.WriteString(`\t`)
-		case '\a':
-			b.WriteString(`\a`)
-		case '\b':
-			b.WriteString(`\b`)
+	for _, c := range []byte(s) {
+		switch {
+		case shortEscapes[c] != "":
+			b.WriteString(shortEscapes[c])
+		case c < ' ' || c > '~':
+			fmt.Fprintf(&b, `\x%02x`, c)
 		default:
-			if c < ' ' || c > '~' {
-				fmt.Fprintf(&b, `\x%02x`, c)
-			} else {
-				b.WriteByte(c)
-			}
+			b.WriteByte(c)
 		}
 	}
 	b.WriteByte('"')

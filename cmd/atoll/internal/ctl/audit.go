@@ -45,10 +45,10 @@ func auditList(p *cli.Program) *cobra.Command {
 // changesText summarizes a record's changes in one line. The JSON output has all of them.
 func changesText(r *audit.Record) string {
 	const most = 4
-	var parts []string
 	if text, ok := countedText(r, func(id string) string { return id }); ok {
 		return text
 	}
+	var parts []string
 	for i, c := range r.Changes {
 		if i == most {
 			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(r.Changes)-most)+r.Omitted))

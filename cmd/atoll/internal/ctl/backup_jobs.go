@@ -60,7 +60,7 @@ func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Back
 					return all, err
 				}
 			}
-		} else if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodePrecondition || time.Since(heard) > backupOutageMax {
+		} else if cli.HasCode(err, adminapi.CodePrecondition) || time.Since(heard) > backupOutageMax {
 			return all, err // Other errors are retried, since another node may be taking over.
 		}
 		if !retry.Sleep(ctx, backupPoll) {

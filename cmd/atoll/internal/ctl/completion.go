@@ -25,7 +25,7 @@ type lister func(ctx context.Context, c *adminapi.Client, args []string) ([]cobr
 func argumentNames() map[string][]lister {
 	return map[string][]lister{
 		"ns show": {namespaceNames}, "ns update": {namespaceNames}, "ns rename": {namespaceNames}, "ns suspend": {namespaceNames},
-		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, fixedCompletions("on", "off")}, "ns delete": {namespaceNames},
+		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, onOffWords}, "ns delete": {namespaceNames},
 		"token create": {namespaceNames}, "token list": {namespaceNames},
 		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},
 		"node show": {nodeIDs}, "node update": {nodeIDs}, "node drain": {nodeIDs}, "node remove": {nodeIDs},
@@ -63,12 +63,7 @@ func AddCompletions(p *cli.Program, root *cobra.Command) {
 			if err != nil {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			var matching []cobra.Completion
-			for _, name := range found {
-				if strings.HasPrefix(name, typed) {
-					matching = append(matching, name)
-				}
-			}
+			matching := slices.DeleteFunc(found, func(name string) bool { return !strings.HasPrefix(name, typed) })
 			return matching, cobra.ShellCompDirectiveNoFileComp
 		}
 	}
@@ -103,8 +98,8 @@ func listCompletions(p *cli.Program, c *cobra.Command, args []string, list liste
 	return list(ctx, client, args)
 }
 
-func fixedCompletions(list ...cobra.Completion) lister {
-	return func(context.Context, *adminapi.Client, []string) ([]cobra.Completion, error) { return list, nil }
+func onOffWords(context.Context, *adminapi.Client, []string) ([]cobra.Completion, error) {
+	return []cobra.Completion{"on", "off"}, nil
 }
 
 // completionsOf converts a list to completions with descriptions, and passes err through.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -78,7 +79,7 @@ func printReport(p *cli.Program, c *config.Config, r verifyReport) error {
 			at = fmt.Sprintf(":%d", *f.Offset)
 		}
 		switch {
-		case len(f.Namespaces) == 1 && f.Namespaces[0] == "*":
+		case slices.Equal(f.Namespaces, []string{"*"}):
 			hit = " [hits all namespaces]"
 		case len(f.Namespaces) > 0:
 			hit = " [hits " + strings.Join(f.Namespaces, ", ") + "]"

@@ -3,6 +3,7 @@ package ctl
 import (
 	"archive/tar"
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"encoding/json"
@@ -211,18 +212,12 @@ func (b *bundler) version(_ context.Context, w io.Writer) error {
 // files lists the names, sizes and times of the files in the data directory.
 func (b *bundler) files(ctx context.Context, w io.Writer) error {
 	return filepath.WalkDir(b.config.Text("data-dir"), func(path string, e fs.DirEntry, err error) error {
-		if err == nil {
-			err = ctx.Err()
+		var info fs.FileInfo
+		if err = cmp.Or(err, ctx.Err()); err == nil {
+			info, err = e.Info()
 		}
 		if errors.Is(err, fs.ErrNotExist) && path != b.config.Text("data-dir") {
 			return nil // a running node removes files
-		}
-		if err != nil {
-			return err
-		}
-		info, err := e.Info()
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
 		}
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -112,20 +113,16 @@ func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, er
 // awaitPromotion polls until a promotion has ended. Transient errors are ignored, since the promotion continues while
 // the metadata service is unavailable or busy.
 func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteReply) (adminapi.Group, error) {
-	tick := time.NewTicker(promotionPoll)
-	defer tick.Stop()
 	g := begun.Group
 	target := g.Primary
 	var err error
 	for g.Promotion != nil {
 		target = g.Promotion.Target
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, promotionPoll) {
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
 				return g, fmt.Errorf("the promotion of %s may still be under way: see group status; last error: %w", target, err)
 			}
 			return g, fmt.Errorf("the promotion of %s is still under way: see group status", target)
-		case <-tick.C:
 		}
 		var list adminapi.GroupList
 		list, err = a.client.Groups(ctx)

@@ -124,7 +124,7 @@ func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err
 	r := bufio.NewReader(conn)
 	line, err := cli.AskRESP(conn, r, "PING")
 	// The server sent a TLS alert after the handshake.
-	if op := new(net.OpError); errors.As(err, &op) && op.Op == "remote error" {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "remote error" {
 		if writes {
 			return nil, errors.New("the node requires a client certificate, so writes can't be checked: connect with --resp-socket or --resp-addr instead")
 		}

@@ -91,7 +91,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 			values = a.StructuredOutput() || cli.IsTerminal(a.Stdout)
 		}
 		err := a.showLost(ctx, args[0], namespace, values)
-		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Code() == adminapi.CodeUpgradePending && !asked {
+		if cli.HasCode(err, adminapi.CodeUpgradePending) && !asked {
 			fmt.Fprintln(a.Stderr, "atoll: values are shown once every node is upgraded")
 			return a.showLost(ctx, args[0], namespace, false)
 		}

@@ -33,10 +33,7 @@ func nodeDrain(p *cli.Program) *cobra.Command {
 			for end := time.Now().Add(drainRetryWindow); ; {
 				d := drain{adminCall: a, id: args[0]}
 				err := d.run(ctx, undo)
-				if !d.mayRetry(err) || time.Now().After(end) {
-					return err
-				}
-				if !retry.Sleep(ctx, promotionPoll) {
+				if !d.mayRetry(err) || time.Now().After(end) || !retry.Sleep(ctx, promotionPoll) {
 					return err
 				}
 			}

@@ -3,6 +3,7 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -77,7 +78,11 @@ func cliSession(ctx context.Context, p *cli.Program, client *prompt.Client, args
 	if in == nil || out == nil {
 		return client.Script(ctx, config.DecodeText(p.Stdin))
 	}
-	return client.Interact(ctx, terminalIO{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
+	terminal := struct {
+		io.Reader
+		io.Writer
+	}{in, out}
+	return client.Interact(ctx, terminal, func() (func(), error) { return rawMode(in) }, historyPath())
 }
 
 // noFlagsAfterCommand rejects flags of "atoll cli" that follow the Redis command. Such flags would be sent as arguments
@@ -95,16 +100,6 @@ func noFlagsAfterCommand(c *cobra.Command, args []string) error {
 	}
 	return nil
 }
-
-// terminalIO joins a terminal's input and output into an io.ReadWriter.
-type terminalIO struct {
-	in  *os.File
-	out *os.File
-}
-
-func (t terminalIO) Read(b []byte) (int, error) { return t.in.Read(b) }
-
-func (t terminalIO) Write(b []byte) (int, error) { return t.out.Write(b) }
 
 // rawMode puts a terminal into raw mode until restore is called.
 func rawMode(f *os.File) (restore func(), err error) {

@@ -36,7 +36,7 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 			return errors.New("--ignore goes with --check")
 		}
 		s, err := a.readStatus(ctx)
-		if errors.Is(err, &adminapi.Problem{Type: adminapi.ProblemPrefix + adminapi.CodeNoLeader}) {
+		if cli.HasCode(err, adminapi.CodeNoLeader) {
 			return errors.Join(err, a.printNoLeader())
 		}
 		if err != nil {

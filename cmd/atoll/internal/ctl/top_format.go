@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -66,10 +67,7 @@ func limitText(n adminapi.Namespace) string {
 	}
 	text := "-"
 	if name, percent := nearestLimit(n.Usage); name != "" {
-		if short, ok := shortLimits[name]; ok {
-			name = short
-		}
-		text = fmt.Sprintf("%d%% %s", percent, name)
+		text = fmt.Sprintf("%d%% %s", percent, cmp.Or(shortLimits[name], name))
 	}
 	if len(n.Usage.OverSoft) > 0 {
 		text += "*"
