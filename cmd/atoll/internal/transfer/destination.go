@@ -24,18 +24,27 @@ type destination struct {
 	tempTokenID string     // The id of the temporary token, if dial has created one.
 }
 
+// connect connects to a data node without authenticating.
+func (d *destination) connect(ctx context.Context) (*importer.Conn, error) {
+	raw, err := cli.DialTrusted(ctx, d.Config)
+	if err != nil {
+		return nil, err
+	}
+	c := importer.NewConn(raw)
+	c.LimitSilence(importer.Patience)
+	return c, nil
+}
+
 // dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
 // namespace, so for any other namespace dial creates a temporary token.
 func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for made := false; ; made = true {
-		raw, err := cli.DialTrusted(ctx, d.Config)
+		c, err := d.connect(ctx)
 		if err != nil {
 			return nil, err
 		}
-		c := importer.NewConn(raw)
-		c.LimitSilence(importer.Patience)
 		_, err = c.Do(ctx, "AUTH", d.namespace, d.token)
 		if err == nil {
 			return c, nil
@@ -45,7 +54,7 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 			return nil, err
 		}
 		ends := time.Now().Add(cli.TemporaryTTLMax)
-		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: cli.LabelImport, ExpiresAt: &ends}, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
+		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: cli.LabelImport, ExpiresAt: &ends}, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))
 		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status < 500 {
 			return nil, fmt.Errorf("%w: the token doesn't belong to %s, and can't create a temporary token there: %w", importer.ErrEntry, d.namespace, err)
 		} else if err != nil {
@@ -57,10 +66,8 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 
 func (d *destination) close(ctx context.Context) {
 	if d.tempTokenID != "" {
-		ctx, done := context.WithTimeout(context.WithoutCancel(ctx), importTokenWait)
+		ctx, done := context.WithTimeout(context.WithoutCancel(ctx), cli.TemporaryWait)
 		defer done()
 		_, _ = d.admin.RevokeToken(ctx, d.namespace, d.tempTokenID) // If this fails, the token expires.
 	}
 }
-
-const importTokenWait = 5 * time.Second

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"math"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,9 +27,8 @@ import (
 // importFlags are the flags of the "atoll import" command.
 type importFlags struct {
 	into, ca, passwordFile, spoolDir, spoolMax      string
-	routes, skip                                    []string
+	routes, skip, renames, newTokens                []string
 	replace, finish, leaveOut, verify, scan, dryRun bool
-	kvrocksFlags
 }
 
 func (f *importFlags) add(flags *pflag.FlagSet) {
@@ -45,7 +45,8 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the CAs that verify the source's certificate (default: the system's CAs)")
 	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory that buffers the source's writes during the initial copy, and standard input")
 	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "maximum size of that buffer; the import fails if it is exceeded")
-	f.kvrocksFlags.add(flags)
+	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: import the namespace OLD as NEW; all others keep their names (OLD=NEW, repeatable)")
+	flags.StringArrayVar(&f.newTokens, "new-token", nil, "kvrocks:// only: generate a token for this namespace instead of reusing its Kvrocks token, and print it once (repeatable)")
 }
 
 // sourcePassword is the environment variable with the source's password. Unlike an argument, it is hidden from other
@@ -90,7 +91,6 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 		return []string{f.into}, nil, nil
 	}
 	to = make(map[int]importer.Route)
-	places := make(map[string]int)
 	taken := make(map[importer.Route]bool)
 	for _, route := range f.routes {
 		from, name, _ := strings.Cut(route, "=")
@@ -103,12 +103,10 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 		if err != nil || db < 0 || at < 0 || at > 15 || name == "" {
 			return nil, nil, fmt.Errorf("--map %s: want DATABASE=NAMESPACE or DATABASE=NAMESPACE/0 to /15", route)
 		}
-		place, known := places[name]
-		if !known {
-			place = len(names)
-			places[name], names = place, append(names, name)
+		if !slices.Contains(names, name) {
+			names = append(names, name)
 		}
-		r := importer.Route{Target: place, DB: at}
+		r := importer.Route{Target: slices.Index(names, name), DB: at}
 		if _, twice := to[db]; twice || taken[r] {
 			return nil, nil, fmt.Errorf("--map %s: the database or its destination is named twice", route)
 		}
@@ -118,7 +116,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 }
 
 // source parses the source server's address, and looks up its password.
-func (f *importFlags) source(c *config.Config, text string) (a importer.Address, err error) {
+func (f *importFlags) source(text string) (a importer.Address, err error) {
 	a, err = importer.ParseAddress(text, nil)
 	if err != nil {
 		return a, err
@@ -162,7 +160,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	case path != "" && (f.verify || f.scan):
 		return errors.New("--verify and --scan are for running servers")
 	case path == "":
-		source, err = f.source(c, text)
+		source, err = f.source(text)
 	}
 	if err != nil {
 		return err
@@ -225,15 +223,14 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 		return err
 	}
 	var lines []string
-	shown := 0
 	stop := p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
 	v, err := l.Verify(ctx, func(d importer.Difference) {
-		place := fmt.Sprintf("%q in database %d", d.Key, d.DB)
+		subject := fmt.Sprintf("%q in database %d", d.Key, d.DB)
 		if d.Library {
-			place = fmt.Sprintf("function library %q", d.Key)
+			subject = fmt.Sprintf("function library %q", d.Key)
 		}
-		if shown++; shown <= differencesShown {
-			lines = append(lines, place+": "+fmt.Sprintf(d.What, names[d.Namespace]))
+		if len(lines) < differencesShown {
+			lines = append(lines, subject+": "+fmt.Sprintf(d.What, names[d.Namespace]))
 		}
 	})
 	stop()

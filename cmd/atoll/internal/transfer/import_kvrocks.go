@@ -11,8 +11,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/spf13/pflag"
-
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
@@ -39,14 +37,6 @@ func kvrocksAddress(text string) (address string, ok bool) {
 		}
 	}
 	return "", false
-}
-
-// kvrocksFlags are the flags that apply only to a kvrocks:// source.
-type kvrocksFlags struct{ renames, newTokens []string }
-
-func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: import the namespace OLD as NEW; all others keep their names (OLD=NEW, repeatable)")
-	flags.StringArrayVar(&f.newTokens, "new-token", nil, "kvrocks:// only: generate a token for this namespace instead of reusing its Kvrocks token, and print it once (repeatable)")
 }
 
 // kvrocksRun is the state of one run of "atoll import" with a kvrocks:// source.
@@ -76,7 +66,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	}
 	log := slog.New(slog.NewTextHandler(p.Stderr, nil))
 	k := &kvrocksRun{Program: p, config: c, flags: f, left: leftOut{log: log, all: f.leaveOut}, known: map[string]*migration{}}
-	source, err := f.source(c, address)
+	source, err := f.source(address)
 	if err != nil {
 		return err
 	}

@@ -143,13 +143,11 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 		m.needsToken = m.newToken && !slices.ContainsFunc(made, func(t adminapi.Token) bool { return t.Label == labelNewToken })
 		return false, nil
 	}
-	raw, err := cli.DialTrusted(ctx, m.Config)
+	c, err := m.connect(ctx)
 	if err != nil {
 		return false, err
 	}
-	c := importer.NewConn(raw)
 	defer func() { _ = c.Close() }()
-	c.LimitSilence(importer.Patience)
 	if _, err = c.Do(ctx, "AUTH", m.to, m.from.Token); err == nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 		return err == nil, err
 	}
@@ -219,7 +217,7 @@ func printMigrations(p *cli.Program, c *config.Config, moves []*migration) error
 
 // prepare creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
 func (m *migration) prepare(ctx context.Context) (generated string, err error) {
-	creation, wait := m.creation(), adminapi.WaitApplied(importTokenWait)
+	creation, wait := m.creation(), adminapi.WaitApplied(cli.TemporaryWait)
 	var token *adminapi.CreatedToken
 	switch {
 	case m.plan == planDone, m.plan == planLate:
@@ -255,7 +253,7 @@ func (m *migration) revokeReplaced(ctx context.Context) error {
 	tokens, err := m.tokens(ctx)
 	for i := 0; i < len(tokens)-1 && err == nil; i++ {
 		if tokens[i].ReplacedBy == "" { // A token that the user has rotated expires by itself.
-			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
+			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(cli.TemporaryWait))
 		}
 	}
 	return err
