@@ -49,7 +49,7 @@ func TestServerFromBackups(t *testing.T) {
 		t.Error("the fetched save is left in the data directory")
 	}
 	moment := []string{"--from-at", at.Format(time.RFC3339Nano)}
-	refuses(p, t, "another moment", append(from, moment...)...)
+	refuses(p, t, "another point in time", append(from, moment...)...)
 	p.Restart() // It now uses its own data, and ignores --from.
 	wantKeys(t, p, late, "first", "second", "third")
 	p.WaitLog("has no backup schedule")
@@ -68,7 +68,7 @@ func TestRestoreForSeparateProcesses(t *testing.T) {
 	meta := cluster.NewProcess(t, "meta")
 	data := cluster.NewProcess(t, "data", "--join", meta.ClusterAddr)
 	restore := append([]string{"backup", "restore", b.place, "--meta-dir", meta.Dir, "--meta-node-id", "meta-1", "--data-dir", data.Dir, "--node-id", "data-1"}, b.keys...)
-	if _, stderr, err := meta.CLI(restore...); err != nil || !strings.Contains(stderr, "the moment reached is") {
+	if _, stderr, err := meta.CLI(restore...); err != nil || !strings.Contains(stderr, "the point in time reached is") {
 		t.Fatalf("%v\n%s", err, stderr)
 	}
 	if _, stderr, err := meta.CLI(restore...); err == nil || !strings.Contains(stderr, "already") {

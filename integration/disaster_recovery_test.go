@@ -225,7 +225,7 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 
 	stdout, stderr, err := b.CLI(append([]string{"backup", "fetch", b.place, filepath.Join(t.TempDir(), "x")}, b.keys...)...)
 	head, _, _ := strings.Cut(stdout, "\n")
-	if err != nil || strings.Join(strings.Fields(head), " ") != "NAME MADE FILES BYTES DIRECTORY" || !strings.Contains(stderr, "the moment reached is 20") {
+	if err != nil || strings.Join(strings.Fields(head), " ") != "NAME MADE FILES BYTES DIRECTORY" || !strings.Contains(stderr, "the point in time reached is 20") {
 		t.Errorf("a plain fetch: %v\n%s%s", err, stdout, stderr)
 	}
 	named := b.fetch("--name", strings.Fields(stdout)[5])

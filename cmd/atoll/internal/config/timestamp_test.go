@@ -7,7 +7,7 @@ import (
 	_ "time/tzdata"
 )
 
-func TestMomentOf(t *testing.T) {
+func TestParseTime(t *testing.T) {
 	paris, err := time.LoadLocation("Europe/Paris")
 	if err != nil {
 		t.Fatal(err)

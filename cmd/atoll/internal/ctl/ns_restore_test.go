@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestRestorePromptShowsTheRequestedMoment(t *testing.T) {
+func TestRestorePromptShowsTheRequestedTime(t *testing.T) {
 	a := newAPI(t, answer(200, `{"restore":{"state":"done"}}`))
 	var out, errs bytes.Buffer
 	code := run(t.Context(), []string{"ns", "restore", "acme", "--at", "10 minutes ago"}, []string{"ATOLL_ADMIN_ADDR=" + a.url, "ATOLL_TOKEN=admin-token"}, typed(t, "yes"), &out, &errs)

@@ -25,11 +25,11 @@ const (
 
 // Origin is the content of OriginFile. It records the source that a data directory was restored from.
 type Origin struct {
-	Format    int       `json:"format"`
-	From      string    `json:"from"`             // Absolute path of a save (a local snapshot), or a backup destination.
-	Moment    string    `json:"moment,omitempty"` // the point in time, as the user wrote it
-	ClusterID string    `json:"cluster_id"`
-	At        time.Time `json:"at"`
+	Format      int       `json:"format"`
+	From        string    `json:"from"`             // Absolute path of a save (a local snapshot), or a backup destination.
+	PointInTime string    `json:"moment,omitempty"` // as the user wrote it
+	ClusterID   string    `json:"cluster_id"`
+	At          time.Time `json:"at"`
 }
 
 // NeedsRestore returns true if dir must be restored from this origin, and false if it already was. It fails if dir
@@ -46,8 +46,8 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which takes an empty directory", dir, OriginFile)
 		case was.From != o.From:
 			return false, fmt.Errorf("data directory %s was made from another save, %s: use an empty or new directory", dir, was.From)
-		case was.Moment != o.Moment:
-			return false, fmt.Errorf("data directory %s was restored to another moment, %s: use an empty or new directory", dir, cmp.Or(was.Moment, "the end of the log"))
+		case was.PointInTime != o.PointInTime:
+			return false, fmt.Errorf("data directory %s was restored to another point in time, %s: use an empty or new directory", dir, cmp.Or(was.PointInTime, "the end of the log"))
 		}
 		return false, nil
 	}

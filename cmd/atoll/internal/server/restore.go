@@ -58,10 +58,10 @@ func isPlace(path string) bool {
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 	if isPlace(r.origin.From) {
-		r.fetch, err = newFetch(c, r.origin.From, r.origin.Moment)
+		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
 		return err
 	}
-	if r.origin.Moment != "" {
+	if r.origin.PointInTime != "" {
 		return fmt.Errorf("%s is not a backup destination, and a save can't be restored to a chosen time: give a destination, or omit the time", r.origin.From)
 	}
 	return r.openSave(ctx, r.origin.From)

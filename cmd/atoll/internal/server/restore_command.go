@@ -34,7 +34,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			}
 			syscall.Umask(0o077) // Use the same umask as a running node.
 			r := &restoreJob{
-				program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{Moment: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
+				program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{PointInTime: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
 				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
 			}
 			if r.origin.From, err = sourcePath(args[0]); err != nil {

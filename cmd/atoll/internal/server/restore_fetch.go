@@ -116,7 +116,7 @@ const metadataLagMax = 3 * time.Second
 
 // reachedText describes the point in time that a downloaded backup restores.
 func reachedText(f datanode.FetchResult) string {
-	text := "the moment reached is " + config.FormatTime(f.Reached())
+	text := "the point in time reached is " + config.FormatTime(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
 		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", config.FormatTime(f.DataUntil))
 	}

@@ -33,7 +33,7 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 		return nil, nil
 	}
 	r := &restoreJob{
-		program: n.program, log: n.log, origin: datadir.Origin{From: from, Moment: c.Text("from-at")},
+		program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
 		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}
 	if err := r.open(ctx, c); err != nil {
@@ -51,7 +51,7 @@ func (n *node) restoreSource() (path string, needsRestore bool, err error) {
 	if err != nil {
 		return "", false, err
 	}
-	needsRestore, err = datadir.Origin{From: path, Moment: n.config.Text("from-at")}.NeedsRestore(dir)
+	needsRestore, err = datadir.Origin{From: path, PointInTime: n.config.Text("from-at")}.NeedsRestore(dir)
 	return path, needsRestore, err
 }
 

@@ -36,7 +36,7 @@ func TestFrom(t *testing.T) {
 		{"made from it", made(save), save, false, ""},
 		{"made from it, which is gone", made("/nowhere/save"), "/nowhere/save", false, ""},
 		{"made from another", made(other), save, false, "was made from another save, " + other},
-		{"made for another moment", map[string]string{datadir.OriginFile: `{"format":1,"from":"` + save + `","moment":"1h"}`}, save, false, "another moment, 1h"},
+		{"made for another point in time", map[string]string{datadir.OriginFile: `{"format":1,"from":"` + save + `","moment":"1h"}`}, save, false, "another point in time, 1h"},
 		{"another format", map[string]string{datadir.OriginFile: `{"format":2}`}, save, false, "can't be read"},
 		{"damaged", map[string]string{datadir.OriginFile: `{"form`}, save, false, "can't be read"},
 		{"a metadata node", map[string]string{"meta/x": ""}, save, false, "holds a node already"},
