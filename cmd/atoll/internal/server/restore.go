@@ -48,8 +48,8 @@ func sourcePath(text string) (string, error) {
 	return filepath.Abs(text)
 }
 
-// isPlace reports whether path is a backup destination rather than a save (a local snapshot).
-func isPlace(path string) bool {
+// isDestination reports whether path is a backup destination rather than a save (a local snapshot).
+func isDestination(path string) bool {
 	info, err := os.Stat(filepath.Join(path, "backups"))
 	return !filepath.IsAbs(path) || err == nil && info.IsDir()
 }
@@ -57,7 +57,7 @@ func isPlace(path string) bool {
 // open checks the restore's source as far as is possible without a data directory. A save (a local snapshot) is
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
-	if isPlace(r.origin.From) {
+	if isDestination(r.origin.From) {
 		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
 		return err
 	}

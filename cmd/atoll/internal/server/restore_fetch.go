@@ -80,9 +80,9 @@ end of the archive, or there is data of namespaces whose names and tokens weren'
 
 // newFetch prepares a download from a backup destination. The argument when is the point in time to restore, as given
 // in --at.
-func newFetch(c *config.Config, place, when string) (f *datanode.Fetch, err error) {
+func newFetch(c *config.Config, destination, when string) (f *datanode.Fetch, err error) {
 	f = new(datanode.Fetch)
-	if f.Place, err = sourcePath(place); err != nil {
+	if f.Place, err = sourcePath(destination); err != nil {
 		return nil, err
 	}
 	if f.Config, err = backupConfig(c); err != nil || when == "" {
