@@ -43,7 +43,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return a.addAdvice(err)
 			}
-			kept, err := d.MoveDataAway(time.Now())
+			oldData, err := d.MoveDataAway(time.Now())
 			if err != nil {
 				return err
 			}
@@ -52,7 +52,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
 					"If there is no other node, stop this one and move its data back"
 			}
-			return a.printReplaced(replaceResult{d.NodeID, primary, kept}, next)
+			return a.printReplaced(replaceResult{d.NodeID, primary, oldData}, next)
 		})
 	c.Long = c.Short + `.
 
@@ -70,11 +70,11 @@ refuses to run if the group has no other copy.`
 // reportAlreadyMoved handles "atoll node replace-data" on a node that has no data. An earlier run of the command may
 // have moved the data away, and been killed before printing its result.
 func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
-	kept := d.LastReplaced()
-	if kept == "" {
+	oldData := d.LastReplaced()
+	if oldData == "" {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
-	return a.printReplaced(replaceResult{NodeID: d.NodeID, OldDataDir: kept}, "the node's data was already moved away: start the node")
+	return a.printReplaced(replaceResult{NodeID: d.NodeID, OldDataDir: oldData}, "the node's data was already moved away: start the node")
 }
 
 func (a *adminCall) printReplaced(r replaceResult, advice string) error {

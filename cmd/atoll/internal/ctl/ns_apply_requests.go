@@ -144,12 +144,12 @@ func (s applyStep) failed(err error) error { return fmt.Errorf("%s %s: %w", s.Ac
 // node that has applied it has also applied all earlier ones.
 func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
 	last := len(steps) - 1
-	kept := 0
-	for kept < last && steps[kept].Action != "delete" {
-		kept++
+	firstDelete := 0
+	for firstDelete < last && steps[firstDelete].Action != "delete" {
+		firstDelete++
 	}
 	done := 0
-	for _, part := range [][]applyStep{steps[:kept], steps[kept:last], steps[last:]} {
+	for _, part := range [][]applyStep{steps[:firstDelete], steps[firstDelete:last], steps[last:]} {
 		n, err := forEachParallel(part, func(s applyStep) error { return a.applyOne(ctx, s, s.Name == steps[last].Name) })
 		if done += n; err != nil {
 			return fmt.Errorf("%w; %d of %d namespaces were changed", err, done, len(steps))

@@ -36,11 +36,11 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 		return nil
 	}
 	have := slices.DeleteFunc(slices.Clone(existing.byNamespace[d.Name]), func(t adminapi.Token) bool { return !isTenantToken(t) })
-	kept := map[string]bool{}
+	retained := map[string]bool{}
 	for _, want := range *d.Tokens {
 		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, existing.now) })
 		if i >= 0 {
-			kept[have[i].ID] = true
+			retained[have[i].ID] = true
 			if err := want.change(s, have[i], existing.now); err != nil {
 				return err
 			}
@@ -67,13 +67,13 @@ func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	for more := true; more; { // If a token in the manifest was rotated, also keep the token that replaced it.
 		more = false
 		for _, t := range have {
-			if kept[t.ID] && t.ReplacedBy != "" && !kept[t.ReplacedBy] {
-				kept[t.ReplacedBy], more = true, true
+			if retained[t.ID] && t.ReplacedBy != "" && !retained[t.ReplacedBy] {
+				retained[t.ReplacedBy], more = true, true
 			}
 		}
 	}
 	for _, t := range have {
-		if !kept[t.ID] && !cli.Expired(t, existing.now) {
+		if !retained[t.ID] && !cli.Expired(t, existing.now) {
 			s.notef("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
 			s.tokens = append(s.tokens, tokenStep{id: t.ID})
 		}
