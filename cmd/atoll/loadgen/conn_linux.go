@@ -27,8 +27,8 @@ type conn struct {
 	blocked bool // the socket's send buffer is full
 }
 
-// patience is the timeout for connecting, and for each setup command before the load starts.
-const patience = 10 * time.Second
+// setupTimeout is the timeout for connecting, and for each setup command before the load starts.
+const setupTimeout = 10 * time.Second
 
 // open connects and authenticates.
 func (l *Load) open(ctx context.Context) (net.Conn, error) {
@@ -36,7 +36,7 @@ func (l *Load) open(ctx context.Context) (net.Conn, error) {
 	if strings.Contains(l.Addr, "/") {
 		network = "unix"
 	}
-	d := net.Dialer{Timeout: patience}
+	d := net.Dialer{Timeout: setupTimeout}
 	nc, err := d.DialContext(ctx, network, l.Addr)
 	if err != nil || l.Token == "" {
 		return nc, err
@@ -70,10 +70,10 @@ func dial(ctx context.Context, l *Load) (*conn, error) {
 	return &conn{fd: fd, in: make([]byte, 0, 16<<10)}, unix.SetNonblock(fd, true)
 }
 
-// call sends one command and waits for its reply, until the context ends or the patience timeout expires.
+// call sends one command and waits for its reply, until the context ends or setupTimeout expires.
 func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 	defer context.AfterFunc(ctx, func() { _ = nc.SetDeadline(time.Unix(1, 0)) })()
-	if err := nc.SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := nc.SetDeadline(time.Now().Add(setupTimeout)); err != nil {
 		return "", err
 	}
 	if _, err := nc.Write(appendCommand(nil, args...)); err != nil {

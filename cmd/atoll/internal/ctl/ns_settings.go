@@ -191,17 +191,17 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	used := usedOf(n.Usage)
 	for _, name := range []string{"keys", "bytes", "connections", "commands_per_second", "in_bytes_per_second", "out_bytes_per_second", "value_bytes"} {
 		limit, limited := n.Limits[name]
-		use, told := used[name]
-		if !told && !limited {
+		use, reported := used[name]
+		if !reported && !limited {
 			continue
 		}
 		value := cli.CellOf("-")
-		if told {
+		if reported {
 			value = amount(name, use)
 		}
 		if limited {
 			value = cli.JoinCells(value, " of ", describeLimit(name, limit))
-			if told && name != "keys" && name != "bytes" {
+			if reported && name != "keys" && name != "bytes" {
 				value = cli.JoinCells(value, " on each node")
 			}
 		}

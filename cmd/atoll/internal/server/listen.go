@@ -180,11 +180,11 @@ func (n *node) advertise(key string, addr net.Addr) (string, error) {
 	if !ok {
 		return "", fmt.Errorf("--%s: %s is not a TCP address", key, addr)
 	}
-	if told := n.config.Text("advertise-resp-addr"); told != "" && strings.HasPrefix(key, "resp-") {
-		if h, p, _ := net.SplitHostPort(told); h == "" || p == "0" {
-			return "", fmt.Errorf("--advertise-resp-addr (%s): %s has no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), told)
+	if configured := n.config.Text("advertise-resp-addr"); configured != "" && strings.HasPrefix(key, "resp-") {
+		if h, p, _ := net.SplitHostPort(configured); h == "" || p == "0" {
+			return "", fmt.Errorf("--advertise-resp-addr (%s): %s has no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), configured)
 		}
-		return told, nil
+		return configured, nil
 	}
 	host, port := tcp.IP.String(), fmt.Sprint(tcp.Port)
 	if h := n.config.Text("advertise-host"); h != "" {

@@ -168,7 +168,7 @@ func (k *kvrocksRun) readNames() (err error) {
 }
 
 // choose returns the namespaces to import.
-func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (moves []*migration, err error) {
+func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (migrations []*migration, err error) {
 	sources := map[string]string{} // source names by destination name
 	for _, n := range server.Namespaces {
 		to := cmp.Or(k.only[n.Name], k.renamed[n.Name])
@@ -189,9 +189,9 @@ func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (moves 
 		if other, taken := sources[m.to]; taken {
 			return nil, fmt.Errorf("the namespaces %s and %s of the source would both become %s", other, n.Name, m.to)
 		}
-		sources[m.to], moves = n.Name, append(moves, m)
+		sources[m.to], migrations = n.Name, append(migrations, m)
 	}
-	return moves, nil
+	return migrations, nil
 }
 
 func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
@@ -220,8 +220,8 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, erro
 
 // prepare creates the namespaces and tokens. Nothing is rolled back after an error, and repeating the command continues
 // from there.
-func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
-	for _, m := range moves {
+func (k *kvrocksRun) prepare(ctx context.Context, migrations []*migration) error {
+	for _, m := range migrations {
 		secret, err := m.prepare(ctx)
 		if secret != "" {
 			fmt.Fprintf(k.Stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
@@ -236,18 +236,18 @@ func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
 // update handles a change of the source's namespaces or tokens during the import.
 func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
 	before := k.namespaces()
-	moves, err := k.choose(ctx, server)
+	migrations, err := k.choose(ctx, server)
 	if err != nil {
 		return nil, err
 	}
-	changed := slices.DeleteFunc(slices.Clone(moves), func(m *migration) bool { return slices.Contains(before, m.from) })
+	changed := slices.DeleteFunc(slices.Clone(migrations), func(m *migration) bool { return slices.Contains(before, m.from) })
 	if err := planMigrations(ctx, k.admin, changed, k.flags.replace); err != nil {
 		return nil, fmt.Errorf("the source has changed, and these namespaces can't be imported; the others keep their data:\n%w", err)
 	}
 	for _, m := range changed {
 		k.source.Log.Info("the source has a new namespace or token", "namespace", m.from.Name, "to", m.to)
 	}
-	k.migrations = moves
+	k.migrations = migrations
 	return k.namespaces(), k.prepare(ctx, changed)
 }
 

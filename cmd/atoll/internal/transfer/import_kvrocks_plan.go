@@ -48,12 +48,12 @@ const (
 )
 
 // planMigrations chooses the action for each namespace, and returns all obstacles as one error.
-func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migration, replace bool) error {
+func planMigrations(ctx context.Context, admin *adminapi.Client, migrations []*migration, replace bool) error {
 	list, err := admin.Namespaces(ctx)
 	if err != nil {
 		return err
 	}
-	for _, m := range moves {
+	for _, m := range migrations {
 		m.plan = planCreate
 		if slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Name == m.to }) {
 			m.refusal = m.existing(ctx, replace)
@@ -62,8 +62,8 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migrat
 		}
 	}
 	var refusals []error
-	ending := slices.ContainsFunc(moves, func(m *migration) bool { return m.ending })
-	for _, m := range moves {
+	ending := slices.ContainsFunc(migrations, func(m *migration) bool { return m.ending })
+	for _, m := range migrations {
 		switch {
 		case ending && m.hasKeys:
 			m.plan = planDone
@@ -188,10 +188,10 @@ func (m *migration) inspect(ctx context.Context) error {
 // secretBytesUsual is the default minimum length of a token secret (the secret-bytes-min setting).
 const secretBytesUsual = 16
 
-func printMigrations(p *cli.Program, c *config.Config, moves []*migration) error {
+func printMigrations(p *cli.Program, c *config.Config, migrations []*migration) error {
 	t := &cli.Table{Header: []string{"FROM KVROCKS", "TO", "TOKEN", "TO DO"}}
 	short := 0
-	for _, m := range moves {
+	for _, m := range migrations {
 		token, plan := "none", m.plan
 		if n := len(m.from.Token); m.newToken {
 			token = "a new one"
