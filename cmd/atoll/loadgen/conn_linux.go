@@ -60,12 +60,12 @@ func dial(ctx context.Context, l *Load) (*conn, error) {
 	defer nc.Close() // The duplicated descriptor stays open.
 	file, err := nc.(interface{ File() (*os.File, error) }).File()
 	if err != nil {
-		return nil, fmt.Errorf("take the socket: %w", err)
+		return nil, fmt.Errorf("duplicate the socket: %w", err)
 	}
 	defer file.Close()
 	fd, err := unix.FcntlInt(file.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return nil, fmt.Errorf("take the socket: %w", err)
+		return nil, fmt.Errorf("duplicate the socket: %w", err)
 	}
 	return &conn{fd: fd, in: make([]byte, 0, 16<<10)}, unix.SetNonblock(fd, true)
 }

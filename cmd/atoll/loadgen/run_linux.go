@@ -46,7 +46,7 @@ func (r *run) connect(ctx context.Context) error {
 	var err error
 	if r.epoll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		r.epoll = -1
-		return fmt.Errorf("make an epoll: %w", err)
+		return fmt.Errorf("create an epoll instance: %w", err)
 	}
 	for range r.load.Conns {
 		c, err := dial(ctx, r.load)

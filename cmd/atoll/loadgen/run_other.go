@@ -8,5 +8,5 @@ import (
 )
 
 func (l *Load) run(context.Context) (*Result, error) {
-	return nil, errors.New("load is put on from Linux only: it needs epoll")
+	return nil, errors.New("the load generator runs only on Linux: it needs epoll")
 }

@@ -162,7 +162,7 @@ func lostTable(keys []adminapi.LostKey) *cli.Table {
 func (a *adminCall) warnSaves(page adminapi.LostWrites) {
 	for _, l := range page.Lists {
 		if l.Save != "" {
-			fmt.Fprintf(a.Stderr, "atoll: the list hasn't all of the node's lost writes: to see the rest, run atoll server --data-dir NEW --from %s on the node's machine\n", l.Save)
+			fmt.Fprintf(a.Stderr, "atoll: the list of the node's lost writes is incomplete: to see the rest, run atoll server --data-dir NEW --from %s on the node's machine\n", l.Save)
 		}
 	}
 }

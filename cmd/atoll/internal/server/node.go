@@ -217,7 +217,7 @@ func (n *node) tlsFiles(conf *datanode.Config) error {
 
 // fatal exits without closing or flushing anything. It is called when continuing could lose or corrupt data.
 func (n *node) fatal(err error) {
-	n.log.Error("the process ends: the state of the disk is unknown", "err", err)
+	n.log.Error("exiting, because the state of the disk is unknown", "err", err)
 	os.Exit(1)
 }
 

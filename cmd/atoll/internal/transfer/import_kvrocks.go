@@ -130,7 +130,7 @@ func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *
 		},
 		Target: func(n kvrocks.Namespace) *importer.Target { return k.known[n.Name].target },
 		Left:   func(_ string, l scan.Left) error { return k.flags.allowLeft(l) },
-		Told:   func() { log.Info("all namespaces are copied, and what changes follows") },
+		Told:   func() { log.Info("all namespaces are copied; following the changes of the source") },
 	}
 	return err
 }

@@ -34,7 +34,7 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		fmt.Fprintln(p.Stdout, "The import is not finished: the same command goes on, with --finish up to its end.")
+		fmt.Fprintln(p.Stdout, "The import is not finished: repeat the command to resume it, and add --finish to complete it.")
 		return errImportInterrupted
 	case err != nil && strings.HasPrefix(err.Error(), "BUSYKEY "):
 		return fmt.Errorf("a namespace holds keys already, and nothing was written: --replace deletes them first (%w)", err)
