@@ -1,4 +1,4 @@
-# Scrapes every process of deploy/compose. In another place, replace the targets: the host and port of each metrics-addr.
+# Scrapes every process of deploy/compose. For another deployment, replace the targets: the host and port of each metrics-addr.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
