@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.instance }} can''t be scraped'
-          action: 'See whether the process runs (systemctl status, docker ps), and read the end of its log. A data node that is down is a replica less; if it was the primary, another one leads by now: atoll group status.'
+          action: 'Check whether the process runs (systemctl status, docker ps), and read the end of its log. If a data node is down, the group has one copy less; if it was the primary, another node has taken over by now: see atoll group status.'
       - alert: AtollNoPrimary
         expr: 'sum(atoll_replication_primary) == 0 unless on() max(atoll_control_primary_serving) == 1'
         for: 1m
@@ -18,30 +18,30 @@ groups:
           severity: critical
         annotations:
           summary: 'no data node is the primary: writes wait or fail'
-          action: 'Another node leads by itself within seconds, unless failover is off or nobody in sync answers: atoll group status says which. Start the nodes that it names; where their disks are lost, atoll group promote --accept-loss takes what the best replica has.'
+          action: 'Failover takes a few seconds, unless it is off or no in-sync member answers: atoll group status says which. Start the nodes that it names. If their disks are lost, atoll group promote --accept-loss promotes the most up-to-date replica.'
       - alert: AtollGroupStuck
         expr: 'max by (group) (atoll_group_stuck) == 1'
         for: 30s
         labels:
           severity: critical
         annotations:
-          summary: 'group {{ $labels.group }} has no primary that answers, and no other node can take its place'
-          action: 'atoll group status says whom the group waits for: start one of these nodes. Only nodes that have everything lead by themselves; atoll group promote NODE --accept-loss goes on without what the others have.'
+          summary: 'group {{ $labels.group }} has no primary that answers, and no other node can take over'
+          action: 'atoll group status lists the nodes that the group waits for: start one of them. Only in-sync members are promoted automatically. atoll group promote NODE --accept-loss promotes another node, and loses the writes that it lacks.'
       - alert: AtollFailovers
         expr: 'sum(increase(atoll_group_failovers_total{cause!="planned"}[1h])) > 3'
         labels:
           severity: warning
         annotations:
           summary: '{{ $value }} primaries were replaced in an hour'
-          action: 'The metadata leader''s log has the reason of each. gone: the process ends, see its log and the kernel''s (out of memory). silent: the machine, its disk or the network stands still for seconds.'
+          action: 'The metadata leader''s log has the cause of each. gone: the process exited, see its log and the kernel''s (out of memory). silent: the machine, its disk or the network stalled for seconds.'
       - alert: AtollTwoPrimaries
         expr: 'sum(atoll_replication_primary) > 1'
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value }} data nodes take themselves for the primary'
-          action: 'Only the one with the highest atoll_replication_epoch has what the cluster promises: stop the other, and see why it does not hear the metadata service.'
+          summary: '{{ $value }} data nodes act as the primary'
+          action: 'Only the one with the highest atoll_replication_epoch is the real primary: stop the other, and find out why it can''t reach the metadata service.'
       - alert: AtollNodeNotServing
         expr: 'max by (instance, state) (atoll_node_state{state=~"loading|syncing"}) == 1'
         for: 15m
@@ -49,7 +49,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} has been {{ $labels.state }} for 15 minutes'
-          action: 'atoll node show ID has the reason. A full sync takes time: atoll_replication_full_syncs_failed_total says whether it breaks off.'
+          action: 'atoll node show ID has the reason. A full sync takes time: atoll_replication_full_syncs_failed_total shows whether it keeps failing.'
       - alert: AtollDamaged
         expr: 'atoll_store_damaged == 1'
         labels:
@@ -69,8 +69,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.instance }} refuses writes for want of disk space'
-          action: 'Grow the volume of --data-dir, or remove old saves (data/saves): below disk-reserve what adds data is refused, while reads, deletions and atoll ns delete go on, down to a quarter of it. atoll top --once --sort bytes tells which namespaces hold most.'
+          summary: '{{ $labels.instance }} refuses writes because its disk is full'
+          action: 'Grow the volume of --data-dir, or remove old saves (data/saves). Below disk-reserve, writes that add data are refused. Reads continue, and so do deletions and atoll ns delete, down to a quarter of the reserve. atoll top --once --sort bytes shows the largest namespaces.'
       - alert: AtollReplicaAlone
         expr: 'atoll_replication_source_up == 0 and atoll_replication_primary == 0'
         for: 2m
@@ -92,8 +92,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'full syncs to {{ $labels.instance }} broke off {{ $value }} times in an hour'
-          action: 'Look at the network, at free space, and at both logs. A transfer goes on where it broke off.'
+          summary: 'full syncs to {{ $labels.instance }} failed {{ $value }} times in an hour'
+          action: 'Check the network, the free space, and the logs of both nodes. A transfer resumes where it stopped.'
       - alert: AtollCopiesDiffer
         expr: 'atoll_replication_differing_ranges > 0'
         labels:
@@ -106,15 +106,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} keeps {{ $value }} keys of writes that a failover has lost'
-          action: 'atoll lost list says of which namespaces, atoll lost restore NODE writes back those that nobody has changed since, and atoll lost remove NODE removes what is left. Where no failover came before, a disk has lost written data: suspect the primary''s.'
+          summary: '{{ $labels.instance }} retains {{ $value }} keys whose writes were lost in a failover'
+          action: 'atoll lost list shows their namespaces, atoll lost restore NODE writes back the keys that have not changed since, and atoll lost remove NODE deletes the list. If there was no failover, a disk has lost written data: suspect the primary''s.'
       - alert: AtollDivergedRows
         expr: 'atoll_replication_diverged_saves > 0'
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} had entries that the primary hasn''t, and kept all its rows'
-          action: 'Its log says why and where: data/saves/diverged-*. atoll server --data-dir NEW --from that save shows what it has. Copy what is missed, and remove the save. Where no failover came before, a disk has lost written data: suspect the primary''s.'
+          summary: '{{ $labels.instance }} had entries that the primary lacks, and preserved all its rows in a save'
+          action: 'Its log has the reason and the save''s path, data/saves/diverged-*. Open the save with atoll server --data-dir NEW --from SAVE, copy the keys that you need, and remove it. If there was no failover, a disk has lost written data: suspect the primary''s.'
       - alert: AtollNodeMissing
         expr: 'atoll_control_nodes - atoll_control_live_nodes > 0'
         for: 2m
@@ -137,16 +137,16 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'the {{ $labels.certificate }} certificate of {{ $labels.instance }} isn''t renewed: {{ $value | humanizePercentage }} of its life are left'
-          action: 'cluster: the node renews it by itself, from two thirds of its life on, and its log says why it can''t; once it has ended the node is shut out, and takes a join token (atoll node invite --for ID). resp, http: put the new one in the place of the files of resp-tls-cert or http-tls-cert; they are read again.'
+          summary: 'the {{ $labels.certificate }} certificate of {{ $labels.instance }} has not been renewed: {{ $value | humanizePercentage }} of its lifetime is left'
+          action: 'cluster: the node renews it automatically after two thirds of its lifetime, and its log says why it can''t. Once it has expired, the node is locked out and needs a join token (atoll node invite --for ID). resp, http: replace the files of resp-tls-cert or http-tls-cert; they are reloaded.'
       - alert: AtollAuthorityEnds
         expr: 'min(atoll_tls_not_after_seconds{certificate="authority"}) - time() < 180 * 86400'
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: 'the cluster''s certificate authority ends in {{ $value | humanizeDuration }}'
-          action: 'Replace it while nodes still trust it, which stops nothing: atoll tls renew, then atoll tls finish.'
+          summary: 'the cluster''s certificate authority expires in {{ $value | humanizeDuration }}'
+          action: 'Rotate it while nodes still trust it, which needs no downtime: atoll tls renew, then atoll tls finish.'
       - alert: AtollNoLeader
         expr: 'max(atoll_raft_has_leader) == 0'
         for: 30s
@@ -154,7 +154,7 @@ groups:
           severity: critical
         annotations:
           summary: 'the metadata service has no leader: nothing can be configured'
-          action: 'Data nodes go on with their views. More than half of the metadata nodes must run and reach each other''s cluster port.'
+          action: 'Data nodes keep serving with their last views. More than half of the metadata nodes must run and reach each other''s cluster port.'
       - alert: AtollMetadataNotReady
         expr: 'atoll_raft_ready == 0'
         for: 2m
@@ -169,21 +169,21 @@ groups:
           severity: critical
         annotations:
           summary: 'the disk of the metadata node {{ $labels.instance }} is full'
-          action: 'Grow the volume of --data-dir, or remove what else lies there. As the leader the node refuses new and changed namespaces, tokens and invitations; failovers, revocations and deletions go on while 2 MiB that it holds for them last.'
+          action: 'Grow the volume of --data-dir, or remove other files from it. As the leader, the node refuses new and changed namespaces, tokens and invitations. Failovers, revocations and deletions continue until the 2 MiB that it reserves for them are used up.'
       - alert: AtollLeaderChanges
         expr: 'changes(atoll_raft_term[15m]) > 4'
         labels:
           severity: warning
         annotations:
           summary: '{{ $value }} elections in 15 minutes'
-          action: 'Slow disks and lost packets between metadata nodes make leaders lose their place: look at both.'
+          action: 'Slow disks and packet loss between metadata nodes cause elections: check both.'
       - alert: AtollTwoVoters
         expr: 'max(atoll_raft_voters) == 2'
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: 'two metadata nodes stand still when either is down'
+          summary: 'there are two metadata nodes, so no change is possible while either is down'
           action: 'Start a third one.'
       - alert: AtollViewSilent
         expr: 'atoll_view_silence_seconds > 60'
@@ -200,36 +200,36 @@ groups:
           severity: warning
         annotations:
           summary: 'the view of {{ $labels.instance }} is {{ $value }} revisions behind'
-          action: 'Revocations since then don''t hold there. See AtollViewSilent, and the node''s log.'
+          action: 'The node has not applied later revocations. See AtollViewSilent, and the node''s log.'
       - alert: AtollConnectionsNearMax
         expr: 'atoll_resp_connections / atoll_resp_connections_max > 0.9'
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of the connections that it takes'
+          summary: '{{ $labels.instance }} has {{ $value | humanizePercentage }} of its maximum number of connections'
           action: 'Raise max-clients and the limit of open files, or give namespaces a limit of connections. CLIENT LIST shows whose they are.'
       - alert: AtollConnectionsRejected
         expr: 'increase(atoll_resp_connections_rejected_total[5m]) > 0'
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} turns connections away'
+          summary: '{{ $labels.instance }} rejects connections'
           action: 'max-clients is reached: see AtollConnectionsNearMax.'
       - alert: AtollConnectionsEvicted
         expr: 'increase(atoll_resp_connections_evicted_total[5m]) > 0'
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} cuts connections whose buffers hold too much'
+          summary: '{{ $labels.instance }} closes connections whose buffers use too much memory'
           action: 'Clients read their replies too slowly, or send very large commands. client-memory is the bound.'
       - alert: AtollConnectionsStuck
         expr: 'increase(atoll_resp_connections_stuck_total[5m]) > 0'
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} cuts connections whose replies nobody takes'
-          action: 'The log says which of both: a client''s host was gone without a word, or a client sends more commands before it reads than output-max and client-memory have room for. Let it read earlier, or raise them.'
+          summary: '{{ $labels.instance }} closes connections that don''t read their replies'
+          action: 'The log has the cause: a client''s host vanished without closing the connection, or a client pipelines more commands than output-max and client-memory can buffer replies for. Make the client read earlier, or raise these limits.'
       - alert: AtollWrongTokens
         expr: 'rate(atoll_resp_auth_failures_total[5m]) > 1'
         for: 5m
@@ -237,7 +237,7 @@ groups:
           severity: warning
         annotations:
           summary: '{{ $value }} wrong tokens a second at {{ $labels.instance }}'
-          action: 'A client has an old token, or somebody guesses. Replies to guessers are delayed.'
+          action: 'A client has an old token, or somebody is guessing tokens. Replies to repeated failures are delayed.'
       - alert: AtollNamespaceLimited
         expr: 'sum by (namespace) (rate(atoll_namespace_limited_total[5m])) > 1'
         for: 10m
@@ -276,7 +276,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has {{ $value }} sublevels of level 0, and soon holds up writes'
+          summary: '{{ $labels.instance }} has {{ $value }} sublevels of level 0, and will soon stall writes'
           action: 'More is written than the disk can compact: look at its throughput, and at which namespace writes most.'
       - alert: AtollCompactionsFail
         expr: 'increase(atoll_pebble_compactions_failed_total[15m]) > 0'
@@ -299,30 +299,30 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has opened {{ $value | humanizePercentage }} of the files that it may'
-          action: 'Raise LimitNOFILE: a store that can''t open a file ends the process.'
+          summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its limit of open files'
+          action: 'Raise LimitNOFILE: the process exits if the store can''t open a file.'
       - alert: AtollRestarts
         expr: 'changes(process_start_time_seconds{job="atoll"}[30m]) > 2'
         labels:
           severity: warning
         annotations:
           summary: '{{ $labels.instance }} started {{ $value }} times in half an hour'
-          action: 'The end of the log before each start says why: an fsync error and damage end the process on purpose.'
+          action: 'The end of the log before each start says why. The process exits on purpose after an fsync error and after finding damage.'
       - alert: AtollBackupOverdue
         expr: 'max(atoll_backup_overdue) == 1'
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: 'the newest backup is older than twice the time between two'
-          action: 'atoll backup list says why the last attempt failed: keys of the storage, a directory that isn''t mounted, or no room.'
+          summary: 'the newest backup is older than twice the backup interval'
+          action: 'atoll backup list says why the last attempt failed, such as rejected credentials, a backup destination that isn''t mounted, or no space.'
       - alert: AtollBackupDamaged
         expr: 'max(atoll_backup_damaged_objects) > 0'
         labels:
           severity: warning
         annotations:
-          summary: 'the last check has found damaged objects in a backup'
-          action: 'atoll backup list -o json names the objects. Older backups may share them: atoll backup verify NAME tells. Copy the storage''s objects back from a copy of it, or schedule backups to another place.'
+          summary: 'the last verification found damaged objects in a backup'
+          action: 'atoll backup list -o json names the objects. Older backups may share them: check with atoll backup verify NAME. Restore the objects from a copy of the storage, or schedule backups to another destination.'
       # The next two cover the problems of atoll status that no alert above does.
       - alert: AtollReplicatedWritesRefused
         expr: 'max(atoll_problems{code="replicated_writes_refused"}) > 0'
