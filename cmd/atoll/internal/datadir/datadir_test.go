@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestDataDir(t *testing.T) {
@@ -130,5 +131,20 @@ func TestUnexpandedDataDir(t *testing.T) {
 	}
 	if err := CheckExpanded("~/x", log); err != nil || !strings.Contains(logged.String(), "level=WARN") {
 		t.Errorf("a directory with data: %v, logged %q", err, &logged)
+	}
+}
+
+func TestLastReplacedInAPathWithGlobCharacters(t *testing.T) {
+	d, err := Open(filepath.Join(t.TempDir(), "node[1]"), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	if _, err := d.Sub("data"); err != nil {
+		t.Fatal(err)
+	}
+	moved, err := d.MoveDataAway(time.Now())
+	if got := d.LastReplaced(); err != nil || got != moved {
+		t.Errorf("the data was moved to %q (%v), and found in %q", moved, err, got)
 	}
 }

@@ -51,7 +51,11 @@ func (d *Dir) markCopy(dir string) error {
 
 // replaced returns the directories that MoveDataAway has created, newest first.
 func (d *Dir) replaced() []string {
-	list, _ := filepath.Glob(filepath.Join(d.Path, ReplacedPrefix+"*")) // The pattern is valid.
+	// Glob in an fs.FS, so that characters such as [ in d.Path are not part of the pattern.
+	list, _ := fs.Glob(os.DirFS(d.Path), ReplacedPrefix+"*") // The pattern is valid.
+	for i, name := range list {
+		list[i] = filepath.Join(d.Path, name)
+	}
 	slices.Sort(list)
 	slices.Reverse(list)
 	return list
