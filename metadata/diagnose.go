@@ -41,7 +41,7 @@ func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Dia
 // problems gathers the input of the diagnosis and runs it. It uses only RPCs that earlier releases answer too, so it
 // works whichever release the leader runs.
 func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
-	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}}
+	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
 	if in.Behind, err = n.control.Behind(ctx); err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -30,6 +31,8 @@ type Input struct {
 	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
 	Voters  []Voter
 	Behind  []control.Behind // nodes that keep the cluster from raising its format version
+
+	TimeoutScale rpc.TimeoutScale // multiplies how long a data node may be unreachable before that is a problem
 }
 
 // Voter is a metadata node.

@@ -154,6 +154,15 @@ func findCases() []findCase {
 		}, "replica_not_in_sync min_insync_low"},
 		{"a replicated namespace on one node", func(c *cluster) { c.replicated(); c.apply(&raftfsm.RemoveNode{ID: "n2"}) }, "min_insync_low"},
 		{"a firewall", func(c *cluster) { c.contact("n2", atollpb.Contact_CONTACT_SILENT, time.Minute) }, "node_unreachable"},
+		{"a short silence", func(c *cluster) { c.contact("n2", atollpb.Contact_CONTACT_SILENT, 5*time.Second) }, "node_unreachable"},
+		{"a short silence with scaled timeouts", func(c *cluster) {
+			c.TimeoutScale = 10
+			c.contact("n2", atollpb.Contact_CONTACT_SILENT, 30*time.Second)
+		}, ""},
+		{"a firewall with scaled timeouts", func(c *cluster) {
+			c.TimeoutScale = 10
+			c.contact("n2", atollpb.Contact_CONTACT_SILENT, 32*time.Second)
+		}, "node_unreachable"},
 		{"failover off", func(c *cluster) { c.apply(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off}) }, "failover_off"},
 		{"a forgotten drain", func(c *cluster) { c.apply(&raftfsm.ConfigureMember{NodeID: "n2", Draining: raftfsm.On}) }, "node_draining"},
 		{"a full disk", func(c *cluster) { c.n1.Health.DiskFull, c.n1.Health.DiskLow, c.n2.Health.DiskLow = true, true, true }, "disk_full disk_low"},

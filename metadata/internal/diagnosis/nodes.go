@@ -75,7 +75,8 @@ func (f *finder) checkNode(id string) {
 	default:
 		f.checkReplica(id, g)
 	}
-	if contact, since := f.contact(id); since > control.LiveMax && since > r.Age+control.LiveMax &&
+	liveMax := f.TimeoutScale.Of(control.LiveMax)
+	if contact, since := f.contact(id); since > liveMax && since > r.Age+liveMax &&
 		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
 		f.add(nodeUnreachable, subject, "reports, but the metadata leader can't connect to it, so it can't take part in a failover",
 			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)
