@@ -27,8 +27,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// refusalsOf returns the audit's fields of what was turned away, by reason and field; counts are added up. It counts the
-// records, too.
+// refusalsOf returns the audited rejections: their fields by reason, their total count by reason, and the number of
+// audit records.
 func refusalsOf(t *testing.T, s *raftfsm.State) (found map[string]map[string]string, total map[string]int, records int) {
 	t.Helper()
 	found, total = map[string]map[string]string{}, map[string]int{}
@@ -57,7 +57,7 @@ func refusalsOf(t *testing.T, s *raftfsm.State) (found map[string]map[string]str
 
 func short(d time.Duration) func(*Config) { return func(c *Config) { c.refusalWindow = d } }
 
-// newRefusing starts a metadata node whose windows begin at 50 ms.
+// newRefusing starts a metadata node whose first window for counting rejections is 50 ms.
 func newRefusing(t *testing.T) *process {
 	t.Helper()
 	p := &process{t: t, id: "m1", dir: t.TempDir(), addr: porttest.Addr(t), identity: newIdentity(t), config: short(50 * time.Millisecond)}
@@ -66,7 +66,7 @@ func newRefusing(t *testing.T) *process {
 	return p
 }
 
-// enrolRaw sends a request that a test has changed, and wants it refused.
+// enrolRaw sends an enrolment request that change has modified, and returns its error.
 func (p *process) enrolRaw(token mtls.JoinToken, node string, change func(*atollpb.EnrollRequest)) error {
 	p.t.Helper()
 	i, err := mtls.OpenIdentity(p.t.TempDir())
@@ -86,7 +86,7 @@ func (p *process) enrolRaw(token mtls.JoinToken, node string, change func(*atoll
 	return err
 }
 
-// knocks makes a handshake with the cluster port by a certificate of an identity.
+// knocks makes a TLS handshake with the cluster port, with a certificate that authority issued at the given time.
 func (p *process) knocks(authority *mtls.Authority, name mtls.Name, at time.Time) {
 	p.t.Helper()
 	dir := p.t.TempDir()
@@ -101,18 +101,18 @@ func (p *process) knocks(authority *mtls.Authority, name mtls.Name, at time.Time
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, NextProtos: []string{"h2"}} // it takes any server
+	config := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, NextProtos: []string{"h2"}} // accepts any server
 	conn, err := tls.Dial("tcp", p.addr, config)
 	if err != nil {
-		return // it was told so early
+		return // rejected during the handshake
 	}
 	if n, err := conn.Read(make([]byte, 1)); err == nil {
 		p.t.Errorf("%d bytes of an answer", n)
 	}
-	_ = conn.Close() // the server was faster
+	_ = conn.Close() // the server has closed it already
 }
 
-// TestRefusalsAreAudited: each kind of it, with who, from where, and no secret.
+// Each kind of rejection is audited with the peer's id and address, and without any secret.
 func TestRefusalsAreAudited(t *testing.T) {
 	t.Parallel()
 	p := newRefusing(t)
@@ -137,7 +137,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	try(codes.FailedPrecondition, bound, "other1", same)
 	try(codes.FailedPrecondition, fresh, "role1", func(r *atollpb.EnrollRequest) { r.Roles = []mtls.Role{mtls.Meta, mtls.Data} })
 	try(codes.FailedPrecondition, fresh, "n1", same)
-	try(codes.InvalidArgument, fresh, fresh.String(), same) // a token in the wrong place
+	try(codes.InvalidArgument, fresh, fresh.String(), same) // a join token passed as the node id
 	try(codes.OutOfRange, fresh, "clock1", func(r *atollpb.EnrollRequest) { r.TimeMs -= (24 * time.Hour).Milliseconds() })
 	if p.node.consensus.State().Invite(fresh.InviteID).GetUses() != 0 {
 		t.Error("a refusal has used the invitation")
@@ -183,7 +183,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 		t.Errorf("a removed node: %v", err)
 	}
 
-	wanted := map[string]string{ // by reason, who
+	wanted := map[string]string{ // the node id, by reason
 		raftfsm.RefusedUnknown: "unknown1", raftfsm.RefusedUsed: "used1", raftfsm.RefusedOtherNode: "other1", raftfsm.RefusedOtherRole: "role1",
 		raftfsm.RefusedIDTaken: "n1", raftfsm.RefusedMalformed: "(no id)", raftfsm.RefusedClock: "clock1", raftfsm.RefusedExpired: "expired1",
 		raftfsm.RefusedEnded: "", raftfsm.RefusedForeign: "", raftfsm.RefusedByPeer: "", raftfsm.RefusedCall: "n1", raftfsm.RefusedNode: "n3",
@@ -220,7 +220,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	}
 }
 
-// expires waits until an invitation of a test has run out, which it makes soon.
+// expires recreates an invitation with a very short validity, and waits until it has expired.
 func expires(t *testing.T, p *process, id string) {
 	t.Helper()
 	i := p.node.consensus.State().Invite(id)
@@ -236,7 +236,7 @@ func expires(t *testing.T, p *process, id string) {
 	p.until("the end of the invitation", func() bool { return time.Now().After(end.Add(time.Millisecond)) })
 }
 
-// TestRefusalsDontFillTheAudit: a flood makes few records, which hold all of it, and hardly any memory.
+// A flood of rejections is counted completely, in few audit records and with little memory.
 func TestRefusalsDontFillTheAudit(t *testing.T) {
 	t.Parallel()
 	p := newRefusing(t)
@@ -268,7 +268,7 @@ func TestRefusalsDontFillTheAudit(t *testing.T) {
 	}
 }
 
-// TestRefusalsWaitForALeader: what was counted while nobody leads comes into the audit later, once.
+// Rejections that were counted while there was no leader are audited later, exactly once.
 func TestRefusalsWaitForALeader(t *testing.T) {
 	t.Parallel()
 	first := newRefusing(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// createMany makes namespaces with a token each, by 64 callers, and returns how many a second.
+// createMany creates n namespaces with one token each from 64 goroutines, and returns the rate per second.
 func createMany(b *testing.B, p *process, prefix string, n int) float64 {
 	var next atomic.Int64
 	var wg sync.WaitGroup
@@ -49,8 +49,8 @@ func BenchmarkCreateNamespaces64(b *testing.B) {
 	b.ReportMetric(createMany(b, p, "n", b.N), "creates/s")
 }
 
-// BenchmarkRestart100k starts a voter that holds 100,000 namespaces with a token each, until it serves:
-// from the snapshot that a clean end takes, and from the last one of a killed process and its log.
+// BenchmarkRestart100k measures the start of a voter that holds 100,000 namespaces with one token each, from the
+// snapshot that a clean shutdown takes.
 func BenchmarkRestart100k(b *testing.B) {
 	p := newProcess(b, "meta1")
 	p.ready()

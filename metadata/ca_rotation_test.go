@@ -44,7 +44,7 @@ func voters(t *testing.T) []*process {
 	return all
 }
 
-// begins begins to replace the authority, and returns the next one's certificate.
+// begins starts a rotation of the certificate authority, and returns the new authority's certificate.
 func begins(c *adminapi.Client, p *process) []byte {
 	p.t.Helper()
 	made, err := c.BeginAuthority(p.t.Context())
@@ -55,7 +55,7 @@ func begins(c *adminapi.Client, p *process) []byte {
 	return p.node.consensus.State().Authority().Next.Cert
 }
 
-// has waits until nodes show certificates of an authority.
+// has waits until each node has a certificate from the given authority.
 func has(ca []byte, nodes ...*process) {
 	for _, p := range nodes {
 		p.t.Helper()
@@ -68,9 +68,9 @@ func refusedFor(err error, text string) bool {
 	return ok && p.Type == adminapi.ProblemPrefix+adminapi.CodePrecondition && strings.Contains(err.Error(), text)
 }
 
-// TestReplacementOfTheAuthority: voters and data nodes renew by themselves; one that is down is waited for, also if the
-// leadership moves meanwhile; one that is locked out by force comes back by a token, with its directory, and isn't taken back
-// to the old authority by its own state, which is behind.
+// During a rotation, voters and data nodes renew their certificates by themselves. The rotation waits for a node that
+// is down, even across a change of leader. A node that a forced finish has locked out rejoins with a join token and its
+// old directory, and its stale state doesn't take it back to the old authority.
 func TestReplacementOfTheAuthority(t *testing.T) {
 	t.Parallel()
 	all := voters(t)
@@ -113,10 +113,10 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	third.stop()
 	next := begins(admin, second)
 	has(next, first, second)
-	reports() // by the old certificate
+	reports() // with the old certificate
 	finishes("from m3, n1:")
 	if err := first.node.consensus.Transfer(t.Context(), ""); err != nil {
-		t.Log(err) // another one led
+		t.Log(err) // another node was the leader
 	}
 	renews()
 	reports()
@@ -151,7 +151,7 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	comesBack(t, all, next, last)
 }
 
-// comesBack has a voter that was locked out try, and come back by a token.
+// comesBack checks that a locked-out voter is rejected, and lets it rejoin with a join token.
 func comesBack(t *testing.T, all []*process, old, next []byte) {
 	t.Helper()
 	first, third := all[0], all[2]
@@ -187,7 +187,7 @@ func shortly(t *testing.T) context.Context {
 	return ctx
 }
 
-// TestRemovedMetadataNodeIsOut: its certificate is good until the authority is replaced, and not after.
+// A removed metadata node's certificate stays valid until the authority is replaced, and no longer.
 func TestRemovedMetadataNodeIsOut(t *testing.T) {
 	t.Parallel()
 	all := voters(t)
@@ -224,7 +224,8 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 			_, err := removed.identity.DialRaft(t.Context(), p.addr)
 			return errors.Is(err, mtls.ErrReplaced)
 		})
-		// The dialler has looked itself; here is one that doesn't.
+		// The dialer above gave up after checking the server's certificate. This client skips that check, so the server
+		// must reject it.
 		a, err := removed.identity.KeptAuthority()
 		if err != nil {
 			t.Fatal(err)
@@ -240,7 +241,8 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 	}
 }
 
-// TestResignGoesForward: what a metadata node had kept when it was killed takes it to the next authority, and never back.
+// After a crash, a node's stored copy of the authority may move its certificate to a newer authority, but never to an
+// older one.
 func TestResignGoesForward(t *testing.T) {
 	t.Parallel()
 	now, name := time.Now(), mtls.Name{ClusterID: "c1", NodeID: "m1", Roles: []mtls.Role{mtls.Meta}}

@@ -42,7 +42,8 @@ func fast(c *Config) {
 // steadyLease outlasts the pauses of a busy machine.
 const steadyLease = 5 * time.Second
 
-// steady takes snapshots as fast does, but the node has steadyLease, and stands for election only after the given silence.
+// steady takes snapshots as often as fast does. The node's leader lease is steadyLease, and it starts an election only
+// after the given silence.
 func steady(silence time.Duration) func(*Config) {
 	return func(c *Config) {
 		fast(c)
@@ -60,7 +61,7 @@ func newCluster(t testing.TB) []*process {
 	return newClusterWith(t, fast, fast)
 }
 
-// newSteadyCluster starts three voters, of which the first leads until it is ended.
+// newSteadyCluster starts three voters. The first stays the leader until it is stopped.
 func newSteadyCluster(t testing.TB) []*process {
 	t.Helper()
 	return newClusterWith(t, steady(steadyLease), steady(time.Hour))
@@ -101,7 +102,7 @@ func TestThreeVoters(t *testing.T) {
 	ps := newSteadyCluster(t) // a new leader has no reports
 	d := newDataNode(t, "n1")
 	d.joins(ps[2])
-	// Through any node, and read through any other at once.
+	// A write through any node is visible at once through every node.
 	for i, p := range ps {
 		name := fmt.Sprintf("ns%d", i)
 		if r := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, name, name); r.Result != 0 {
@@ -157,8 +158,8 @@ func TestThreeVotersOutliveTheirLeader(t *testing.T) {
 	}
 }
 
-// A voter whose disk was emptied has forgotten its votes: neither under its old address nor under another
-// does it get its old place back. With its disk it does.
+// A voter whose disk was wiped has forgotten its votes. It can't rejoin under its id, at the old address or at a new
+// one. With its original disk it can.
 func TestWipedVoterStaysOut(t *testing.T) {
 	t.Parallel()
 	ps := newCluster(t)
@@ -190,7 +191,8 @@ func TestWipedVoterStaysOut(t *testing.T) {
 	})
 }
 
-// A disk that was only missing comes back after an empty one has taken its place: it has forgotten what that one has acknowledged.
+// A disk that was only missing comes back after an empty one has replaced it. It must stay out, because it lacks the
+// entries that its replacement has acknowledged.
 func TestReplacedDirectoryStaysOut(t *testing.T) {
 	t.Parallel()
 	first := newProcessWith(t, "meta1", fast)
@@ -199,14 +201,14 @@ func TestReplacedDirectoryStaysOut(t *testing.T) {
 	p := newProcessWith(t, "meta3", func(c *Config) { fast(c); c.HTTPAddr = "127.0.0.1:1" }, first.addr)
 	settled(p, 3)
 	settled(first, 3)
-	for i := range 100 { // so that the old directory has a snapshot, which names it
+	for i := range 100 { // so that the old directory has a snapshot that lists it as a voter
 		if _, err := p.node.consensus.Propose(t.Context(), &raftfsm.CreateNamespace{Name: fmt.Sprint("ns", i)}, consensus.ProposeOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	missing := p.dir
 	p.stop()
-	first.until("the removal", func() bool { // a change of leader breaks it off
+	first.until("the removal", func() bool { // a change of leader interrupts the removal
 		if err := first.node.consensus.RemoveVoter(t.Context(), "meta3", consensus.ProposeOptions{Actor: "test"}); err != nil {
 			t.Log(err)
 		}
@@ -229,8 +231,9 @@ func TestReplacedDirectoryStaysOut(t *testing.T) {
 	}
 }
 
-// Under a new id at its old address an emptied voter would vote as the old one, whose place Raft keeps: it is
-// not told the cluster, also by one that has no majority to ask. Another id and another address are a new node.
+// A wiped voter with a new id at its old address would vote as the old voter, which is still in the Raft configuration.
+// So it is not given the cluster id, even by a node that has no quorum. With a new id and a new address, it joins as a
+// new node.
 func TestWipedVoterUnderANewIDStaysOut(t *testing.T) {
 	t.Parallel()
 	ps := newCluster(t)
@@ -260,7 +263,7 @@ func TestWipedVoterUnderANewIDStaysOut(t *testing.T) {
 	settled(p, 4)
 }
 
-// Without the emptied voter there is no majority to ask, and it hears why it is refused all the same.
+// A wiped voter is told why it is refused, even if the cluster has no quorum without it.
 func TestWipedVoterOfTwoIsTold(t *testing.T) {
 	t.Parallel()
 	first := newProcessWith(t, "meta1", fast)
@@ -327,7 +330,7 @@ func (b *syncBuffer) String() string {
 	return b.b.String()
 }
 
-// A follower that was away for longer than the log reaches back takes a snapshot, while changes go on.
+// A follower that has missed more than the retained log installs a snapshot while changes continue.
 func TestSnapshotUnderLoad(t *testing.T) {
 	t.Parallel()
 	ps := newSteadyCluster(t)
@@ -398,7 +401,7 @@ func TestSnapshotUnderLoad(t *testing.T) {
 	}
 }
 
-// registerOp is an operation on one name, and registerReply what came of it.
+// registerOp is an operation on one namespace name, and registerReply is its result.
 type registerOp struct {
 	kind string // create, delete, read
 	name string
@@ -406,11 +409,11 @@ type registerOp struct {
 }
 
 type registerReply struct {
-	id      uint64 // read: 0 for none; create: of the new one
+	id      uint64 // read: the namespace's id, or 0 for none; create: the new id
 	refused bool
 }
 
-// registerModel is a name that stands for the id of its namespace, or for none.
+// registerModel models each name as a register that holds the id of its namespace, or 0.
 func registerModel() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
@@ -488,7 +491,7 @@ func TestP2HistoriesAreLinearizable(t *testing.T) {
 		})
 	}
 	for range sizetest.Pick(t, 1, 3) {
-		time.Sleep(500 * time.Millisecond) // of work between two kills; nothing depends on it
+		time.Sleep(500 * time.Millisecond) // lets the clients work between two kills; nothing depends on the duration
 		for i, p := range ps {
 			if p == leaderOf(ps) {
 				p.kill()
@@ -506,15 +509,15 @@ func TestP2HistoriesAreLinearizable(t *testing.T) {
 	if got := porcupine.CheckOperationsTimeout(registerModel(), history, time.Minute); got != porcupine.Ok {
 		t.Fatalf("%d operations: %v", len(history), got)
 	}
-	// The check can fail: a read of a value that nobody wrote.
+	// The check must be able to fail, so add a read of a value that was never written.
 	history = append(history, porcupine.Operation{Input: registerOp{kind: "read", name: "n0"}, Output: registerReply{id: 1 << 60}, Call: 1 << 60, Return: 1<<60 + 1})
 	if got := porcupine.CheckOperationsTimeout(registerModel(), history, time.Minute); got != porcupine.Illegal {
 		t.Fatalf("a wrong history is %v", got)
 	}
 }
 
-// operate performs an operation until its outcome is known: a retry with the same request id, through
-// whichever node is up, has one effect, and so have they all.
+// operate retries an operation until its outcome is known. All attempts use the same request id, so together they take
+// effect once, whichever nodes they reach.
 func operate(t *testing.T, pick func() *consensus.Node, op registerOp) (registerReply, bool) {
 	var command raftfsm.Command = &raftfsm.CreateNamespace{Name: op.name}
 	if op.kind == "delete" {

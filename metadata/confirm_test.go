@@ -9,12 +9,13 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// TestLease: any metadata node answers a primary, by the leader's word, and nobody does without a majority.
+// Any metadata node answers a primary's lease request by forwarding it to the leader. Without a quorum, no node grants
+// a lease.
 func TestLease(t *testing.T) {
 	t.Parallel()
 	ps := newCluster(t)
 	n1 := newDataNode(t, "n1")
-	n1.join.Boot, n1.join.ClusterAddr = "1", porttest.Addr(t) // where nobody listens
+	n1.join.Boot, n1.join.ClusterAddr = "1", porttest.Addr(t) // nothing listens there
 	ps[0].until("format version 2", func() bool { return ps[0].node.consensus.State().Format() >= 2 })
 	n1.joins(ps[1])
 	var record grouprules.Record
@@ -38,7 +39,7 @@ func TestLease(t *testing.T) {
 			return err == nil
 		})
 	}
-	ps[0].until("failover", func() bool { // a new leader arms it only after a question of the primary
+	ps[0].until("failover", func() bool { // a new leader enables failover only after a lease request
 		_, err := ask(ps[0], record.Epoch)
 		return err == nil && ps[0].group().Record.Failover == atollpb.Failover_FAILOVER_ON
 	})

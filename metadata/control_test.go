@@ -50,8 +50,8 @@ func TestPlannedPromotion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The primary has stopped at 12; the replica has not come there, then has it but has not applied it, then
-	// has not fsynced it.
+	// The primary has stopped at index 12. The replica first lacks that entry, then has not applied it, and then has
+	// not fsynced it.
 	n1.at(p, 12)
 	n1.report.QuiescedRevision = begun.Revision
 	n1.reports(p)
@@ -73,12 +73,12 @@ func TestPlannedPromotion(t *testing.T) {
 	}
 }
 
-// After a restore from an older backup the data of a node may be newer than the state: it goes on as the primary only if no other may have
-// been it since, and who was can be promoted.
+// After a restore from an old backup, a node's data may be newer than the metadata. That node continues as the primary
+// only if no other node may have been the primary since. A node that was the primary later can be promoted.
 func TestDataIsNewerThanTheState(t *testing.T) {
 	t.Parallel()
 	p, n1, n2 := pair(t, nil)
-	p.restart() // which forgets what was reported
+	p.restart() // the restart discards the reports
 	p.ready()
 	g := p.group()
 	ask := func(data uint64) error {
@@ -98,7 +98,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	n2.report.State = atollpb.NodeState_NODE_STATE_SYNCING
 	n2.reports(p)
 	refused(ask(g.Epoch+1), "atoll group promote 1 n2 --accept-loss")
-	refused(ask(g.Epoch), "atoll group promote 1 n2 --accept-loss") // it was down while the other was the primary, and fits the state
+	refused(ask(g.Epoch), "atoll group promote 1 n2 --accept-loss") // n1 was down while n2 was the primary, so its data matches the metadata
 	if _, err := promote(p, "n2", false); err == nil {
 		t.Error("it is promoted without a word about loss")
 	}
@@ -155,7 +155,7 @@ func TestPromotionIsRefused(t *testing.T) {
 	n2.at(p, 5)
 	n2.reports(p)
 
-	// A leader that has just started has heard of nobody.
+	// A leader that has just started has no reports.
 	p.restart()
 	p.ready()
 	refused("target that has not reported", "has not reported", true)
@@ -174,8 +174,8 @@ func TestPromotionIsRefused(t *testing.T) {
 	}
 }
 
-// The control plane's half of promise P7: a deleted namespace's id stays, in full views too, until every
-// registered node has reported that it has purged it, and a report survives a change of leader or process.
+// The control plane's part of guarantee P7: a deleted namespace's id stays, in full views too, until every registered
+// node has reported its purge. Such a report survives a change of leader and a restart.
 func TestP7TombstoneStaysUntilAllReported(t *testing.T) {
 	t.Parallel()
 	p, n1, n2 := pair(t, nil)
@@ -206,7 +206,7 @@ func TestP7TombstoneStaysUntilAllReported(t *testing.T) {
 	}
 }
 
-// Many purges cost few commands: a promotion under way waits for no more than the one at hand.
+// Many purges need only a few commands, so a pending promotion waits for at most one of them.
 func TestPurgesAreBatched(t *testing.T) {
 	t.Parallel()
 	p, n1, n2 := pair(t, nil)
@@ -250,8 +250,7 @@ func TestWaitAppliedAfterChangeOfLeader(t *testing.T) {
 	}
 }
 
-// The control plane's half of promise P3: the reply names a node that can't be reached, and doesn't wait
-// for it.
+// The control plane's part of guarantee P3: the reply names an unreachable node, and doesn't wait for it.
 func TestP3UnreachableNodesAreNamed(t *testing.T) {
 	t.Parallel()
 	p, n1, _ := pair(t, nil)

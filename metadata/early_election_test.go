@@ -2,7 +2,7 @@ package metadata
 
 import "testing"
 
-// TestLeaderIsGone: the others needn't wait for heartbeats that can't come, which would take them an hour here.
+// When the leader's process is gone, the followers don't wait for their heartbeat timeout, which is an hour here.
 func TestLeaderIsGone(t *testing.T) {
 	t.Parallel()
 	ps := newSteadyCluster(t)

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// What a data node tells of flushes is in the audit, once.
+// The flushes that a data node reports are audited exactly once.
 func TestFlushesAreAudited(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "m1")

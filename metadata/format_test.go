@@ -49,7 +49,7 @@ func backupOf(t *testing.T, format uint64, nodes ...string) *bytes.Buffer {
 	return &b
 }
 
-// TestFormatIsRaised begins with the backup of an earlier program, whose data nodes come back one after the other.
+// TestFormatIsRaised restores the backup of an earlier release, whose data nodes then come back one after the other.
 func TestFormatIsRaised(t *testing.T) {
 	t.Parallel()
 	p := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: porttest.Addr(t), config: fast}
@@ -86,7 +86,7 @@ func TestFormatIsRaised(t *testing.T) {
 	old.joins(p)
 	upgraded.joins(p)
 	behind("n1 1", old, upgraded)
-	behind("n1 1, n2 0", old) // it may come back with another program
+	behind("n1 1, n2 0", old) // a node that is down may come back with any release
 	old.report.FormatVersion = rpc.FormatNewest
 	p.until("raised", func() bool {
 		upgraded.reports(p)

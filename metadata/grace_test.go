@@ -17,8 +17,8 @@ const (
 	deleted = atollpb.NamespaceState_NAMESPACE_STATE_DELETED
 )
 
-// NAMESPACE DEL leaves a namespace in grace, whose data no node may purge; the leader ends the grace when its time
-// has come, and no sooner.
+// NAMESPACE DEL starts a grace period, in which no node may purge the namespace's data. The leader ends that period
+// when it expires, and no sooner.
 func TestGraceOfNamespaceDel(t *testing.T) {
 	t.Parallel()
 	p := newProcessWith(t, "meta1", func(c *Config) { c.DeleteGrace = time.Hour })
@@ -54,7 +54,7 @@ func TestGraceOfNamespaceDel(t *testing.T) {
 	}
 }
 
-// What nodes tell of uses adds up report by report, with the leader alone, and at every metadata node.
+// The leader accumulates usage statistics from successive reports, and every metadata node returns them.
 func TestUsesAreKept(t *testing.T) {
 	t.Parallel()
 	ps := newSteadyCluster(t) // a new leader has no reports

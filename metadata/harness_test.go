@@ -26,7 +26,7 @@ type process struct {
 	dir    string
 	addr   string // of the cluster port, the same after a restart
 	join   []string
-	config func(*Config) // changes what Open gets
+	config func(*Config) // adjusts the configuration for Open
 
 	identity *mtls.Identity // nil: the cluster port is plain text
 
@@ -107,7 +107,7 @@ func (p *process) start() {
 	}
 }
 
-// kill ends the node without a farewell: its connections break first.
+// kill stops the node abruptly, by breaking its connections first.
 func (p *process) kill() {
 	p.t.Helper()
 	p.server.Stop()
@@ -222,7 +222,7 @@ type view struct {
 
 func newView(t testing.TB) *view { return &view{t: t} }
 
-// watch opens a stream from where the view is.
+// watch opens a stream from the view's current revision.
 func (v *view) watch(ctx context.Context, p *process) {
 	v.t.Helper()
 	var err error
@@ -235,7 +235,7 @@ func (v *view) watch(ctx context.Context, p *process) {
 	}
 }
 
-// reach receives until the view has a revision.
+// reach applies frames until the view has the given revision.
 func (v *view) reach(revision uint64) {
 	v.t.Helper()
 	for v.revision < revision {

@@ -11,14 +11,14 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// operation is one of a history.
+// operation is one operation of a history.
 type operation interface {
-	subject() string // histories of two subjects say nothing about each other
+	subject() string // histories of different subjects are independent
 	open() bool      // its outcome is unknown: it may happen at any time after its call
 	model() porcupine.Model
 }
 
-// history is what clients have seen.
+// history holds the operations that the clients have observed.
 type history struct {
 	mu    sync.Mutex
 	parts map[string][]porcupine.Operation // by subject
@@ -38,7 +38,7 @@ func (h *history) add(client int, op operation, call, back time.Duration) {
 	h.parts[s] = append(h.parts[s], porcupine.Operation{ClientId: client, Input: op, Call: int64(call), Return: int64(back)})
 }
 
-// check returns an empty string if the history can be explained, and a part that can't otherwise.
+// check returns "" if the history is linearizable, and otherwise describes a part that is not.
 func (h *history) check() string {
 	for subject, part := range h.parts {
 		got := porcupine.CheckOperationsTimeout(part[0].Input.(operation).model(), part, time.Minute)
@@ -55,14 +55,14 @@ func (h *history) check() string {
 	return ""
 }
 
-// outcome is what a client knows of a change. Of one that did not happen there is no operation in a history: if its
-// effect is seen all the same, nobody has made it, and the history is wrong.
+// outcome is what a client knows about a change. A change that is known not to have happened is left out of the
+// history, so the check fails if its effect is observed.
 type outcome string
 
 const (
 	done    outcome = "done"
-	refused outcome = "refused" // a register: not as If-Match says
-	unknown outcome = "unknown" // may or may not have happened, or happen yet: it returns at the end of time
+	refused outcome = "refused" // for a register: If-Match didn't match
+	unknown outcome = "unknown" // may take effect at any later time, or never
 )
 
 // registerChange is an operation on a setting that If-Match guards, a register with compare-and-set. No two writes
@@ -78,7 +78,7 @@ type registerChange struct {
 func (r registerChange) subject() string { return r.name }
 func (r registerChange) open() bool      { return r.outcome == unknown }
 
-// model holds a register to one winner at a version.
+// model allows only one successful write for each version of a register.
 func (registerChange) model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return "" },
@@ -91,7 +91,7 @@ func (registerChange) model() porcupine.Model {
 				return op.expect == now, op.set
 			case op.outcome == refused:
 				return op.expect != now, now
-			case op.expect == now: // where it didn't happen, it comes last
+			case op.expect == now: // if it never happened, it is linearized last
 				return true, op.set
 			}
 			return true, now
@@ -99,26 +99,26 @@ func (registerChange) model() porcupine.Model {
 	}
 }
 
-// keyedRequest is an attempt at one request under one Idempotency-Key, or a look at what it has made.
+// keyedRequest is an attempt at a request with an Idempotency-Key, or a read of the resource that the request creates.
 type keyedRequest struct {
 	key      string
 	look     bool
 	outcome  outcome
 	repeated bool
-	made     string // id of what it made; of a look, empty: there is none
-	shown    string // what the reply shows beside it, the secret too
+	made     string // id of the created resource; empty if a read found none
+	shown    string // the rest of the reply, including the secret
 }
 
-// keyState is what a key has done.
+// keyState is the effect that a key's request has had so far.
 type keyState struct {
 	happened    bool
-	made, shown string // empty: nobody has seen it yet
+	made, shown string // empty until a client has observed them
 }
 
 func (r keyedRequest) subject() string { return r.key }
 func (r keyedRequest) open() bool      { return r.outcome == unknown }
 
-// model holds a key to one effect and one result: a request that could succeed is never refused.
+// model allows one effect and one result for each key. A request that could succeed is never refused.
 func (keyedRequest) model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return keyState{} },
@@ -140,7 +140,8 @@ func (keyedRequest) model() porcupine.Model {
 	}
 }
 
-// The models can fail. Each history is of operations one after the other, but for those whose outcome is unknown.
+// The models must reject wrong histories. The operations of each history are sequential, except those whose outcome is
+// unknown.
 func TestHistoryModels(t *testing.T) {
 	t.Parallel()
 	set := func(expect, value string, o outcome) operation {

@@ -54,7 +54,7 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	if luck < 12 { // while the service is at it
+	if luck < 12 { // cancel while the server handles the request
 		defer time.AfterFunc(time.Duration(l.roll(10_000))*time.Microsecond, cancel).Stop()
 	}
 	resp, err := l.base.RoundTrip(r.WithContext(ctx))
@@ -99,7 +99,7 @@ func newWorkload(t *testing.T) *workload {
 	return s
 }
 
-// moved notes where a node listens since its start.
+// moved stores a node's HTTP address, which changes with each start.
 func (s *workload) moved(i int) {
 	addr := s.nodes[i].node.config.HTTPAddr
 	s.addrs[i].Store(&addr)
@@ -116,7 +116,7 @@ func (s *workload) stopped() bool {
 	}
 }
 
-// reply is what came of a request: nothing if it didn't happen.
+// reply is the result of a request. The field nothing is set if the request certainly had no effect.
 type reply struct {
 	nothing bool
 	outcome outcome
@@ -147,7 +147,8 @@ func (s *workload) ask(method, path string, header map[string]string, in, out an
 	}
 	resp, err := s.http.Do(r)
 	if err != nil {
-		// That nobody could be reached says nothing of a request with a key: net/http may have sent it before.
+		// A failed connection doesn't prove that a request with a key had no effect, because net/http may have sent it
+		// before.
 		return reply{nothing: errors.Is(err, errNotSent), outcome: unknown}
 	}
 	defer resp.Body.Close()
@@ -167,7 +168,7 @@ func (s *workload) ask(method, path string, header map[string]string, in, out an
 	}
 	switch code := p.Code(); code {
 	case adminapi.CodeNoLeader, adminapi.CodeTooMuch, adminapi.CodeUnavailable:
-		return reply{nothing: true} // as they say
+		return reply{nothing: true} // these codes guarantee that nothing has happened
 	case adminapi.CodeIndeterminate:
 		return reply{outcome: unknown}
 	case adminapi.CodeMismatch, adminapi.CodeExists, adminapi.CodeTokenExists, adminapi.CodePrecondition, adminapi.CodeNotFound:
@@ -228,7 +229,7 @@ func (s *workload) look(client int, name string) (value string, revision uint64,
 	return n.Labels["v"], n.ModifiedRevision, true
 }
 
-// shown notes what an answer shows of a register.
+// shown adds the register value in a response to the history, as a read.
 func (s *workload) shown(client int, n adminapi.Namespace, r reply, call time.Duration) {
 	if r.header.Get("ETag") != adminapi.ETag(n.ModifiedRevision) {
 		s.t.Errorf("ETag %s of %+v", r.header.Get("ETag"), n)
@@ -236,19 +237,19 @@ func (s *workload) shown(client int, n adminapi.Namespace, r reply, call time.Du
 	s.history.add(client, registerChange{name: n.Name, read: n.Labels["v"], outcome: done}, call, s.now())
 }
 
-// request is one that has an Idempotency-Key and could succeed at any time.
+// request is a request with an Idempotency-Key that could succeed at any time.
 type request struct {
 	path, key string
 	body      any
-	made      string // once it has succeeded
+	made      string // id of the created resource, once the request has succeeded
 }
 
-// keyed makes namespaces and tokens, and rotates tokens, until the workload is stopped. Each request is repeated until it
-// has succeeded, by two at once at times, and again at any later time.
+// keyed creates namespaces and tokens, and rotates tokens, until the workload is stopped. Each request is repeated
+// until it succeeds, sometimes twice concurrently, and is repeated again later.
 func (s *workload) keyed(client int) {
 	const namespace = "keyed"
 	var all []*request
-	next := 0 // of all: not rotated yet
+	next := 0 // index in all of the first request whose token has not been rotated
 	for i := 0; !s.stopped(); i++ {
 		key := crand.Text()
 		tokens := "/v1/namespaces/" + namespace + "/tokens"
@@ -268,7 +269,7 @@ func (s *workload) keyed(client int) {
 		all = append(all, r)
 		s.attempt(client, all[s.network.roll(len(all))])
 	}
-	// What was made stays, and is made again by nobody.
+	// Every created resource still exists, and no retry creates it again.
 	for _, r := range all {
 		s.attempt(client, r)
 		s.lookFor(client, r)
@@ -322,7 +323,7 @@ func (s *workload) attempt(client int, r *request) string {
 	return op.made
 }
 
-// lookFor looks at what a request has made.
+// lookFor reads the resource that a request has created, and adds the read to the history.
 func (s *workload) lookFor(client int, r *request) {
 	op := keyedRequest{key: r.key, look: true, outcome: done}
 	call := s.now()
@@ -346,7 +347,7 @@ func (s *workload) lookFor(client int, r *request) {
 		}
 		for _, t := range page.Tokens {
 			if t.Label == r.key {
-				op.made += t.ID // of two it is nobody's id
+				op.made += t.ID // two tokens give an id that matches no reply
 			}
 		}
 		if after = page.Next; after == "" {
@@ -382,8 +383,8 @@ func (s *workload) changeLeader(kill bool) {
 	s.moved(leader)
 }
 
-// What If-Match and Idempotency-Key promise holds under lost requests and replies, repetition at other nodes, and
-// leaders that hand over, or are killed and come back from a snapshot.
+// The guarantees of If-Match and Idempotency-Key hold despite lost requests and replies, retries on other nodes,
+// leadership transfers, and leaders that are killed and restart from a snapshot.
 func TestP2HTTPHistories(t *testing.T) {
 	t.Parallel()
 	s := newWorkload(t)
@@ -402,7 +403,7 @@ func TestP2HTTPHistories(t *testing.T) {
 		clients.Go(func() { s.keyed(4 + client) })
 	}
 	for round := range cmp.Or(*historyRounds, sizetest.Pick(t, 2, 8)) {
-		time.Sleep(400 * time.Millisecond) // of work between two changes; nothing depends on it
+		time.Sleep(400 * time.Millisecond) // lets the clients work between two changes; nothing depends on the duration
 		s.changeLeader(round%2 == 1)
 	}
 	time.Sleep(400 * time.Millisecond)

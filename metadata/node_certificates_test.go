@@ -31,7 +31,8 @@ func newIdentity(t *testing.T) *mtls.Identity {
 	return i
 }
 
-// newSecure starts a metadata node with certificates; with an invitation it has enrolled at another one before.
+// newSecure starts a metadata node with certificates. If host is not nil, the node first enrols there with an
+// invitation.
 func newSecure(t *testing.T, id string, host *process) *process {
 	t.Helper()
 	p := &process{t: t, id: id, dir: t.TempDir(), addr: porttest.Addr(t), identity: newIdentity(t)}
@@ -44,7 +45,7 @@ func newSecure(t *testing.T, id string, host *process) *process {
 	return p
 }
 
-// invites makes an invitation of one node.
+// invites creates a single-use invitation.
 func (p *process) invites(node string, roles ...mtls.Role) mtls.JoinToken {
 	p.t.Helper()
 	p.until("an authority", func() bool { return p.node.consensus.State().Authority() != nil })
@@ -82,7 +83,7 @@ func (p *process) dialAs(i *mtls.Identity) *grpc.ClientConn {
 	return conn
 }
 
-// TestEnrolment is a node's way into a cluster, and out of it.
+// TestEnrolment follows a node from its invitation to its removal.
 func TestEnrolment(t *testing.T) {
 	t.Parallel()
 	first := newSecure(t, "m1", nil)
@@ -124,7 +125,7 @@ func TestEnrolment(t *testing.T) {
 		t.Error(err)
 	}
 
-	// The id is taken for others, unless they are invited in its place; the old key is of no use then.
+	// Another key can take over the node id only with an invitation for that id. The old key is then rejected.
 	if err := first.tryEnrol(newIdentity(t), first.invites("", mtls.Data), "n1", mtls.Data); !errors.Is(err, mtls.ErrRefused) || !strings.Contains(err.Error(), "belongs to another key") {
 		t.Errorf("another key: %v", err)
 	}
@@ -149,7 +150,7 @@ func TestEnrolment(t *testing.T) {
 		}
 	}
 
-	// A certificate that an operator has signed does without an invitation, once.
+	// A certificate that an operator has signed needs no invitation, but only the first key for a node id is accepted.
 	a, err := first.identity.KeptAuthority()
 	if err != nil {
 		t.Fatal(err)
@@ -170,7 +171,7 @@ func TestEnrolment(t *testing.T) {
 	}
 }
 
-// TestRefusalsDontFillTheLog: strangers may try again and again.
+// Repeated refusals of unauthenticated callers don't flood the log.
 func TestRefusalsDontFillTheLog(t *testing.T) {
 	t.Parallel()
 	var lines bytes.Buffer
@@ -183,7 +184,7 @@ func TestRefusalsDontFillTheLog(t *testing.T) {
 	}
 }
 
-// TestLiveNodeKeepsItsKey: an invitation for a node's id doesn't cut that node off while it lives.
+// An invitation for a node's id doesn't replace that node's key while the node is live.
 func TestLiveNodeKeepsItsKey(t *testing.T) {
 	t.Parallel()
 	p := newSecure(t, "m1", nil)
@@ -212,7 +213,7 @@ func TestLiveNodeKeepsItsKey(t *testing.T) {
 	}
 }
 
-// TestBadRequests are what anybody may send to Enroll.
+// TestBadRequests sends malformed requests to Enroll, which needs no authentication.
 func TestBadRequests(t *testing.T) {
 	t.Parallel()
 	p := newSecure(t, "m1", nil)
@@ -248,7 +249,7 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestCertificatesThatEnded: a cluster that was down until its certificates had ended comes up again.
+// A cluster that was down until its certificates expired can start again.
 func TestCertificatesThatEnded(t *testing.T) {
 	t.Parallel()
 	first := newSecure(t, "m1", nil)
@@ -283,7 +284,7 @@ func TestCertificatesThatEnded(t *testing.T) {
 	}
 }
 
-// TestRenewalIsOfTheEnrolledKey: a certificate with the authority's signature isn't enough to get the next one.
+// Renewal requires the enrolled key. A certificate that the authority has signed is not enough.
 func TestRenewalIsOfTheEnrolledKey(t *testing.T) {
 	t.Parallel()
 	p := newSecure(t, "m1", nil)

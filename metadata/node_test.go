@@ -85,7 +85,7 @@ func TestOneNode(t *testing.T) {
 	if again.Revision < joined.Revision {
 		t.Fatalf("join after restart: %v", again)
 	}
-	// From where it was, the view needs no full one: the log is replayed into the feed.
+	// The view can resume without a full copy, because replaying the log refills the feed.
 	v.watch(t.Context(), p)
 	del := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_DEL, "a", "")
 	v.reach(del.Revision)
@@ -109,7 +109,8 @@ func (p *process) namespaces(op atollpb.NamespacesOp, name, secret string) *atol
 	return response
 }
 
-// What a tenant sets of its own namespace leaves no request in the state: it would push out those that others may repeat.
+// A tenant's change to its own namespace stores no request id, which would evict the ids that other callers need for
+// their retries.
 func TestTenantsPushNoRequestsOut(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")
@@ -177,7 +178,7 @@ func TestNamespacesCommand(t *testing.T) {
 	}
 }
 
-// TestNamespacesCommandIsAudited: the record names the session's token beside the node whose word that is.
+// The audit record names both the session's token and the data node that vouches for it.
 func TestNamespacesCommandIsAudited(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")
@@ -229,8 +230,8 @@ func (p *process) token(id, namespace string, role atollpb.Role) {
 	}
 }
 
-// TestP3NamespacesOfARevokedToken: a data node whose view is behind lets the token's holder through. What was done before the
-// revocation is answered to a retry all the same.
+// A data node with a stale view still accepts a revoked token, so the metadata node must refuse it. The retry of a
+// request from before the revocation still gets its result.
 func TestP3NamespacesOfARevokedToken(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")
@@ -310,7 +311,7 @@ func TestMayAsk(t *testing.T) {
 		{notify, "reader", id, 0, false},
 		{notify, "admin", home, 0, true},
 		{notify, "admin", id, 0, false},
-		{notify, "", home, 0, true}, // the open default namespace
+		{notify, "", home, 0, true}, // the default namespace needs no token
 	} {
 		if got := mayAsk(state, &atollpb.NamespacesRequest{Op: c.op, TokenId: c.token, NamespaceId: c.namespace}, c.nowMs); got != c.want {
 			t.Errorf("%v by %q in %d at %d: %v", c.op, c.token, c.namespace, c.nowMs, got)
@@ -318,7 +319,7 @@ func TestMayAsk(t *testing.T) {
 	}
 }
 
-// A retry of a deletion finds the name gone, and still answers what the first one would have.
+// The retry of a deletion gets the original result, although the name no longer exists.
 func TestNamespacesRetryHasOneEffect(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")
@@ -386,7 +387,7 @@ func TestForeignersAreRefused(t *testing.T) {
 	wantCode("watch of another cluster", err, codes.FailedPrecondition)
 }
 
-// TestOtherVersionsAreRefused: the first message of everybody who calls names the version that it speaks.
+// Each caller's first message carries its wire version, and other versions are refused.
 func TestOtherVersionsAreRefused(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")

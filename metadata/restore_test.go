@@ -15,9 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestLostNodesComeBack: metadata nodes that were given up for lost, and start again after the restore, at the addresses
-// that the rebuilt node knows, neither join it nor make it follow them, though it has the id and the address of one of
-// theirs and they are a majority.
+// Metadata nodes that were presumed lost start again after a restore. They must neither join the restored node nor make
+// it follow them, although they are a majority and it has the id and address of one of them.
 func TestLostNodesComeBack(t *testing.T) {
 	t.Parallel()
 	old := newCluster(t)

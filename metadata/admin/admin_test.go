@@ -26,25 +26,25 @@ import (
 
 const adminSecret = "atoll_test-admin-secret"
 
-// fake is a consensus of one state machine without Raft, and a control that knows what it is told.
+// fake implements Consensus with a single state machine and no Raft, and Control with values that the test sets.
 type fake struct {
 	mu        sync.Mutex
 	fsm       *raftfsm.FSM
 	index     uint64
-	behind    *raftfsm.State // State answers it instead, if set
+	behind    *raftfsm.State // if set, State returns this stale state
 	role      string
-	catching  bool // the leader has yet to apply what was committed before
+	catching  bool // the leader has not applied the entries of earlier terms yet
 	before    error
 	readErr   error
-	readAfter error // readErr once a proposal has had its effect
+	readAfter error // becomes readErr once a proposal has been applied
 	status    error
 	reports   []control.Report
 	lag       control.Lag
-	twice     bool // a proposal has its effect, and is tried again because its answer was lost
+	twice     bool // each proposal is applied and then retried, as if its reply was lost
 	proposed  []consensus.ProposeOptions
 	reads     int
-	voters    []string // what was asked about them
-	usesOf    []uint64 // namespaces whose uses were asked for
+	voters    []string // the requested changes of voters
+	usesOf    []uint64 // namespaces whose usage was requested
 	waitsFor  []control.Behind
 	group     *control.GroupState
 }
@@ -156,7 +156,7 @@ type world struct {
 // newWorld serves the API of an initialised cluster with two data nodes, n1 the primary.
 func newWorld(t *testing.T) *world { return newWorldOf(t, rpc.FormatNewest) }
 
-// newWorldOf is newWorld with a cluster of a format version.
+// newWorldOf is like newWorld, for a cluster of the given format version.
 func newWorldOf(t *testing.T, format uint64) *world {
 	t.Helper()
 	fsm, err := raftfsm.New()
@@ -181,7 +181,7 @@ func newWorldOf(t *testing.T, format uint64) *world {
 	return w
 }
 
-// serve begins to serve the API with a grace for what is deleted.
+// serve starts the API with the given grace period for deleted namespaces.
 func (w *world) serve(grace time.Duration) {
 	t := w.t
 	t.Helper()
@@ -280,7 +280,7 @@ func TestRefusals(t *testing.T) {
 		body         string
 		header       string
 		status       int
-		detail       string // part of it: the field and the bound
+		detail       string // a substring that names the field and its bound
 	}{
 		{"no such path", "GET", "/v1/nothing", "", "", 404, "/v1/nothing"},
 		{"token that is dots", "DELETE", "/v1/namespaces/acme/tokens/..", "", "", 404, "/v1/namespaces/acme/tokens/.."},
@@ -393,7 +393,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestProblemLocations looks at where a refusal says that the fault is.
+// TestProblemLocations checks which part of the request an error response points at.
 func TestProblemLocations(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "acme"})
@@ -438,7 +438,7 @@ func TestSecretsAreNotEchoed(t *testing.T) {
 	}
 }
 
-// TestP8HonestErrors goes through every outcome of a proposal: only the indeterminate ones say so.
+// TestP8HonestErrors checks that a failed proposal is reported as indeterminate exactly if its outcome is unknown.
 func TestP8HonestErrors(t *testing.T) {
 	tests := []struct {
 		err    error
@@ -483,7 +483,7 @@ func TestP8HonestErrors(t *testing.T) {
 	})
 }
 
-// Many programs name the character set without its parameter's name, as a widely copied example of Java does.
+// Many clients send the charset without the parameter's name, as a widely copied Java example does.
 func TestContentTypes(t *testing.T) {
 	w := newWorld(t)
 	for i, name := range []string{"application/json", "application/json; charset=utf-8", "application/json; utf-8", "Application/JSON", "application/vnd.x+json"} {

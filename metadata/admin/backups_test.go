@@ -14,14 +14,15 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// scheduleBackups makes a schedule, and data-2 a node that can work at it.
+// scheduleBackups stores a backup schedule, and makes data-2 a live node that can run it.
 func (w *world) scheduleBackups() {
 	w.t.Helper()
 	w.must(&raftfsm.ScheduleBackups{Place: "/b", EveryMs: 3_600_000, KeepLast: 1})
 	w.reports = []control.Report{{NodeReport: &atollpb.NodeReport{NodeId: "data-2", State: atollpb.NodeState_NODE_STATE_SERVING}, Live: true}}
 }
 
-// TestBackups: what a schedule doesn't say has defaults or stays, and the data node that makes the backups is asked for them.
+// Fields that a schedule omits get defaults or keep their values. Requests about backups go to the data node that makes
+// them.
 func TestBackups(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -62,7 +63,8 @@ func TestBackups(t *testing.T) {
 	}
 }
 
-// A place is scheduled only if all live data nodes see the same volume there and have the same key. A refusal leaves no claim.
+// A destination is accepted only if all live data nodes see the same volume there and have the same key. A refusal
+// leaves no marker file behind.
 func TestBackupPlaceOnAllNodes(t *testing.T) {
 	w := newWorld(t)
 	for i, id := range []string{"a", "b", "down"} {
@@ -71,14 +73,14 @@ func TestBackupPlaceOnAllNodes(t *testing.T) {
 	}
 	for _, c := range []struct {
 		volumes, keys map[string]string // by node
-		claimed       string            // the volume that has the claim before
+		claimed       string            // the volume that already has the marker file
 		refusal       string
 	}{
 		{volumes: map[string]string{"a": "empty"}, refusal: `"b" doesn't see what "a" sees`},
 		{volumes: map[string]string{"a": "nfs"}, claimed: "nfs", refusal: `"b" doesn't see what "a" sees`},
 		{keys: map[string]string{"a": "1234"}, refusal: "different backup keys (1234 and none)"},
 		{volumes: map[string]string{"down": "empty"}},
-		{refusal: "mount what belongs there"}, // the place that is scheduled by now
+		{refusal: "mount what belongs there"}, // the previous case has scheduled this destination
 	} {
 		claims := map[string]bool{c.claimed: c.claimed != ""}
 		w.lost.place = func(r *atollpb.BackupsRequest) *atollpb.BackupsResponse {

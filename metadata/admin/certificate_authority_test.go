@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// setAuthority gives the cluster one whose certificate and key are good.
+// setAuthority gives the cluster a valid certificate authority.
 func (w *world) setAuthority() {
 	w.t.Helper()
 	cert, key, err := mtls.NewAuthority("c1", time.Now())
@@ -25,7 +25,7 @@ func (w *world) setAuthority() {
 	w.must(&raftfsm.SetAuthority{Cert: cert, Key: key})
 }
 
-// proves has a node prove that it has a certificate of the authority that signs.
+// proves records that a node has a certificate from the newest authority.
 func (w *world) proves(node string) {
 	w.t.Helper()
 	s := w.fsm.State()
@@ -104,7 +104,7 @@ func TestAuthority(t *testing.T) {
 		t.Errorf("the authority is %+v", a)
 	}
 
-	// A second change names both that were there before.
+	// A second rotation distinguishes the two earlier authorities.
 	if _, err := w.client.BeginAuthority(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -113,7 +113,7 @@ func TestAuthority(t *testing.T) {
 	show([]string{"n1", "n2"}, "m1 meta next", "n1 data current", "n2 data older")
 }
 
-// checkEndorsed requires that a record's next authority is endorsed by its present one.
+// checkEndorsed checks that a record's current authority has endorsed the next one.
 func checkEndorsed(t *testing.T, record *atollpb.CertificateAuthority) {
 	t.Helper()
 	present, err := mtls.ReadAuthority(record.Cert, record.Key)
@@ -133,7 +133,7 @@ func checkEndorsed(t *testing.T, record *atollpb.CertificateAuthority) {
 	}
 }
 
-// TestRolesOfTheAuthority: who may look may not change.
+// Viewers and operators may read the certificate authority, but may not replace it.
 func TestRolesOfTheAuthority(t *testing.T) {
 	w, ctx := newWorld(t), t.Context()
 	w.setAuthority()

@@ -9,7 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// What an earlier program doesn't know is refused while one is there, asked for or only tried, and the refusal names the nodes.
+// While a node runs an earlier release, a change that it can't read is refused, even as a dry run. The refusal names
+// the nodes.
 func TestUpgradePending(t *testing.T) {
 	w := newWorldOf(t, 1)
 	w.waitsFor = []control.Behind{{NodeID: "m2"}, {NodeID: "n1", Format: 1}}
@@ -33,7 +34,8 @@ func TestUpgradePending(t *testing.T) {
 	}
 }
 
-// TestDurability: a namespace has what it is given, else the cluster's default, and what an earlier program doesn't know is refused.
+// A namespace gets the requested durability, or else the cluster's default. Levels that an earlier release doesn't know
+// are refused.
 func TestDurability(t *testing.T) {
 	w, ctx := newWorldOf(t, 1), t.Context()
 	if _, err := w.client.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "a", Durability: "durable"}); codeOf(err) != adminapi.CodeUpgradePending {

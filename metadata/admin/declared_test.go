@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Who has a list of tokens with their hashes can have them back, with what each was, and their old secrets.
+// Tokens can be recreated from a listing that includes their hashes. They keep their attributes and their old secrets.
 func TestTokensComeBackFromTheirList(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -74,7 +74,7 @@ func TestTokensComeBackFromTheirList(t *testing.T) {
 		t.Errorf("one that was revoked: %v", err)
 	}
 
-	// Elsewhere a token has the same id and another secret, which a dry run doesn't tell.
+	// Without the hash, the token gets the same id and a new secret. A dry run doesn't return that secret.
 	if tried, err := w.client.CreateToken(ctx, "acme", adminapi.CreateToken{ID: was.ID}, adminapi.DryRun()); err != nil || tried.Token.Secret != "" {
 		t.Errorf("tried %+v, %v", tried, err)
 	}

@@ -65,7 +65,7 @@ func TestAuditTellsWhoAndWhat(t *testing.T) {
 		want   int
 	}{
 		{adminapi.AuditFilter{Namespace: "b"}, 1},
-		{adminapi.AuditFilter{Namespace: id}, 2}, // of a deleted one
+		{adminapi.AuditFilter{Namespace: id}, 2}, // a deleted namespace
 		{adminapi.AuditFilter{Actor: "nobody"}, 0},
 		{adminapi.AuditFilter{Last: 2}, 2},
 		{adminapi.AuditFilter{Last: 1, Namespace: "b"}, 1},
@@ -87,7 +87,7 @@ func TestAuditTellsWhoAndWhat(t *testing.T) {
 	}
 }
 
-// A stream begins where it is asked to, and tells everything after that, once.
+// A stream starts at the requested revision, and delivers each later change once.
 func TestEventsAndWatch(t *testing.T) {
 	w := newWorld(t)
 	before := w.State().Revision()
@@ -136,7 +136,7 @@ func TestEventsAndWatch(t *testing.T) {
 	}
 }
 
-// A place that is not remembered any more is told, and so is a bad one.
+// A stream is reset if its start revision is no longer available, and refused if that revision is malformed.
 func TestStreamResets(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "a"})
@@ -161,7 +161,7 @@ func TestStreamResets(t *testing.T) {
 	}
 }
 
-// A stream ends with its token, and with its client.
+// A stream ends when its token is revoked or its client disconnects.
 func TestStreamEndsWithItsToken(t *testing.T) {
 	w := newWorld(t)
 	created, err := w.client.CreateToken(t.Context(), raftfsm.DefaultNamespace, adminapi.CreateToken{Role: "admin"})
@@ -213,7 +213,7 @@ func TestStreamsAreBounded(t *testing.T) {
 		t.Errorf("one more: %+v", p)
 	}
 
-	// One client has them all: another one gets in all the same, in the place of one of them.
+	// One token has all slots. Another token still gets a stream, by evicting one of the first token's.
 	made, err := w.client.CreateToken(t.Context(), raftfsm.DefaultNamespace, adminapi.CreateToken{Role: "viewer"})
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +230,7 @@ func TestStreamsAreBounded(t *testing.T) {
 	}
 }
 
-// However many tokens want streams, each gets its share, and none takes a place from one that has no more.
+// Each token gets a fair share of the slots, and never evicts a stream of a token that has no more than itself.
 func TestPlaces(t *testing.T) {
 	var p places
 	var first []*place
@@ -258,7 +258,7 @@ func TestPlaces(t *testing.T) {
 	if p.take("c") == nil || p.count != streamsMax {
 		t.Errorf("c gets none; %d are taken", p.count)
 	}
-	for _, of := range first { // also the lost ones
+	for _, of := range first { // including the evicted slots
 		p.leave(of)
 	}
 	if len(p.taken["a"]) != 0 || p.count > streamsMax/2+1 {
@@ -297,7 +297,7 @@ func TestStreamsEndWithTheServer(t *testing.T) {
 	}
 }
 
-// The records of a namespace are those of all changes of its tokens, too, and not those of others'.
+// The audit of a namespace includes all changes of its own tokens, and no changes of other namespaces' tokens.
 func TestAuditOfANamespace(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -329,7 +329,7 @@ func TestAuditOfANamespace(t *testing.T) {
 	}
 }
 
-// recorder is a client that counts how often its time to read begins anew.
+// recorder is a ResponseWriter that counts how often its write deadline is set.
 type recorder struct {
 	*httptest.ResponseRecorder
 	deadlines int
@@ -340,8 +340,7 @@ func (r *recorder) SetWriteDeadline(time.Time) error {
 	return nil
 }
 
-// A stream that always has something to tell ends with its token and with the server all the same, and a client has
-// time for each event.
+// A stream that is never idle still ends with its token and with the server. Each event gets its own write deadline.
 func TestStreamsThatNeverPause(t *testing.T) {
 	w := newWorld(t)
 	a := &api{Config: Config{Consensus: w, Now: time.Now}}
@@ -382,7 +381,7 @@ func TestStreamsThatNeverPause(t *testing.T) {
 	check("the token was revoked", serve(t.Context(), func() { w.must(&raftfsm.RevokeToken{TokenRef: raftfsm.TokenRef{ID: "t1"}}) }))
 }
 
-// A stream of what is to come doesn't tell, at a node that is behind, what its caller has seen.
+// On a follower that lags, a stream of future changes doesn't repeat changes that the caller has already seen.
 func TestStreamAtFollower(t *testing.T) {
 	w := newWorld(t)
 	w.role, w.behind = "follower", w.fsm.State()

@@ -55,7 +55,7 @@ func (d *described) resolve(s *schema) *schema {
 	return s
 }
 
-// wrong returns values that a schema doesn't allow: of other types, beyond its bounds, and not of its words.
+// wrong returns values that violate a schema's type, bounds or enumeration.
 func (s *schema) wrong() []string {
 	bad := []string{"[[]]"}
 	for kind, value := range map[string]string{"string": `"x"`, "number": "1.5", "boolean": "true", "object": "{}"} {
@@ -75,7 +75,7 @@ func (s *schema) wrong() []string {
 	return bad
 }
 
-// bodies returns request bodies with one field wrong, by the field that a refusal must name.
+// bodies returns request bodies with one invalid field each, keyed by the field that the error must name.
 func (d *described) bodies(s *schema, at string) map[string][]string {
 	s = d.resolve(s)
 	base := map[string]json.RawMessage{}
@@ -132,8 +132,8 @@ func (d *described) bodies(s *schema, at string) map[string][]string {
 	return out
 }
 
-// TestEveryFieldIsChecked sends each field of each request with each wrong type, beyond its bounds, and an unknown
-// one beside it. The description says what there is, so a new operation is tested as it is added.
+// TestEveryFieldIsChecked sends each field of each request with wrong types and out-of-range values, and also sends an
+// unknown field. The fields come from the OpenAPI document, so new operations are covered automatically.
 func TestEveryFieldIsChecked(t *testing.T) {
 	w := newWorld(t)
 	w.serve(time.Hour)
@@ -199,7 +199,7 @@ func TestEveryFieldIsChecked(t *testing.T) {
 	}
 }
 
-// TestBoundsOfFields looks at the bounds that only the state machine knows.
+// TestBoundsOfFields checks the bounds that only the state machine enforces.
 func TestBoundsOfFields(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "acme", Tokens: []raftfsm.NewToken{{ID: "tok", Hash: make([]byte, 32), Role: atollpb.Role_ROLE_READ_ONLY}}})

@@ -17,7 +17,7 @@ func (w *world) record() group.Record {
 	return r
 }
 
-// addInSync has a node in the in-sync set, with the disk and the boot that it has now.
+// addInSync adds a node to the in-sync set, with its current data directory and boot id.
 func (w *world) addInSync(id string) {
 	w.t.Helper()
 	r := w.record()
@@ -41,14 +41,14 @@ func newTrio(t *testing.T, written ...uint64) *world {
 	return w
 }
 
-// TestPromotionKeepsWhatIsThere: the best node is taken, and one that lacks what a live one has is refused with the reason.
+// A promotion chooses the best node. A node that lacks entries of a live node is refused, with the reason.
 func TestPromotionKeepsWhatIsThere(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		n1, n2, n3 uint64
-		silent     string // whose last reports are old
+		silent     string // the node that has stopped reporting
 		in         adminapi.Promote
-		primary    string // that is to be, or
+		primary    string // the expected primary, unless the promotion is refused
 		refused    string
 		lost       uint64
 	}{
@@ -90,7 +90,7 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 	}
 }
 
-// TestGroupSettings: what a group can't have is refused with what it has, and changes nothing.
+// An invalid group setting is refused with the reason, and changes nothing.
 func TestGroupSettings(t *testing.T) {
 	w, ctx := newTrio(t, 9, 9, 9), t.Context()
 	seen, err := w.client.Group(ctx, 1)
@@ -124,7 +124,7 @@ func TestGroupSettings(t *testing.T) {
 	}
 }
 
-// TestGroupStatus has what the leader knows beside what is in the record.
+// A group's status combines its record with the leader's in-memory state.
 func TestGroupStatus(t *testing.T) {
 	w, ctx := newTrio(t, 150, 143, 9), t.Context()
 	w.reports[2].Live = false
@@ -157,7 +157,8 @@ func TestGroupStatus(t *testing.T) {
 	}
 }
 
-// TestDrainTellsWhatWaits: with two nodes left in sync a drained one stays in the set, and its stop holds up what was promised to be on two.
+// If only two nodes are in sync, a drained node stays in the set. The reply counts the namespaces whose writes would
+// block while that node is down.
 func TestDrainTellsWhatWaits(t *testing.T) {
 	w, ctx := newTrio(t, 9, 9, 9), t.Context()
 	for _, tt := range []struct {
@@ -177,8 +178,8 @@ func TestDrainTellsWhatWaits(t *testing.T) {
 
 func must[T any](v T, _ *raftfsm.Error) T { return v }
 
-// TestUnknownLoss: the loss is known only if the former primary reported the end of its log. A primary that leads again after its machine restarted
-// could not, and may have lost what was not fsynced.
+// The loss is known only if the former primary reported the end of its log. A primary that leads again after its
+// machine restarted could not do that, and may have lost entries that were not fsynced.
 func TestUnknownLoss(t *testing.T) {
 	for _, tt := range []struct {
 		name string

@@ -9,7 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// Wrong tokens are answered later the more of them come from an address; right ones, and other addresses, at once.
+// The reply to a wrong token is delayed more with each failure from the same address. Valid tokens and other addresses
+// are not delayed.
 func TestGuessesAreSlowedDown(t *testing.T) {
 	w := newWorld(t)
 	ask := func(from, token string) (status int, took time.Duration) {

@@ -39,7 +39,7 @@ func TestInvites(t *testing.T) {
 		t.Errorf("the token %+v: %v", token, refusal)
 	}
 
-	// What a data node knows doesn't tell the secret of an invitation, even with the Idempotency-Key.
+	// A data node can't derive an invitation's secret from its own data, even if it knows the Idempotency-Key.
 	for known := range w.fsm.State().AllTokens() {
 		sum := sha256.Sum256([]byte(consensus.DeriveSecret(w.fsm.State().Cluster().TokenKey, "invite "+known.Id, "a-key-of-16-bytes", token.InviteID)))
 		if bytes.Equal(sum[:mtls.InviteSecretBytes], token.Secret[:]) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzKeys looks for bodies on which the walk doesn't end, or fails on what is JSON.
+// FuzzKeys searches for bodies on which checkKeys hangs, or fails although the JSON is valid.
 func FuzzKeys(f *testing.F) {
 	for _, body := range []string{`{"a":[{"b":1},null,"x"],"c":{}}`, `{"a":1,"a":2}`, `{"A":1}`, `[x`, `{"a":[}`, `{1:2}`, `[[[[`, ``, `1 2`} {
 		f.Add([]byte(body))

@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lostNode is a data node that keeps lost writes.
+// lostNode is a fake data node that holds lost writes.
 type lostNode struct {
 	grpc.ClientConnInterface
 	mu      sync.Mutex // the API calls several nodes at once
@@ -27,13 +27,13 @@ type lostNode struct {
 	backups *atollpb.BackupsRequest
 	answer  *atollpb.LostResponse
 	err     error
-	// place answers the trial of a place for backups.
+	// place answers the probes of a backup destination.
 	place func(*atollpb.BackupsRequest) *atollpb.BackupsResponse
-	// restore answers what is asked of restores.
+	// restore answers restore requests.
 	restore func(*atollpb.RestoreRequest) (*atollpb.RestoreResponse, error)
 }
 
-// Invoke is grpc.ClientConnInterface.
+// Invoke implements grpc.ClientConnInterface.
 func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -66,7 +66,8 @@ func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, _ ...grp
 	return n.err
 }
 
-// TestLostWrites: the API asks the node that was named, by ids, and answers with names.
+// The API forwards a request to the named node with namespace ids, and translates the ids in the response back to
+// names.
 func TestLostWrites(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})

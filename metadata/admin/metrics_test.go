@@ -10,7 +10,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// Requests are counted by pattern and status, whatever is asked for, and a stream still sets its time limits.
+// Requests are counted by route pattern and status, whatever their path. A stream can still set its deadlines through
+// the wrapper.
 func TestRequestMetrics(t *testing.T) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /v1/things/{name}", func(w http.ResponseWriter, r *http.Request) {
@@ -45,7 +46,7 @@ atoll_admin_requests_total{operation="other",status="404"} 1
 	if err := testutil.GatherAndCompare(r, strings.NewReader(want), "atoll_admin_requests_total"); err != nil {
 		t.Error(err)
 	}
-	if n, err := testutil.GatherAndCount(r, "atoll_admin_request_duration_seconds"); n != 2 || err != nil { // not of the stream
+	if n, err := testutil.GatherAndCount(r, "atoll_admin_request_duration_seconds"); n != 2 || err != nil { // the stream is not timed
 		t.Errorf("%d histograms, %v", n, err)
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A restore is first asked of the primary, then noted with the new namespace, and begun; a refusal leaves nothing.
+// A restore is checked by the primary, then committed together with the new namespace, and then started. A refusal
+// changes nothing.
 func TestRestoreNamespace(t *testing.T) {
 	w := newWorld(t)
 	acme := w.must(&raftfsm.CreateNamespace{
@@ -82,7 +83,7 @@ func TestRestoreNamespace(t *testing.T) {
 	}
 }
 
-// A retry is told of the restore that the first request has begun, and of no other.
+// A retry returns the restore that the first request started, and never another restore.
 func TestRestoreAgain(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "acme"})
@@ -110,7 +111,7 @@ func TestRestoreAgain(t *testing.T) {
 	}
 }
 
-// An operator changes tenants, and so stops their restores; that of the default namespace is an admin's.
+// An operator may stop the restore of a tenant. Only an admin may stop a restore of the default namespace.
 func TestStopRestore(t *testing.T) {
 	w := newWorld(t)
 	made, err := w.client.CreateToken(t.Context(), "default", adminapi.CreateToken{Role: "operator"})

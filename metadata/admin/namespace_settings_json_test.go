@@ -51,7 +51,7 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// A renaming that is tried again finds the old name gone.
+// The retry of a rename succeeds, although the old name no longer exists.
 func TestRenamingIsRetried(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "a"})
@@ -170,7 +170,7 @@ func TestFilteredLists(t *testing.T) {
 	}
 }
 
-// Every list comes in pages, whatever it is of.
+// Every list is paginated.
 func TestEveryListHasPages(t *testing.T) {
 	w := newWorld(t)
 	ns := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
@@ -271,7 +271,7 @@ func TestGrace(t *testing.T) {
 	}
 }
 
-// A key that deleted with a grace doesn't stand for a deletion at once.
+// An Idempotency-Key of a deletion with a grace period can't be reused for an immediate deletion.
 func TestNowIsPartOfTheRequest(t *testing.T) {
 	w := newWorld(t)
 	w.serve(time.Hour)
@@ -288,7 +288,7 @@ func TestNowIsPartOfTheRequest(t *testing.T) {
 	}
 }
 
-// What a caller has seen is part of the request: a key stands for one If-Match.
+// If-Match is part of the request, so an Idempotency-Key can't be reused with another If-Match.
 func TestIfMatchIsPartOfTheRequest(t *testing.T) {
 	w := newWorld(t)
 	seen := w.must(&raftfsm.CreateNamespace{Name: "a"}).Revision
@@ -339,7 +339,7 @@ func TestUsage(t *testing.T) {
 	}
 }
 
-// The client reads a list of namespaces whose labels are as many, as long and as wide in JSON as they may be.
+// The client can read a list of namespaces whose labels have the maximum number, length and JSON expansion.
 func TestListOfTheLargestNamespaces(t *testing.T) {
 	w := newWorld(t)
 	var labels []raftfsm.SetLabel
@@ -351,7 +351,7 @@ func TestListOfTheLargestNamespaces(t *testing.T) {
 		w.must(&raftfsm.CreateNamespace{Name: fmt.Sprintf("ns-%03d", i), Labels: labels})
 	}
 	list, err := w.client.Namespaces(t.Context())
-	if err != nil || len(list) != n+1 { // and the default one
+	if err != nil || len(list) != n+1 { // plus the default namespace
 		t.Errorf("%d namespaces, %v", len(list), err)
 	}
 }

@@ -21,8 +21,8 @@ import (
 // notShown are fields of requests that nobody should copy from an example.
 var notShown = []string{"secret", "hash", "id", "allow_short", "accept_loss", "insist", "off"}
 
-// TestExamples holds the description to an example of each body, which its schema allows and which shows every field
-// that a request may have.
+// TestExamples checks that each body has an example that matches its schema, and that request examples show every
+// field.
 func TestExamples(t *testing.T) {
 	doc := (&api{}).registerAll(http.NewServeMux())
 	all, requests, responses := examples(), 0, 0
@@ -31,7 +31,7 @@ func TestExamples(t *testing.T) {
 			if op == nil {
 				continue
 			}
-			if _, ok := all[op.OperationID]; !ok && op.OperationID != "get-backup" { // whose answer is bytes
+			if _, ok := all[op.OperationID]; !ok && op.OperationID != "get-backup" { // its response is binary
 				t.Errorf("%s %s has no examples", op.Method, path)
 			}
 			delete(all, op.OperationID)
@@ -60,7 +60,7 @@ func TestExamples(t *testing.T) {
 	}
 }
 
-// generic returns a value as JSON has it.
+// generic returns a value after a round trip through JSON.
 func generic(t *testing.T, v any) any {
 	t.Helper()
 	data, err := json.Marshal(v)
@@ -85,7 +85,7 @@ func checkExample(t *testing.T, doc *huma.OpenAPI, what string, media *huma.Medi
 	}
 }
 
-// invalidities returns what a schema refuses of a value.
+// invalidities returns the errors of validating a value against a schema.
 func invalidities(doc *huma.OpenAPI, s *huma.Schema, mode huma.ValidateMode, v any) []error {
 	result := &huma.ValidateResult{}
 	huma.Validate(doc.Components.Schemas, s, huma.NewPathBuffer(nil, 0), mode, v, result)
@@ -108,7 +108,7 @@ func checkComplete(t *testing.T, doc *huma.OpenAPI, what string, s *huma.Schema,
 	}
 }
 
-// A wrong example is found.
+// The validation rejects a wrong example.
 func TestExamplesAreChecked(t *testing.T) {
 	doc := (&api{}).registerAll(http.NewServeMux())
 	body := doc.Paths["/v1/invites"].Post.RequestBody.Content["application/json"].Schema
@@ -123,14 +123,14 @@ func TestExamplesAreChecked(t *testing.T) {
 	}
 }
 
-// TestExamplesAreAccepted sends every request as its example shows it to an API that has what it is about, and requires
-// an answer that the description allows.
+// TestExamplesAreAccepted sends each example request to a prepared API, and checks the response against the OpenAPI
+// document.
 func TestExamplesAreAccepted(t *testing.T) {
 	doc := (&api{}).registerAll(http.NewServeMux())
 	sent := 0
 	for path, item := range doc.Paths {
 		for _, op := range []*huma.Operation{item.Get, item.Post, item.Patch, item.Delete} {
-			if op == nil || op.OperationID == "watch" || op.OperationID == "events" { // which don't end
+			if op == nil || op.OperationID == "watch" || op.OperationID == "events" { // streams never end
 				continue
 			}
 			sent++
@@ -158,7 +158,7 @@ func TestExamplesAreAccepted(t *testing.T) {
 	}
 }
 
-// furnish makes what an operation is about, and returns the path that names it.
+// furnish creates the resources that an operation needs, and returns its path with their names filled in.
 func (w *world) furnish(op *huma.Operation, path string) string {
 	w.t.Helper()
 	w.serve(time.Hour)

@@ -128,7 +128,7 @@ func TestNamesInPaths(t *testing.T) {
 	}
 }
 
-// TestRetries repeats each change with the same key: it has one effect, and the answer says so.
+// TestRetries repeats each change with the same key. The change takes effect once, and the reply is marked as repeated.
 func TestRetries(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -190,8 +190,8 @@ func TestRetries(t *testing.T) {
 	}
 }
 
-// TestSecretSurvivesAnInternalRetry loses the answer to a proposal between metadata nodes: the secret is
-// this request's, and nobody else will ever show it.
+// TestSecretSurvivesAnInternalRetry loses the reply to a proposal between metadata nodes. The response must still
+// include the secret, because the client has no other way to get it.
 func TestSecretSurvivesAnInternalRetry(t *testing.T) {
 	w := newWorld(t)
 	w.twice = true
@@ -206,7 +206,7 @@ func TestSecretSurvivesAnInternalRetry(t *testing.T) {
 	}
 }
 
-// TestReusedKeys sends another request with a key that had its effect: by name, by body and by caller.
+// TestReusedKeys reuses an Idempotency-Key for a request with another name, body or caller.
 func TestReusedKeys(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -308,7 +308,7 @@ func TestExpiredAdmin(t *testing.T) {
 	}
 }
 
-// TestP3RevokedAtTheLeader asks a follower that has not heard of a revocation.
+// TestP3RevokedAtTheLeader uses a revoked token on a follower that has not applied the revocation yet.
 func TestP3RevokedAtTheLeader(t *testing.T) {
 	w := newWorld(t)
 	made, err := w.client.CreateToken(t.Context(), raftfsm.DefaultNamespace, adminapi.CreateToken{Role: "admin"})
@@ -326,7 +326,7 @@ func TestP3RevokedAtTheLeader(t *testing.T) {
 	}
 }
 
-// TestNewTokenAtFollower uses a token that the answering follower has not heard of.
+// TestNewTokenAtFollower uses a new token on a follower that has not applied its creation yet.
 func TestNewTokenAtFollower(t *testing.T) {
 	w := newWorld(t)
 	w.role, w.behind = "follower", w.fsm.State()
@@ -436,7 +436,7 @@ func TestOpenAPI(t *testing.T) {
 	}
 }
 
-// TestActor looks at what goes into the log beside a command.
+// TestActor checks the request id, actor and source that are proposed with a command.
 func TestActor(t *testing.T) {
 	w := newWorld(t)
 	if _, err := w.client.CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "a"}, adminapi.WithIdempotencyKey("a-key-of-16-bytes")); err != nil {
@@ -452,7 +452,7 @@ func TestActor(t *testing.T) {
 	}
 }
 
-// What a change would do is answered, and nothing is done.
+// A dry run returns the result of a change without making it.
 func TestDryRun(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.CreateNamespace{Name: "acme"})
@@ -478,7 +478,7 @@ func TestDryRun(t *testing.T) {
 	}
 }
 
-// Tokens that only this API takes have a last use, too.
+// The last use of a token is also recorded for requests to this API.
 func TestLastUseOfAdmins(t *testing.T) {
 	w := newWorld(t)
 	list, err := w.client.Tokens(t.Context(), raftfsm.DefaultNamespace)

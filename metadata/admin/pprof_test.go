@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Profiles are for admins alone, and take no longer than an answer may.
+// Profiles require the admin role, and their duration is limited to less than the response timeout.
 func TestProfiles(t *testing.T) {
 	w := newWorld(t)
 	operator, err := w.client.CreateToken(t.Context(), raftfsm.DefaultNamespace, adminapi.CreateToken{Role: "operator"})
@@ -35,7 +35,7 @@ func TestProfiles(t *testing.T) {
 	}
 }
 
-// What a page of another origin sends is refused before anything looks at it.
+// A cross-origin request from a browser is refused before it reaches a handler.
 func TestCrossOrigin(t *testing.T) {
 	w := newWorld(t)
 	before := len(w.proposed)

@@ -54,7 +54,7 @@ func TestRotation(t *testing.T) {
 	}
 }
 
-// The last admin rotates its own token, and goes on with the new one.
+// The last admin can rotate its own token, and continue with the new one.
 func TestAdminRotatesItself(t *testing.T) {
 	w := newWorld(t)
 	next, err := w.client.RotateToken(t.Context(), raftfsm.DefaultNamespace, "root", adminapi.RotateToken{})
@@ -99,8 +99,8 @@ func TestUpdateToken(t *testing.T) {
 	}
 }
 
-// JSON holds years up to 9999. A later expiry is refused wherever one is taken, and one that an earlier version has let into the log
-// is shown as the last time that there is.
+// encoding/json can encode years up to 9999. Every operation refuses a later expiry. If an earlier release has stored
+// one, it is shown as the latest possible time.
 func TestExpiryBeyondJSON(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -150,8 +150,8 @@ func TestExpiryBeyondJSON(t *testing.T) {
 	}
 }
 
-// A retry shows the secret again, also at a metadata node that knows nothing but the state; and neither the log nor
-// the state, with the cluster's key in it, has what the secret is made of.
+// A retry returns the secret again, even on a metadata node that has only the replicated state. Yet the secret can't be
+// derived from the log or the state, although they contain the cluster's key.
 func TestMadeSecretsAreShownAgain(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -184,13 +184,13 @@ func TestMadeSecretsAreShownAgain(t *testing.T) {
 			t.Errorf("%q is in the state or the log", leak)
 		}
 	}
-	// What the state does hold doesn't make the secret.
+	// The stored request id doesn't yield the secret.
 	for _, p := range w.proposed {
 		if p.RequestID != "" && consensus.DeriveSecret(w.fsm.State().Cluster().TokenKey, "root", p.RequestID, one.Token.ID) == one.Token.Secret {
 			t.Error("the request id makes the secret")
 		}
 	}
-	// A chosen one is shown again as well: the body is that of the first request.
+	// A secret that the caller chose is returned again too, because the retry has the same body.
 	const secret = "0123456789abcdef"
 	for range 2 {
 		out, err := other.CreateToken(ctx, "acme", adminapi.CreateToken{Secret: secret}, adminapi.WithIdempotencyKey(key+"3"))
@@ -200,7 +200,7 @@ func TestMadeSecretsAreShownAgain(t *testing.T) {
 	}
 }
 
-// Two callers with one key make two secrets.
+// Two callers that use the same Idempotency-Key get different secrets.
 func TestMadeSecretsAreOfTheirCaller(t *testing.T) {
 	w := newWorld(t)
 	a := &api{Config: Config{Consensus: w}}
@@ -218,7 +218,7 @@ func TestMadeSecretsAreOfTheirCaller(t *testing.T) {
 	}
 }
 
-// A secret that isn't the token's is not shown as it.
+// A secret is returned only if it matches the token's hash.
 func TestAnotherSecretIsNotShown(t *testing.T) {
 	w := newWorld(t)
 	state := w.State()
@@ -231,7 +231,7 @@ func TestAnotherSecretIsNotShown(t *testing.T) {
 	}
 }
 
-// A retried creation is answered as the first time, also when the namespace has another name by then, or is gone.
+// A retried creation gets the original reply, even if the namespace has been renamed or deleted since.
 func TestCreateTokenIsRetried(t *testing.T) {
 	w := newWorld(t)
 	ctx := t.Context()
@@ -255,7 +255,7 @@ func TestCreateTokenIsRetried(t *testing.T) {
 	}
 }
 
-// TestRolesOfTheAPI sends every operation as every role: the OpenAPI description says who may.
+// TestRolesOfTheAPI sends every operation with every role, and checks which roles are allowed.
 func TestRolesOfTheAPI(t *testing.T) {
 	w := newWorld(t)
 	w.serve(time.Hour)
@@ -316,7 +316,8 @@ func TestRolesOfTheAPI(t *testing.T) {
 	}
 }
 
-// An operation that the table of roles doesn't know takes an admin, and no GET does but those of the cluster's keys and of tenants'.
+// An operation that leastRole doesn't list requires admin. Among GET operations, that applies only to those that expose
+// private keys or tenant data.
 func TestRoleOfEveryOperation(t *testing.T) {
 	w := newWorld(t)
 	var doc struct {
@@ -353,7 +354,7 @@ func TestSecretBytesMin(t *testing.T) {
 	}
 }
 
-// A secret that clients have from another server may be short, if an admin says so.
+// An admin may allow a short secret, for clients that bring theirs from another server.
 func TestShortSecretFromElsewhere(t *testing.T) {
 	w := newWorld(t)
 	w.serve(time.Hour)

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// unflush keeps one flush of namespaces other than the default one, with the number 7.
+// unflush answers as a primary that retains one flush, with the number 7.
 func (n *lostNode) unflush(r *atollpb.UnflushRequest, reply any) error {
 	out := &atollpb.UnflushResponse{}
 	if r.Flush != 0 && r.Flush != 7 && r.Flush != 8812 {
@@ -23,7 +23,7 @@ func (n *lostNode) unflush(r *atollpb.UnflushRequest, reply any) error {
 	return nil
 }
 
-// The primary is asked for what was flushed, and its refusal reaches the caller.
+// Requests about flushes go to the primary, and its refusal reaches the caller.
 func TestUnflush(t *testing.T) {
 	w := newWorld(t)
 	w.must(&raftfsm.RegisterNode{NodeID: "data-2", Incarnation: "i1", RESPAddr: "127.0.0.1:1", ClusterAddr: "127.0.0.1:2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestRecoverAdmin: a token that is asked for in the data directory is made, once, and recorded; a good one stays.
+// A request file in the data directory creates one admin token, which is audited. A token that is still valid is not
+// replaced.
 func TestRecoverAdmin(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t, t.TempDir())
@@ -64,7 +65,8 @@ func TestRecoverAdmin(t *testing.T) {
 	}
 	n.cancel() // else Run and the call below may both move the file
 	n.ran <- <-n.ran
-	// What a node finds that was stopped after it had made the token, and before it had put the file in its place. Somebody has asked again.
+	// Simulate a node that stopped after creating the token but before renaming the file, and then got a second
+	// request.
 	if err := os.Rename(c.AdminTokenFile, c.AdminTokenFile+AskedSuffix); err != nil {
 		t.Fatal(err)
 	}

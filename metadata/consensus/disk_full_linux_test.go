@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// fill takes the room that a disk has left, and returns what gives it back.
+// fill uses up a disk's free space, and returns a function that frees it again.
 func fill(t *testing.T, dir string) (free func()) {
 	t.Helper()
 	name := filepath.Join(dir, "ballast")
@@ -34,8 +34,8 @@ func fill(t *testing.T, dir string) (free func()) {
 	}
 }
 
-// On a full disk the one metadata node goes on leading: the metadata can be read, what the cluster needs is changed, and other
-// changes are refused, also after a start there. With room again they are taken.
+// On a full disk, the only metadata node stays the leader, even after a restart. Reads and essential changes work, and
+// other changes are refused until there is space again.
 func TestFullDisk(t *testing.T) {
 	disk := t.TempDir()
 	if err := syscall.Mount("none", disk, "tmpfs", 0, "size=6m"); err != nil {
@@ -85,7 +85,7 @@ func TestFullDisk(t *testing.T) {
 		r = run(t, testConfig(t, dir))
 		r.ready()
 	}
-	r.store.refillReserve() // the node finds the disk full by itself, a little later
+	r.store.refillReserve() // the node would notice the full disk by itself a little later
 	if err := create("still"); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("after a start on the full disk: %v", err)
 	}

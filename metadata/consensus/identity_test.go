@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestDamagedIdentity: a flipped bit or a cut is found, or changes nothing.
+// A flipped bit or a truncation in the identity file is either detected or harmless.
 func TestDamagedIdentity(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -27,7 +27,7 @@ func cut(t *testing.T, dir string, from, to uint64) {
 	}
 }
 
-// reachOf returns which entries a stopped node's log has.
+// reachOf returns the index ranges in a stopped node's log.
 func reachOf(t *testing.T, dir string) indexRanges {
 	t.Helper()
 	c, err := checkPages(filepath.Join(dir, boltFile))
@@ -37,8 +37,8 @@ func reachOf(t *testing.T, dir string) indexRanges {
 	return c.ranges
 }
 
-// A hole below the newest snapshot is what c6888c0 keeps once the leader has sent it one. The start closes it. Above, the
-// same hole is damage.
+// Release c6888c0 leaves a gap below the newest snapshot after it has installed a snapshot from the leader. The next
+// start removes that gap. A gap above the snapshot is damage.
 func TestHolesInTheLog(t *testing.T) {
 	t.Parallel()
 	dir, logs := used(t)
@@ -88,7 +88,7 @@ func TestHolesInTheLog(t *testing.T) {
 	}
 }
 
-// The highest index that a damaged key can name ends the walk.
+// Iteration ends even at the highest possible index, which a damaged key may hold.
 func TestReach(t *testing.T) {
 	t.Parallel()
 	var has indexRanges
@@ -113,14 +113,14 @@ func TestReach(t *testing.T) {
 	}
 }
 
-// leader speaks Raft to one follower.
+// leader is a fake Raft leader with one follower.
 type leader struct {
 	t         *testing.T
 	transport *raft.NetworkTransport
 	follower  *Node
 }
 
-// follow opens a follower that takes what the returned leader sends, and calls no election.
+// follow opens a follower that accepts entries from the returned leader, and starts no election.
 func follow(t *testing.T, dir string) *leader {
 	t.Helper()
 	c := testConfig(t, dir)
@@ -151,7 +151,8 @@ func (l *leader) header() raft.RPCHeader {
 	return raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("leader"), Addr: []byte("127.0.0.1:1")}
 }
 
-// append sends entries of a term, from first to last, behind one of another term, and returns whether they were taken.
+// append sends the entries first to last of term, which follow an entry of prevTerm. It reports whether the follower
+// accepted them.
 func (l *leader) append(prevTerm, term, first, last uint64) bool {
 	l.t.Helper()
 	r := &raft.AppendEntriesRequest{RPCHeader: l.header(), Term: term, PrevLogEntry: first - 1, PrevLogTerm: prevTerm}
@@ -186,11 +187,11 @@ func (l *leader) close() {
 	}
 }
 
-// A follower that was caught up by a snapshot has a log without a hole, and starts again whenever it was stopped.
+// A follower that has caught up from a snapshot has a log without gaps, and can restart whenever it was stopped.
 func TestCaughtUpBySnapshot(t *testing.T) {
 	t.Parallel()
 	state, at := backupOf(t)
-	for _, entries := range []uint64{0, 3} { // behind the snapshot, when the follower stops
+	for _, entries := range []uint64{0, 3} { // entries after the snapshot when the follower stops
 		dir := t.TempDir()
 		l := follow(t, dir)
 		if !l.append(0, 1, 1, 20) {
@@ -201,7 +202,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 			t.Fatal("it takes no entries behind the snapshot")
 		}
 		l.close()
-		var want indexRanges // nothing of before the snapshot, which a leader would send to others
+		var want indexRanges // no entry from before the snapshot may remain, since a leader would replicate it
 		if entries > 0 {
 			want = indexRanges{{at + 1, at + entries}}
 		}
@@ -222,7 +223,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 	}
 }
 
-// What a follower has acknowledged beyond a snapshot that it is sent stays in its log.
+// When a follower installs a snapshot, it keeps the later entries that it has acknowledged.
 func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 	t.Parallel()
 	state, at := backupOf(t)
@@ -241,8 +242,9 @@ func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 	}
 }
 
-// A follower that led for a while holds entries that were never committed. Where a snapshot ends among them, Raft refuses what
-// follows for ever, as it knows the follower's log by heart: the follower drops the log, and takes them once it is started again.
+// A former leader holds entries that were never committed. If a snapshot ends among them, Raft rejects all later
+// entries, because it caches the end of the log. So the follower drops its log, and accepts the entries after a
+// restart.
 func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 	t.Parallel()
 	state, at := backupOf(t)
@@ -268,7 +270,7 @@ func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 	}
 }
 
-// An append that was refused may show in the file: the next one takes its place whole.
+// A failed append may leave entries in the file. The next append replaces all of them.
 func TestAppendAfterARefusedOne(t *testing.T) {
 	t.Parallel()
 	store := raft.NewInmemStore()

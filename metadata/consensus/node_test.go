@@ -47,7 +47,7 @@ func testConfig(t testing.TB, dir string) Config {
 	}
 }
 
-// running is an open node whose Run runs.
+// running is an open node whose Run method has been started.
 type running struct {
 	*Node
 	t      testing.TB
@@ -68,7 +68,7 @@ func run(t testing.TB, c Config) *running {
 	return r
 }
 
-// stop ends the node and returns what Run said. It may be called again.
+// stop stops the node and returns the error of Run. It may be called again.
 func (r *running) stop() error {
 	if r.Node == nil {
 		return nil
@@ -128,8 +128,8 @@ func TestBadAdminTokenFileStops(t *testing.T) {
 	}
 }
 
-// A node id that the state machine would refuse is refused before it is written down, and what else it
-// refuses at the start ends the node.
+// A node id that the state machine would refuse is rejected before it is stored. Any other invalid value stops the node
+// when it initialises the cluster.
 func TestBadValuesAreRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
 	c := testConfig(t, t.TempDir())
@@ -149,7 +149,7 @@ func TestBadValuesAreRefusedAtTheStart(t *testing.T) {
 	}
 }
 
-// The first attempt may have had its effect without an answer in time.
+// A second attempt to initialise the cluster succeeds, because the first may have been committed after it timed out.
 func TestInitialisedAlreadyIsDone(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
@@ -168,7 +168,7 @@ func TestDeadJoinAddressIsWarnedOf(t *testing.T) {
 	lines := make(chan string, 100)
 	c.Log = slog.New(slog.NewTextHandler(lineWriter(lines), nil))
 	run(t, c)
-	for line := range lines { // Raft's own lines come between
+	for line := range lines { // Raft's own lines are interleaved
 		if strings.Contains(line, "join metadata node "+dead) {
 			if !strings.Contains(line, "level=WARN") {
 				t.Errorf("it is said as %q", line)
@@ -197,7 +197,7 @@ func TestReasonsAreWarnedOfOnce(t *testing.T) {
 	if len(lines) != 2 {
 		t.Errorf("%d lines", len(lines))
 	}
-	r.note(log, nil) // settled in between
+	r.note(log, nil) // a success resets the counts
 	for range 10 {
 		r.note(log, errors.New("one"))
 	}
@@ -227,7 +227,7 @@ func TestForeignDirectoriesAreRefused(t *testing.T) {
 	if _, err := Open(other); !errors.Is(err, ErrForeign) || !strings.Contains(err.Error(), `"meta1"`) {
 		t.Fatalf("another node's directory: %v", err)
 	}
-	// The identity of another cluster over this one's state.
+	// Combine this cluster's state with the identity file of another cluster.
 	file := filepath.Join(dir, identityFile)
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -254,7 +254,7 @@ func TestForeignDirectoriesAreRefused(t *testing.T) {
 	}
 }
 
-// A restarted voter with other addresses is found under them.
+// A voter that restarts with new addresses publishes them in the cluster record.
 func TestAddressesFollowTheConfiguration(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -342,13 +342,13 @@ func TestProposalsAreCheckedBeforeTheLog(t *testing.T) {
 	}
 }
 
-// The leader commits a change, and is slow to apply it. A follower may have shown it already, so a read
-// that begins now has to wait for it.
+// The leader commits a change, and is slow to apply it. A follower may already have exposed that change, so a read that
+// begins now must wait for it.
 func TestReadWaitsForWhatIsCommitted(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
-	r.adaptor.mu.Lock() // the state machine stops behind the first command
+	r.adaptor.mu.Lock() // the state machine blocks after the first command
 	first := r.raft.LastIndex() + 1
 	var last raft.ApplyFuture
 	for _, name := range []string{"a", "b"} {
@@ -447,7 +447,8 @@ func TestSecrets(t *testing.T) {
 	}
 }
 
-// A node may become the leader between two looks: then there is no record yet that a voter's addresses could go into.
+// A node may become the leader between two checks of its role. There is then no cluster record yet for a voter's
+// addresses.
 func TestVoterBeforeTheFirstRecord(t *testing.T) {
 	t.Parallel()
 	n, err := Open(testConfig(t, t.TempDir()))
@@ -469,7 +470,7 @@ func TestVoterBeforeTheFirstRecord(t *testing.T) {
 	}
 }
 
-// Every read ends when the node does: Raft leaves questions without an answer that wait while it shuts down.
+// Every read returns when the node closes, although Raft never resolves the futures that are pending at its shutdown.
 func TestReadsEndWithTheNode(t *testing.T) {
 	t.Parallel()
 	for range 5 {
@@ -497,7 +498,8 @@ func TestReadsEndWithTheNode(t *testing.T) {
 	}
 }
 
-// By a clock that is a day behind, the grace of a deleted namespace would be over at once.
+// A deletion is refused if the proposer's clock is far off. With a clock that is a day behind, the grace period would
+// expire at once.
 func TestGraceByAWrongClock(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
@@ -529,7 +531,7 @@ func TestGraceByAWrongClock(t *testing.T) {
 	}
 }
 
-// TestLostFiles: a node whose files are removed or replaced under it changes nothing, and isn't ready; what was only moved is good again.
+// A node whose files are removed or replaced refuses changes and is not ready. It recovers if the files are moved back.
 func TestLostFiles(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "meta")
@@ -580,7 +582,8 @@ type silentFuture chan struct{}
 
 func (f silentFuture) Error() error { <-f; return nil }
 
-// Raft leaves some questions without an answer once the node has stopped for good: who asks must not hold up its end.
+// Raft never resolves some futures after the node has failed. Their callers must return anyway, or they would block the
+// shutdown.
 func TestQuestionThatRaftNeverAnswers(t *testing.T) {
 	t.Parallel()
 	n := &Node{log: slog.New(slog.DiscardHandler), failed: make(chan struct{}), closing: make(chan struct{})}
@@ -599,14 +602,14 @@ func TestQuestionThatRaftNeverAnswers(t *testing.T) {
 	n.applies.Wait()
 }
 
-// The log of a cluster whose format version wasn't raised has no command that an earlier program ends at.
+// A refused RaiseFormat command must stay out of the log, where it would stop a node of an earlier release.
 func TestFormatThatIsNotRaised(t *testing.T) {
 	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	term, _ := r.Leading()
 	before := r.Status().LastLogIndex
-	_, err := r.RaiseFormat(t.Context(), term, &raftfsm.RaiseFormat{Version: rpc.FormatNewest + 1}) // of another revision of the cluster's record
+	_, err := r.RaiseFormat(t.Context(), term, &raftfsm.RaiseFormat{Version: rpc.FormatNewest + 1}) // with a wrong revision of the cluster record
 	if !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) {
 		t.Fatal(err)
 	}

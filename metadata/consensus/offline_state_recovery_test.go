@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The state of a stopped node is that of its snapshot and of all that its log has behind it, or none.
+// Salvage returns the snapshot with all later log entries applied, or fails.
 func TestSalvage(t *testing.T) {
 	t.Parallel()
 	dir, logs := used(t)

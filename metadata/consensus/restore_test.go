@@ -59,7 +59,8 @@ func restoreConfig(t *testing.T, backup []byte, floor uint64) RestoreConfig {
 	}
 }
 
-// wantInGrace requires that the namespace whose grace was over long ago can be undeleted for a day, and is named.
+// wantInGrace checks that the result lists the namespace whose grace period expired long ago, and that it can be
+// undeleted for another day.
 func wantInGrace(t *testing.T, r Restored) {
 	t.Helper()
 	if len(r.InGrace) != 1 || r.InGrace[0].Name != "graced" || r.InGrace[0].ID != 43 || time.Until(r.InGrace[0].PurgeAt) < 23*time.Hour {
@@ -67,13 +68,13 @@ func wantInGrace(t *testing.T, r Restored) {
 	}
 }
 
-// A directory that was rebuilt passes the check of directories, and goes on above the floor and above the backup.
+// A restored directory passes Verify, and its revisions continue above both the floor and the backup.
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	backup, applied := backupOf(t)
 	for _, floor := range []uint64{1, 5000} {
 		c := restoreConfig(t, backup, floor)
-		if err := os.WriteFile(c.AdminTokenFile, []byte("old-secret-of-16-bytes\n"), 0o600); err != nil { // the lost node's
+		if err := os.WriteFile(c.AdminTokenFile, []byte("old-secret-of-16-bytes\n"), 0o600); err != nil { // the lost node's token
 			t.Fatal(err)
 		}
 		r, err := Restore(c)
@@ -119,7 +120,7 @@ func TestRestoreRefusesABrokenBackup(t *testing.T) {
 	}
 }
 
-// A directory that was made of a save is that of another cluster, goes on above the floor, and passes the check.
+// A directory that is restored from a save belongs to a new cluster, continues above the floor, and passes Verify.
 func TestRestoreSave(t *testing.T) {
 	t.Parallel()
 	backup, applied := backupOf(t)

@@ -91,7 +91,7 @@ func TestDiskTrouble(t *testing.T) {
 	}
 }
 
-// Raft panics when it is told that its term can't be stored: it isn't, and the node stops.
+// Raft panics if storing its term returns an error. So the store doesn't return in that case, and the node stops.
 func TestTermThatCannotBeStored(t *testing.T) {
 	t.Parallel()
 	d, fatal := diskOf(t, &badStore{err: syscall.EIO}, time.Hour)
@@ -108,7 +108,7 @@ func TestTermThatCannotBeStored(t *testing.T) {
 	}
 }
 
-// A disk or a quota that is full refuses writes, also where bbolt keeps only the error's text, and ends nothing.
+// A full disk or quota fails the write without stopping the node, even if bbolt preserves only the error's text.
 func TestNoRoom(t *testing.T) {
 	t.Parallel()
 	for _, full := range []error{
@@ -130,7 +130,7 @@ func TestNoRoom(t *testing.T) {
 	}
 }
 
-// Whoever makes room may take the disk reserve for something to delete.
+// An operator who frees disk space may delete the ballast file.
 func TestSpareThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := &badStore{}
@@ -150,7 +150,7 @@ func TestSpareThatIsRemoved(t *testing.T) {
 	}
 }
 
-// lostMeta is a file whose newest meta page the kernel holds, and has not brought to the disk: the last fsync has failed.
+// lostMeta is a file whose newest meta page exists only in the page cache, because the last fsync has failed.
 type lostMeta struct {
 	*os.File
 	disk, dirty []byte
@@ -163,8 +163,8 @@ func (f *lostMeta) WriteAt(b []byte, at int64) (int, error) {
 
 func (f *lostMeta) Sync() error { f.disk = f.dirty; return nil }
 
-// After a meta page's fsync has failed, the next change writes over pages that only the older meta page needs, which the disk
-// still has. A power cut then loses entries that were durable, unless the meta page was written again before.
+// After the fsync of a meta page has failed, the next transaction overwrites pages that the older meta page on disk
+// still refers to. A power cut then loses durable entries, unless the meta page was rewritten first.
 func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	t.Parallel()
 	dir, _ := used(t)
@@ -187,7 +187,7 @@ func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	}
 	change(1000)
 	before := read()
-	change(1001) // whose meta page is lost
+	change(1001) // its meta page doesn't reach the disk
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)

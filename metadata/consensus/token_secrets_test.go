@@ -16,7 +16,7 @@ func TestDerivedSecrets(t *testing.T) {
 	if DeriveSecret(key, "caller", "a-key-of-16-bytes", "id") != one {
 		t.Error("the same key makes another secret")
 	}
-	// It is what a retry at a node of another version shows: it must not change.
+	// A retry may reach a node of another release, so the derivation must never change.
 	if want := "atoll_BaLbeNYTTx3qVnmSw0OjrXmtwmuBjTxKvsh2Rwi6"; one != want {
 		t.Errorf("secret %q, released as %q", one, want)
 	}

@@ -24,7 +24,7 @@ import (
 
 var harms = flag.Int("harms", 0, "damaged files in TestDamagedStore; 0: by the test tier")
 
-// used makes the directory of a stopped node, with a log behind a snapshot, and returns its log.
+// used creates the directory of a stopped node, with a snapshot and later log entries, and returns the entries.
 func used(t *testing.T) (dir string, logs map[uint64]*raft.Log) {
 	t.Helper()
 	dir = t.TempDir()
@@ -47,7 +47,7 @@ func used(t *testing.T) (dir string, logs map[uint64]*raft.Log) {
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Remove(c.AdminTokenFile); err != nil { // the test's own place for it
+	if err := os.Remove(c.AdminTokenFile); err != nil { // the test keeps it in the directory, where Verify doesn't expect it
 		t.Fatal(err)
 	}
 	logs = make(map[uint64]*raft.Log)
@@ -73,10 +73,10 @@ func check(t *testing.T, dir string) (Verified, []Finding) {
 	return sum, found
 }
 
-// TestDamagedStore flips bits in Raft's store, and cuts it: an entry that is read is the one that was written, and
-// what is wrong is an error, not the end of the process. Not all of the file is in use, so some harms
-// change nothing. The number of a tree's page may turn into that of an older one of the same tree, which is whole: about
-// one flip in ten thousand hides the log's end.
+// TestDamagedStore flips bits in Raft's store and truncates it. Every entry that is read must equal the one that was
+// written, and corruption must cause an error rather than a crash. Some damage is harmless, because parts of the file
+// are unused. About one flip in ten thousand hides the end of the log, by turning a page number into that of an older,
+// intact page of the same tree.
 func TestDamagedStore(t *testing.T) {
 	t.Parallel()
 	dir, logs := used(t)
@@ -133,7 +133,7 @@ func TestDamagedStore(t *testing.T) {
 	}
 }
 
-// TestDamageIsRefusedAtTheStart: entries, values, snapshots and the reach of the log.
+// A node refuses to start with a damaged entry, value or snapshot, or with a gap in its log.
 func TestDamageIsRefusedAtTheStart(t *testing.T) {
 	t.Parallel()
 	put := func(bucket, key string, change func([]byte) []byte) func(t *testing.T, dir string) {
@@ -211,7 +211,7 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 	}
 }
 
-// TestStrangerInTheDirectory: the check names what belongs to nothing.
+// Verify reports files that don't belong in the directory.
 func TestStrangerInTheDirectory(t *testing.T) {
 	t.Parallel()
 	dir, _ := used(t)
@@ -223,7 +223,7 @@ func TestStrangerInTheDirectory(t *testing.T) {
 	}
 }
 
-// TestKilledAtFirstStart: a store without anything in it is begun anew.
+// A store that has no buckets yet is initialised again.
 func TestKilledAtFirstStart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// TestLossOfTheSamePrimary: a primary that continues in a new epoch is known to have lost nothing, unless its machine has restarted.
+// A primary that continues in a new epoch is known to have lost nothing, unless its machine has restarted.
 func TestLossOfTheSamePrimary(t *testing.T) {
 	for name, rebooted := range map[string]bool{"promised": false, "rebooted": true} {
 		t.Run(name, func(t *testing.T) {

@@ -13,7 +13,8 @@ import (
 
 func (r *rig) primary() string { return r.record().Primary.Node }
 
-// TestPrimaryIsGone: the one with the longest log follows at once, and needn't wait for the lease of the one before.
+// If the primary's process has ended, the member with the longest log takes over at once, without waiting for the old
+// lease to expire.
 func TestPrimaryIsGone(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -21,7 +22,7 @@ func TestPrimaryIsGone(t *testing.T) {
 		r.leases(fc, 5*time.Second)
 		r.nodes["a"].is(func() { r.nodes["a"].log.Last = 15 })
 		r.nodes["c"].is(func() { r.nodes["c"].log.Last = 12 })
-		time.Sleep(2 * time.Second) // a has told it
+		time.Sleep(2 * time.Second) // lets node a send a heartbeat with its new position
 		r.nodes["a"].kill()
 		if took := r.until("the next primary", func() bool { return r.primary() == "c" }); took > 100*time.Millisecond {
 			t.Errorf("it took %v", took)
@@ -38,7 +39,7 @@ func TestPrimaryIsGone(t *testing.T) {
 	})
 }
 
-// TestPrimaryIsSilent: nobody replaces it before its lease is over.
+// A silent primary is not replaced before its lease has expired.
 func TestPrimaryIsSilent(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -55,7 +56,7 @@ func TestPrimaryIsSilent(t *testing.T) {
 	})
 }
 
-// TestFailoverIsOff: the primary stays, and the state says that the group waits for it.
+// With failover off, the primary stays, and the group's state says that the group is waiting for it.
 func TestFailoverIsOff(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off})
@@ -74,7 +75,8 @@ func TestFailoverIsOff(t *testing.T) {
 	})
 }
 
-// TestOperatorReplacesTheGone: with failover off, a promotion takes the place of a primary whose process has ended, and of no other that doesn't answer.
+// With failover off, a promotion replaces a primary whose process has ended, but not a primary that is only
+// unreachable.
 func TestOperatorReplacesTheGone(t *testing.T) {
 	for _, gone := range []bool{true, false} {
 		inRig(t, func(r *rig) {
@@ -107,13 +109,13 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 	}
 }
 
-// TestMachineRestarts: the primary's node comes back with another boot and may lack entries.
+// A primary that comes back with another boot id may lack entries, and is replaced.
 func TestMachineRestarts(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
 		defer end()
 		r.leases(fc, 5*time.Second)
-		r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off}) // the process was too quick to be missed
+		r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off}) // simulates a restart that was too quick to be noticed
 		r.nodes["a"].kill()
 		r.nodes["a"].is(func() { r.nodes["a"].member.Boot = "2" })
 		r.nodes["a"].start()
@@ -126,7 +128,7 @@ func TestMachineRestarts(t *testing.T) {
 	})
 }
 
-// TestPromisedBefore: a member has promised the end of the epoch to a leader that is no more, so the primary needs another one.
+// A member has promised a former metadata leader to end the epoch, so the primary needs a new epoch.
 func TestPromisedBefore(t *testing.T) {
 	inRig(t, func(r *rig) {
 		epoch := r.record().Epoch
@@ -142,7 +144,7 @@ func TestPromisedBefore(t *testing.T) {
 	})
 }
 
-// TestPromisesAreLost: they are asked for again, in a failover and in a switchover.
+// Requests for promises are repeated if their replies are lost, both in a failover and in a switchover.
 func TestPromisesAreLost(t *testing.T) {
 	for _, planned := range []bool{false, true} {
 		t.Run(fmt.Sprint("planned ", planned), func(t *testing.T) {
@@ -166,7 +168,8 @@ func TestPromisesAreLost(t *testing.T) {
 	}
 }
 
-// TestNobodyCanLead: the state says whom the group waits for, and goes on with whoever of them comes back.
+// If no node can become the primary, the group's state says so. The failover continues when any suitable node comes
+// back.
 func TestNobodyCanLead(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -207,7 +210,7 @@ func TestSwitchover(t *testing.T) {
 	})
 }
 
-// TestPrimaryStops: a process that is about to end switches over to the best of those that stay.
+// A primary that is shutting down switches over to the best node that is not shutting down too.
 func TestPrimaryStops(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -222,7 +225,7 @@ func TestPrimaryStops(t *testing.T) {
 	})
 }
 
-// TestTargetStopsHalfWay: the primary goes on within a moment, and the reason is told.
+// If the target of a switchover doesn't catch up, the primary resumes quickly, and the reason is reported.
 func TestTargetStopsHalfWay(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -260,7 +263,7 @@ func TestTimeoutScale(t *testing.T) {
 	}
 }
 
-// TestTargetIsNotReady: the primary goes on until the target may lead, or for as long as a promotion may take.
+// The primary keeps serving until the target is ready to lead, or until the promotion times out.
 func TestTargetIsNotReady(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -282,8 +285,8 @@ func TestTargetIsNotReady(t *testing.T) {
 	})
 }
 
-// TestLeaderChanges ends the metadata leader at each step of a failover and of a switchover, before the step has its effect and after it. The next leader
-// brings it to an end.
+// TestLeaderChanges stops the metadata leader at each step of a failover and of a switchover, both before and after the
+// step takes effect. The next leader must complete the change.
 func TestLeaderChanges(t *testing.T) {
 	for _, planned := range []bool{false, true} {
 		for cut := 1; cut <= 5; cut++ {
@@ -314,7 +317,7 @@ func TestLeaderChanges(t *testing.T) {
 	}
 }
 
-// TestRequests: only the primary changes the set, and nobody comes into it whom the leader can't reach.
+// Only the primary may change the in-sync set, and it can't add a node that the metadata leader can't reach.
 func TestRequests(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()

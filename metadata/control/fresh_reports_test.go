@@ -9,7 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// A node reports every second, and what it has gathered takes a moment to arrive. One that has ended is told as it was.
+// A live node reports every second, and each report takes a moment to arrive. For a node that has stopped, its last
+// report is returned.
 func TestReportsNow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const onTheWay = 30 * time.Millisecond

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// What a node tells of is bounded by what the state has, however much comes and goes.
+// A node's stored usage statistics are bounded by the current metadata, however many tokens are created and revoked.
 func TestUsesOfWhatIsGoneAreForgotten(t *testing.T) {
 	fsm, apply := newCluster(t)
 	token := func(id string) raftfsm.NewToken {

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// newCluster returns the state of a new cluster, whose admin token has the id "admin", and what changes it.
+// newCluster returns the state machine of a new cluster, whose admin token has the id "admin", and a function that
+// applies a command.
 func newCluster(t *testing.T) (*raftfsm.FSM, func(raftfsm.Command) raftfsm.Result) {
 	t.Helper()
 	fsm, err := raftfsm.New()
@@ -49,7 +50,7 @@ func TestTombstonesWaitForThePrimary(t *testing.T) {
 	}
 }
 
-// A leader whose clock is ahead would purge what its owner may still undelete.
+// A leader whose clock is ahead must not purge a namespace that may still be undeleted.
 func TestGraceWaitsForTheSlowestClock(t *testing.T) {
 	fsm, apply := newCluster(t)
 	apply(&raftfsm.RegisterNode{NodeID: "a", Incarnation: "i", RESPAddr: "a:1", ClusterAddr: "a:2", NewHistoryID: "h"})

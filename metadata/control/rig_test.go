@@ -35,10 +35,10 @@ type rig struct {
 
 	mu    sync.Mutex
 	index uint64
-	steps int    // promises asked for, and changes proposed
+	steps int    // number of requests for promises, and of proposals
 	cut   int    // the leader ends at this step; 0: never
-	after bool   // the step has its effect all the same
-	end   func() // ends the present leader
+	after bool   // that step still takes effect
+	end   func() // stops the current leader
 }
 
 // fake is a data node as far as the metadata leader sees it.
@@ -50,16 +50,16 @@ type fake struct {
 	log      group.Log
 	vote     group.Vote
 	stopping bool
-	unheard  int           // answers to promises that are lost
+	unheard  int           // number of replies to requests for promises that will be lost
 	short    bool          // its log never reaches the primary's end
 	delay    time.Duration // before it answers a request for a promise
-	told     chan struct{} // closes when there is news
+	told     chan struct{} // closed when the node's status changes
 	frozen   chan struct{} // closed: the machine is cut off
 	server   *grpc.Server
 	listener *bufconn.Listener
 }
 
-// inRig runs a test on three nodes in sync, of which a leads, with failover armed.
+// inRig runs a test on a group of three in-sync nodes, with node a as the primary and failover enabled.
 func inRig(t *testing.T, f func(*rig)) {
 	bubbletest.Run(t, func(t *testing.T) {
 		fsm, err := raftfsm.New()
@@ -109,7 +109,7 @@ func (r *rig) record() group.Record {
 	return record
 }
 
-// change asks for a change of the present record.
+// change returns a command that applies c to the group's current record.
 func (r *rig) change(c group.Change) *raftfsm.ChangeGroup {
 	c.Revision = r.record().Revision
 	return &raftfsm.ChangeGroup{GroupID: 1, Change: c}
@@ -139,7 +139,8 @@ func (r *rig) do(c raftfsm.Command) uint64 {
 	return result.Revision
 }
 
-// step counts what a leader does, and ends it where the test says so. It reports whether the step has its effect.
+// step counts an action of the leader, and stops the leader at the step that the test has chosen. It reports whether
+// the action takes effect.
 func (r *rig) step() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -150,7 +151,7 @@ func (r *rig) step() bool {
 	return r.after
 }
 
-// cuts ends the leader at a later step.
+// cuts arranges for the leader to stop after the given number of further steps.
 func (r *rig) cuts(steps int, after bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -223,7 +224,7 @@ func (n *fake) kill() {
 	}
 }
 
-// is changes the node and tells of it.
+// is changes the node's status, and makes it send a heartbeat.
 func (n *fake) is(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -309,7 +310,8 @@ func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb
 	}, nil
 }
 
-// until waits, for a minute of the bubble's time, and returns how long it took. It looks only while the failover controller rests, so it never sees half of a step.
+// until waits for a condition for up to a minute of fake time, and returns how long that took. It checks only while the
+// failover controller is idle, so it never sees half of a step.
 func (r *rig) until(what string, ok func() bool) time.Duration {
 	r.t.Helper()
 	began := time.Now()
@@ -322,7 +324,7 @@ func (r *rig) until(what string, ok func() bool) time.Duration {
 	return time.Since(began)
 }
 
-// leases has the primary ask for its lease as long as it is one, every half second.
+// leases renews the current primary's lease every half second, for the duration d.
 func (r *rig) leases(fc *failoverController, d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(500 * time.Millisecond) {
 		record := r.record()
@@ -331,7 +333,7 @@ func (r *rig) leases(fc *failoverController, d time.Duration) {
 	bubbletest.Wait() // timers of the failover controller and of the nodes fire at this very moment
 }
 
-// settles checks that the group has a primary whose epoch everybody obeys, and stays so.
+// settles checks that every running node accepts the group's epoch, and that this remains so.
 func (r *rig) settles(fc *failoverController) {
 	r.t.Helper()
 	obeyed := func() bool {

@@ -8,12 +8,13 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestRounds: a hundred questions that come during a round share the next one, and none is answered by a round that began before it.
+// A hundred callers that arrive during a call share the next call. No caller gets the result of a call that began
+// before it arrived.
 func TestRounds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := newBatcher()
 		var wg sync.WaitGroup
-		var asked int // one round at a time
+		var asked int // calls never overlap
 		ask := func() {
 			came, began := time.Now(), time.Time{}
 			_ = b.do(func() error {

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// TestOnlyMemberKeepsItsEpoch: nobody can replace a primary that is alone in the in-sync set, so it is not asked to end its epoch. After such a promise it
-// would need the metadata quorum to write again.
+// A primary that is alone in the in-sync set can't be replaced, so it is not asked to end its epoch. After such a
+// promise it would need the metadata quorum to write again.
 func TestOnlyMemberKeepsItsEpoch(t *testing.T) {
 	for _, fault := range []string{"no lease requests", "killed"} {
 		t.Run(fault, func(t *testing.T) {

@@ -85,7 +85,7 @@ func (s *stream) Send(f *atollpb.ViewFrame) error {
 	}
 }
 
-// watching starts a watcher at a revision; ended gives what Watch returned.
+// watching starts a watcher at a revision. The channel ended delivers the result of Watch.
 func watching(t *testing.T, s *source, revision uint64) (frames <-chan *atollpb.ViewFrame, ended <-chan error, server *Server) {
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
@@ -98,7 +98,7 @@ func watching(t *testing.T, s *source, revision uint64) (frames <-chan *atollpb.
 	return st.frames, end, server
 }
 
-// frameSet receives the frames of one change, heartbeats aside.
+// frameSet receives the frames of one change, and skips heartbeats.
 func frameSet(t *testing.T, frames <-chan *atollpb.ViewFrame) []*atollpb.ViewFrame {
 	t.Helper()
 	var got []*atollpb.ViewFrame
@@ -129,12 +129,12 @@ func TestFullThenDeltas(t *testing.T) {
 		if len(full) != 1 || !full[0].Full || full[0].Revision != a || len(full[0].Namespaces) != 2 || full[0].Cluster == nil {
 			t.Fatalf("full view %v", full)
 		}
-		// A burst while the watcher waits travels together; what came and went in it leaves only its end.
+		// A burst of changes is merged into one delta, which has only the last change to each record.
 		bubbletest.Wait()
 		b := s.create("b")
 		gone := s.do(&raftfsm.RevokeToken{TokenRef: raftfsm.TokenRef{ID: "t-b"}})
 		got := frameSet(t, frames)[0]
-		for got.Revision < gone { // the first of the burst may have gone ahead
+		for got.Revision < gone { // the first change of the burst may have been sent alone
 			got = frameSet(t, frames)[0]
 		}
 		if got.Full || len(got.RemovedTokens) != 1 || got.FromRevision > b {
@@ -180,14 +180,14 @@ func TestOtherHistoryTakesAFullView(t *testing.T) {
 	})
 }
 
-// A watcher that takes nothing holds nobody up, and gets a full view when the feed has moved on.
+// A watcher that stops reading blocks nothing, and gets a full view once the feed has dropped its revision.
 func TestSlowWatcherTakesAFullView(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := newSource(t)
 		frames, _, _ := watching(t, s, 0)
 		frameSet(t, frames)
 		s.create("first")
-		time.Sleep(2 * pause) // of the bubble's clock: the watcher is now blocked in Send
+		time.Sleep(2 * pause) // fake time; the watcher is now blocked in Send
 		var last uint64
 		for i := range raftfsm.FeedDeltasMax + 10 {
 			last = s.create(fmt.Sprintf("n%d", i))

@@ -26,7 +26,7 @@ type cluster struct {
 	t      *testing.T
 	fsm    *raftfsm.FSM
 	index  uint64
-	began  time.Time // of every change; an hour before Now
+	began  time.Time // the time of every change; an hour before Now
 	n1, n2 *control.Report
 }
 
@@ -95,7 +95,7 @@ func (c *cluster) importing(idle time.Duration, connections uint32) {
 	c.n1.ImportingNamespaces, c.n1.Health.ImportIdleMs = []uint64{use.NamespaceId}, map[uint64]int64{use.NamespaceId: idle.Milliseconds()}
 }
 
-// backups schedules one for every ten minutes, and has the replica make them.
+// backups schedules a backup every ten minutes, and puts the replica in charge of them.
 func (c *cluster) backups(age time.Duration) *atollpb.BackupState {
 	c.apply(&raftfsm.ScheduleBackups{Place: "/backups", EveryMs: 600_000, KeepLast: 1})
 	c.n2.Backup = &atollpb.BackupState{Tends: true, LastMs: c.Now.Add(-age).UnixMilli()}
@@ -106,7 +106,7 @@ func (c *cluster) contact(id string, contact atollpb.Contact, since time.Duratio
 	c.Groups[1].Members = []*atollpb.MemberState{{NodeId: id, Contact: contact, ContactMs: since.Milliseconds()}}
 }
 
-// certificate has a life of 90 days.
+// certificate returns a 90-day certificate that expires after left.
 func (c *cluster) certificate(left time.Duration) []*atollpb.CertificateLife {
 	return []*atollpb.CertificateLife{{Port: "resp", NotBeforeMs: c.Now.Add(left - 90*day).UnixMilli(), NotAfterMs: c.Now.Add(left).UnixMilli()}}
 }
