@@ -79,7 +79,7 @@ type api struct {
 	Config
 	hosts   []string
 	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
-	streams places        // slots for event streams
+	streams streamSlots
 	guesses *guess.Guard
 
 	usesMu sync.Mutex

@@ -66,8 +66,8 @@ func stream[T any](a *api, h huma.API, path, id, summary string, next func(uint6
 				return nil, invalidAt("header.Last-Event-ID", "%q is no revision: it takes the id of an event, in digits alone", in.LastEventID)
 			}
 		}
-		place := a.streams.take(callerOf(ctx).tokenID)
-		if place == nil {
+		slot := a.streams.take(callerOf(ctx).tokenID)
+		if slot == nil {
 			return nil, newProblem(adminapi.CodeTooMuch, "this node has %d streams, the most that it takes, and this token has its share of them: ask another metadata node", streamsMax)
 		}
 		if after == 0 {
@@ -75,15 +75,15 @@ func stream[T any](a *api, h huma.API, path, id, summary string, next func(uint6
 			after = max(a.Consensus.State().Revision(), callerOf(ctx).state.Revision())
 		}
 		return &huma.StreamResponse{Body: func(h huma.Context) {
-			defer a.streams.leave(place)
-			a.serveStream(h, callerOf(ctx), place.lost, after, next)
+			defer a.streams.release(slot)
+			a.serveStream(h, callerOf(ctx), slot.evicted, after, next)
 		}}, nil
 	})
 }
 
 // serveStream sends events until the client disconnects, the client's token becomes invalid, or the node stops. It also
-// returns when lost is closed, which means that the stream was evicted to make room for another client.
-func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after uint64, next func(uint64) ([]event, uint64)) {
+// returns when evicted is closed, because the stream's slot was given to another client.
+func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, after uint64, next func(uint64) ([]event, uint64)) {
 	h.SetHeader("Content-Type", "text/event-stream")
 	w, ok := h.BodyWriter().(http.ResponseWriter)
 	if !ok {
@@ -94,7 +94,7 @@ func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after 
 		changed := a.Consensus.Feed().Changed()
 		events, to := next(after)
 		// checked in every iteration, since a busy stream never reaches the heartbeat
-		if ending(h.Context(), lost) || !a.holds(c) {
+		if ending(h.Context(), evicted) || !a.holds(c) {
 			return
 		}
 		if err := writeEvents(w, control, events); err != nil || len(events) > 0 && events[len(events)-1].name == "reset" {
@@ -117,7 +117,7 @@ func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after 
 		case <-stopping(h.Context()):
 			timer.Stop()
 			return
-		case <-lost:
+		case <-evicted:
 			timer.Stop()
 			return
 		case <-h.Context().Done():
@@ -130,9 +130,9 @@ func (a *api) serveStream(h huma.Context, c caller, lost <-chan struct{}, after 
 
 // ending reports whether the client has disconnected, the stream was evicted to make room for another client, or the
 // server is shutting down.
-func ending(ctx context.Context, lost <-chan struct{}) bool {
+func ending(ctx context.Context, evicted <-chan struct{}) bool {
 	select {
-	case <-lost:
+	case <-evicted:
 		return true
 	case <-stopping(ctx):
 		return true

@@ -2,22 +2,22 @@ package admin
 
 import "sync"
 
-// places divides a metadata node's event stream slots fairly among tokens. A token may take any number of free slots.
-// Once all are taken, a token with fewer streams evicts the newest stream of the token with the most, so no client can
-// lock out the others. An evicted client can resume on any metadata node with Last-Event-ID.
-type places struct {
+// streamSlots divides a metadata node's event stream slots fairly among tokens. A token may take any number of free
+// slots. Once all are taken, a token with fewer streams evicts the newest stream of the token with the most, so no
+// client can lock out the others. An evicted client can resume on any metadata node with Last-Event-ID.
+type streamSlots struct {
 	mu    sync.Mutex
-	taken map[string][]*place // by token, the newest last
+	taken map[string][]*streamSlot // by token, the newest last
 	count int
 }
 
-type place struct {
-	token string
-	lost  chan struct{} // closed when another token has taken over the slot
+type streamSlot struct {
+	token   string
+	evicted chan struct{} // closed when another token has taken over the slot
 }
 
 // take returns a slot for a token, or nil if all slots are taken and the token already has its fair share.
-func (p *places) take(token string) *place {
+func (p *streamSlots) take(token string) *streamSlot {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.count >= streamsMax {
@@ -32,26 +32,26 @@ func (p *places) take(token string) *place {
 			return nil
 		}
 		newest := list[len(list)-1]
-		close(newest.lost)
+		close(newest.evicted)
 		p.drop(newest)
 	}
 	if p.taken == nil {
-		p.taken = map[string][]*place{}
+		p.taken = map[string][]*streamSlot{}
 	}
-	got := &place{token, make(chan struct{})}
+	got := &streamSlot{token, make(chan struct{})}
 	p.taken[token] = append(p.taken[token], got)
 	p.count++
 	return got
 }
 
-// leave releases a slot. It does nothing if another token has already taken the slot over.
-func (p *places) leave(of *place) {
+// release releases a slot. It does nothing if another token has already taken the slot over.
+func (p *streamSlots) release(of *streamSlot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.drop(of)
 }
 
-func (p *places) drop(of *place) {
+func (p *streamSlots) drop(of *streamSlot) {
 	list := p.taken[of.token]
 	for i, has := range list {
 		if has != of {

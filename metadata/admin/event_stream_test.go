@@ -231,16 +231,16 @@ func TestStreamsAreBounded(t *testing.T) {
 }
 
 // Each token gets a fair share of the slots, and never evicts a stream of a token that has no more than itself.
-func TestPlaces(t *testing.T) {
-	var p places
-	var first []*place
+func TestStreamSlots(t *testing.T) {
+	var p streamSlots
+	var first []*streamSlot
 	for range streamsMax {
 		first = append(first, p.take("a"))
 	}
-	lost := func() (n int) {
+	evicted := func() (n int) {
 		for _, of := range first {
 			select {
-			case <-of.lost:
+			case <-of.evicted:
 				n++
 			default:
 			}
@@ -252,14 +252,14 @@ func TestPlaces(t *testing.T) {
 			t.Fatalf("b gets %d", i)
 		}
 	}
-	if n := lost(); n != streamsMax/2 || p.take("a") != nil || p.take("b") != nil {
-		t.Errorf("a has lost %d, and the two go on taking places", n)
+	if n := evicted(); n != streamsMax/2 || p.take("a") != nil || p.take("b") != nil {
+		t.Errorf("a has lost %d, and the two go on taking slots", n)
 	}
 	if p.take("c") == nil || p.count != streamsMax {
 		t.Errorf("c gets none; %d are taken", p.count)
 	}
 	for _, of := range first { // including the evicted slots
-		p.leave(of)
+		p.release(of)
 	}
 	if len(p.taken["a"]) != 0 || p.count > streamsMax/2+1 {
 		t.Errorf("a has %d, and %d are taken", len(p.taken["a"]), p.count)
