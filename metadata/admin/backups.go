@@ -59,7 +59,7 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 			return nil, invalidAt("body.place", "%s", err)
 		}
 		if body.Place != "" {
-			if err := a.tryPlace(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
+			if err := a.checkDestination(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
 				return nil, err
 			}
 		}

@@ -11,20 +11,20 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// tryPlace checks that all data nodes see the same storage at the backup destination. For a new destination, one node
-// writes a marker file (the claim) there, and every node must then see that file. The marker is never written again to
-// the destination in use, because a missing marker there means that the volume isn't mounted.
-func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
+// checkDestination checks that all data nodes see the same storage at the backup destination. For a new destination,
+// one node writes a marker file (the claim) there, and every node must then see that file. The marker is never written
+// again to the destination in use, because a missing marker there means that the volume isn't mounted.
+func (a *api) checkDestination(ctx context.Context, place string, isNew bool) error {
 	// Earlier releases can't probe a destination. The node that makes the first backup then writes the cluster's marker
 	// file there.
 	if callerOf(ctx).state.Format() < 3 {
 		return nil
 	}
-	nodes, err := a.placeUsers(ctx)
+	nodes, err := a.probingNodes(ctx)
 	if err != nil {
 		return err
 	}
-	seeing, blind, err := a.probePlace(ctx, nodes, place)
+	seeing, blind, err := a.probeDestination(ctx, nodes, place)
 	switch {
 	case err != nil || blind == "":
 		return err
@@ -36,7 +36,7 @@ func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
 	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: place}); err != nil {
 		return err
 	}
-	if _, blind, err = a.probePlace(ctx, nodes, place); err == nil && blind != "" {
+	if _, blind, err = a.probeDestination(ctx, nodes, place); err == nil && blind != "" {
 		err = notShared(place, nodes[0].Id, blind)
 	}
 	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
@@ -51,9 +51,9 @@ func notShared(place, seeing, blind string) error {
 	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, place)
 }
 
-// placeUsers returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is known
-// to be live.
-func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
+// probingNodes returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is
+// known to be live.
+func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {
 		return nil, a.problem(err)
@@ -71,9 +71,9 @@ func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
 	return nodes, nil
 }
 
-// probePlace probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
+// probeDestination probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
 // cluster's marker file there, and the id of a node that doesn't. Either id may be empty.
-func (a *api) probePlace(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
+func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
 	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {

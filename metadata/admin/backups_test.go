@@ -65,7 +65,7 @@ func TestBackups(t *testing.T) {
 
 // A destination is accepted only if all live data nodes see the same volume there and have the same key. A refusal
 // leaves no marker file behind.
-func TestBackupPlaceOnAllNodes(t *testing.T) {
+func TestBackupDestinationOnAllNodes(t *testing.T) {
 	w := newWorld(t)
 	for i, id := range []string{"a", "b", "down"} {
 		w.must(&raftfsm.RegisterNode{NodeID: id, Incarnation: id, RESPAddr: id + ":1", ClusterAddr: id + ":2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
