@@ -219,10 +219,10 @@ func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (r
 	return result, nil
 }
 
-// proposeOrTry is like propose, but for a dry run it applies the command to a copy of the state instead. The returned
-// context then carries that copy, which stateAt returns.
-func (a *api) proposeOrTry(ctx context.Context, c raftfsm.Command, p ChangeParams, trial TrialParams) (context.Context, raftfsm.Result, error) {
-	if !trial.DryRun {
+// proposeOrDryRun is like propose, but for a dry run it applies the command to a copy of the state instead. The
+// returned context then carries that copy, which stateAt returns.
+func (a *api) proposeOrDryRun(ctx context.Context, c raftfsm.Command, p ChangeParams, t TrialParams) (context.Context, raftfsm.Result, error) {
+	if !t.DryRun {
 		result, err := a.propose(ctx, c, p)
 		return ctx, result, err
 	}
@@ -231,7 +231,7 @@ func (a *api) proposeOrTry(ctx context.Context, c raftfsm.Command, p ChangeParam
 	if refusal != nil {
 		return ctx, result, a.nameBehind(ctx, a.problem(refusal))
 	}
-	caller.trial = state
+	caller.dryRun = state
 	return context.WithValue(ctx, callerKey{}, caller), result, nil
 }
 
@@ -255,7 +255,7 @@ func requestID(key string) string {
 // waits until the data nodes have applied the write.
 func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams) adminapi.Change {
 	change := adminapi.Change{Revision: result.Revision, Repeated: result.Repeated}
-	if callerOf(ctx).trial != nil {
+	if callerOf(ctx).dryRun != nil {
 		return adminapi.Change{Revision: callerOf(ctx).state.Revision(), DryRun: true}
 	}
 	if p.Wait == "" {
@@ -268,8 +268,8 @@ func (a *api) change(ctx context.Context, result raftfsm.Result, p ChangeParams)
 
 // stateAt returns a metadata state at or after the given revision. In a dry run it returns the simulated state instead.
 func (a *api) stateAt(ctx context.Context, revision uint64) (*raftfsm.State, error) {
-	if trial := callerOf(ctx).trial; trial != nil {
-		return trial, nil
+	if s := callerOf(ctx).dryRun; s != nil {
+		return s, nil
 	}
 	if s := a.Consensus.State(); s.Applied() >= revision {
 		return s, nil

@@ -32,7 +32,7 @@ type caller struct {
 	source  string // address that the request came from
 	role    atollpb.Role
 	digest  raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
-	trial   *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
+	dryRun  *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
 }
 
 type callerKey struct{}

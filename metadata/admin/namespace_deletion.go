@@ -44,7 +44,7 @@ func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*r
 		command.PurgeAtMs = a.Now().Add(a.DeleteGrace).UnixMilli()
 	}
 
-	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
 			return nil, notFound

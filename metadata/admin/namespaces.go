@@ -43,7 +43,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	}
 	command.Tokens = made.list()
 
-	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +78,7 @@ func (a *api) created(ctx context.Context, result raftfsm.Result, made madeToken
 	}
 
 	out := adminapi.CreatedNamespace{Namespace: namespaceJSON(namespace)}
-	if len(result.TokenIDs) > 0 && callerOf(ctx).trial == nil {
+	if len(result.TokenIDs) > 0 && callerOf(ctx).dryRun == nil {
 		out.Token = createdToken(state, namespace, result, made)
 	}
 	out.Change = a.change(ctx, result, p)
@@ -88,7 +88,7 @@ func (a *api) created(ctx context.Context, result raftfsm.Result, made madeToken
 // etagOf returns the ETag of a changed namespace. A dry run creates no real revision, so etagOf then clears
 // n.ModifiedRevision and returns "".
 func etagOf(ctx context.Context, n *adminapi.Namespace) string {
-	if callerOf(ctx).trial != nil {
+	if callerOf(ctx).dryRun != nil {
 		n.ModifiedRevision = 0
 		return ""
 	}
@@ -218,7 +218,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 		return nil, err
 	}
 
-	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
 			return nil, notFound

@@ -47,7 +47,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	// and token id always derive the same secret. Once the state machine has forgotten the request, repeating it could
 	// otherwise revive a revoked secret.
 	command := &raftfsm.CreateToken{NamespaceID: n.GetId(), Token: made.NewToken, Restore: in.Body.ID != ""}
-	ctx, result, err := a.proposeOrTry(ctx, command, in.ChangeParams, in.TrialParams)
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
 			return nil, notFound
@@ -69,7 +69,7 @@ func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made made
 	}
 
 	out := adminapi.CreatedTokenReply{Token: *created}
-	if callerOf(ctx).trial != nil {
+	if callerOf(ctx).dryRun != nil {
 		out.Token.Secret = "" // a dry run's secret would never work
 	}
 	out.Change = a.change(ctx, result, p)
