@@ -196,7 +196,7 @@ func operation(method, path, id, summary string) huma.Operation {
 		op.Security = []map[string][]string{{"token": {}}}
 		op.Errors = append(op.Errors, http.StatusForbidden)
 		op.Description = "Takes a token of the role " + describeRole(id) + "."
-		op.Middlewares = huma.Middlewares{requireRole(id), refuseUnread}
+		op.Middlewares = huma.Middlewares{requireRole(id), refuseIgnoredInput}
 	}
 	if strings.Contains(path, "{") {
 		op.Errors = append(op.Errors, http.StatusNotFound)
@@ -214,7 +214,7 @@ func operation(method, path, id, summary string) huma.Operation {
 func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, error) {
 	result, err := a.Consensus.Propose(ctx, c, a.options(ctx, p))
 	if err != nil {
-		return result, a.nameBehind(ctx, a.changeProblem(err))
+		return result, a.explainUpgradePending(ctx, a.changeProblem(err))
 	}
 	return result, nil
 }
@@ -229,7 +229,7 @@ func (a *api) proposeOrDryRun(ctx context.Context, c raftfsm.Command, p ChangePa
 	caller := callerOf(ctx)
 	result, state, refusal := caller.state.Try(c, a.Now().UnixMilli())
 	if refusal != nil {
-		return ctx, result, a.nameBehind(ctx, a.problem(refusal))
+		return ctx, result, a.explainUpgradePending(ctx, a.problem(refusal))
 	}
 	caller.dryRun = state
 	return context.WithValue(ctx, callerKey{}, caller), result, nil

@@ -79,7 +79,7 @@ func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) 
 	}
 	return func(r *audit.Record) bool {
 		token, _, _ := strings.Cut(r.Actor, "@")
-		return (in.Actor == "" || by(r.Actor, in.Actor) || labels.of(token) == in.Actor) && (id == "" || concerns(r, id, tokens))
+		return (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.of(token) == in.Actor) && (id == "" || concerns(r, id, tokens))
 	}, nil
 }
 
@@ -109,11 +109,11 @@ func (l *tokenLabels) of(id string) string {
 	return l.revoked[id]
 }
 
-// by reports whether an audit record's actor is the token or node with this id. A request that a data node forwarded
-// has the actor token@node, which matches both ids.
-func by(actor, id string) bool {
-	token, node, passed := strings.Cut(actor, "@")
-	return actor == id || passed && (token == id || node == id)
+// actorIs reports whether an audit record's actor is the token or node with this id. A request that a data node
+// forwarded has the actor token@node, which matches both ids.
+func actorIs(actor, id string) bool {
+	token, node, forwarded := strings.Cut(actor, "@")
+	return actor == id || forwarded && (token == id || node == id)
 }
 
 // tokensOf returns the ids of a namespace's current tokens, and of the former ones that the audit log still shows. The

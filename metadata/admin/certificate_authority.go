@@ -53,9 +53,9 @@ func (a *api) beginAuthority(ctx context.Context, in *beginAuthorityInput) (*rep
 // current CA signs an endorsement, which names the new CA as its successor.
 func nextAuthority(state *raftfsm.State, now time.Time) (*raftfsm.BeginAuthority, error) {
 	record, clusterID := state.Authority(), state.Cluster().GetClusterId()
-	present, err := mtls.ReadAuthority(record.Cert, record.Key)
+	current, err := mtls.ReadAuthority(record.Cert, record.Key)
 	if err == nil {
-		err = present.Follow(record.Endorsement)
+		err = current.Follow(record.Endorsement)
 	}
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func nextAuthority(state *raftfsm.State, now time.Time) (*raftfsm.BeginAuthority
 	if err != nil {
 		return nil, err
 	}
-	endorsement, err := present.Endorse(next.CA, clusterID, now)
+	endorsement, err := current.Endorse(next.CA, clusterID, now)
 	if err != nil {
 		return nil, err
 	}
@@ -154,14 +154,14 @@ func authorityNode(state *raftfsm.State, k *atollpb.NodeKey) (adminapi.Authority
 }
 
 func certificateOf(a *atollpb.CertificateAuthority, k *atollpb.NodeKey) string {
-	shown := func(by *atollpb.CertificateAuthority) bool {
+	issuedBy := func(by *atollpb.CertificateAuthority) bool {
 		sum := sha256.Sum256(by.Cert)
 		return bytes.Equal(k.AuthoritySha256, sum[:])
 	}
 	switch {
-	case a.Next != nil && shown(a.Next):
+	case a.Next != nil && issuedBy(a.Next):
 		return adminapi.AuthorityNext
-	case shown(a), len(a.Endorsement) == 0: // nodes' certificates aren't recorded before the first rotation
+	case issuedBy(a), len(a.Endorsement) == 0: // nodes' certificates aren't recorded before the first rotation
 		return adminapi.AuthorityCurrent
 	}
 	return adminapi.AuthorityOlder

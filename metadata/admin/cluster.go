@@ -104,9 +104,9 @@ func waitsFor(behind []control.Behind) []adminapi.BehindNode {
 	return list
 }
 
-// nameBehind appends the ids of the nodes that need upgrading to an upgrade_pending problem. It returns other problems
-// unchanged.
-func (a *api) nameBehind(ctx context.Context, p *problem) *problem {
+// explainUpgradePending appends the ids of the nodes that need upgrading to an upgrade_pending problem. It returns
+// other problems unchanged.
+func (a *api) explainUpgradePending(ctx context.Context, p *problem) *problem {
 	if p.Code() != adminapi.CodeUpgradePending {
 		return p
 	}

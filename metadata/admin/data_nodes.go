@@ -28,7 +28,7 @@ func (a *api) listNodes(ctx context.Context, in *PageParams) (*reply[adminapi.No
 	}
 	state := callerOf(ctx).state
 	out := adminapi.NodeList{Revision: state.Revision()}
-	out.Nodes, out.Next = fill(state.Nodes(), in.Limit, func(n *atollpb.Node) (adminapi.Node, bool) {
+	out.Nodes, out.Next = paginate(state.Nodes(), in.Limit, func(n *atollpb.Node) (adminapi.Node, bool) {
 		return describeNode(state, n, reports), n.Id > in.After
 	}, func(n adminapi.Node) string { return n.ID })
 	return &reply[adminapi.NodeList]{out}, nil
@@ -91,10 +91,10 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 	return out
 }
 
-// checkSilent returns an error if the data node to be removed is still running. A removed node that runs would keep
+// checkStopped returns an error if the data node to be removed is still running. A removed node that runs would keep
 // serving clients, but metadata changes would no longer wait for it, and it would not be asked to purge deleted
 // namespaces. The state machine itself refuses to remove an unknown node or a primary.
-func (a *api) checkSilent(ctx context.Context, id string) error {
+func (a *api) checkStopped(ctx context.Context, id string) error {
 	reports, err := a.reports(ctx)
 	if err != nil {
 		return err
@@ -139,14 +139,14 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	}
 	out := adminapi.UpdatedNode{Node: describeNode(state, n, reports)}
 	if out.Node.Draining && slices.Contains(state.GroupOf(n.Id).InSync, n.Id) {
-		out.HoldsUp = guaranteed(state)
+		out.HoldsUp = countReplicated(state)
 	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedNode]{out}, nil
 }
 
-// guaranteed counts the namespaces with durability replicated or durable, whose writes wait for replicas.
-func guaranteed(state *raftfsm.State) (count uint64) {
+// countReplicated counts the namespaces with durability replicated or durable, whose writes wait for replicas.
+func countReplicated(state *raftfsm.State) (count uint64) {
 	for n := range state.Namespaces("") {
 		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
 			count++
@@ -161,7 +161,7 @@ type removeNodeInput struct {
 }
 
 func (a *api) removeNode(ctx context.Context, in *removeNodeInput) (*reply[adminapi.Change], error) {
-	if err := a.checkSilent(ctx, in.ID); err != nil {
+	if err := a.checkStopped(ctx, in.ID); err != nil {
 		return nil, err
 	}
 

@@ -94,7 +94,7 @@ func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, aft
 		changed := a.Consensus.Feed().Changed()
 		events, to := next(after)
 		// checked in every iteration, since a busy stream never reaches the heartbeat
-		if ending(h.Context(), evicted) || !a.holds(c) {
+		if streamEnded(h.Context(), evicted) || !a.tokenStillValid(c) {
 			return
 		}
 		if err := writeEvents(w, control, events); err != nil || len(events) > 0 && events[len(events)-1].name == "reset" {
@@ -107,7 +107,7 @@ func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, aft
 		select {
 		case <-changed:
 		case <-timer.C:
-			if !a.holds(c) {
+			if !a.tokenStillValid(c) {
 				return
 			}
 			beat := event{name: "heartbeat", data: adminapi.Heartbeat{Revision: a.Consensus.State().Revision()}}
@@ -128,9 +128,9 @@ func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, aft
 	}
 }
 
-// ending reports whether the client has disconnected, the stream was evicted to make room for another client, or the
-// server is shutting down.
-func ending(ctx context.Context, evicted <-chan struct{}) bool {
+// streamEnded reports whether the client has disconnected, the stream was evicted to make room for another client, or
+// the server is shutting down.
+func streamEnded(ctx context.Context, evicted <-chan struct{}) bool {
 	select {
 	case <-evicted:
 		return true
@@ -143,9 +143,9 @@ func ending(ctx context.Context, evicted <-chan struct{}) bool {
 	}
 }
 
-// holds reports whether a stream's token is still valid, with the same role and namespace, according to the local
-// state.
-func (a *api) holds(c caller) bool {
+// tokenStillValid reports whether a stream's token is still valid, with the same role and namespace, according to the
+// local state.
+func (a *api) tokenStillValid(c caller) bool {
 	state := a.Consensus.State()
 	if state.Revision() < c.state.Revision() {
 		return true // the local state is behind and may not have the token yet

@@ -349,15 +349,15 @@ func TestStreamsThatNeverPause(t *testing.T) {
 	serve := func(ctx context.Context, end func()) *recorder {
 		rec := &recorder{ResponseRecorder: httptest.NewRecorder()}
 		r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/v1/events", nil)
-		turn := uint64(0)
+		calls := uint64(0)
 		a.serveStream(humago.NewContext(&huma.Operation{}, r, rec), caller{state: start, tokenID: "t1"}, nil, 0, func(uint64) ([]event, uint64) {
-			switch turn++; turn {
+			switch calls++; calls {
 			case 2:
 				end()
 			case most:
-				return []event{{name: "reset"}}, turn
+				return []event{{name: "reset"}}, calls
 			}
-			return []event{{"audit", turn, 1}, {"audit", turn, 2}}, turn
+			return []event{{"audit", calls, 1}, {"audit", calls, 2}}, calls
 		})
 		return rec
 	}

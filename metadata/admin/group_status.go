@@ -29,7 +29,7 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 		return nil, a.problem(err)
 	}
 	out := adminapi.GroupStatus{
-		Group: groupJSON(g), PrimarySince: ledSince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
+		Group: groupJSON(g), PrimarySince: primarySince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
 	}
 	// The leader's record of the last failover doesn't cover forced promotions, so show whichever is more recent.
 	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
@@ -53,8 +53,8 @@ func epochRecord(state *raftfsm.State, g *atollpb.Group) *audit.Record {
 	return nil
 }
 
-// ledSince returns when the current epoch began, or nil if the audit log no longer has that record.
-func ledSince(state *raftfsm.State, g *atollpb.Group) *time.Time {
+// primarySince returns when the current epoch began, or nil if the audit log no longer has that record.
+func primarySince(state *raftfsm.State, g *atollpb.Group) *time.Time {
 	if r := epochRecord(state, g); r != nil {
 		return &r.At
 	}

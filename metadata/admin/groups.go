@@ -27,7 +27,7 @@ func (a *api) listGroups(ctx context.Context, in *PageParams) (*reply[adminapi.G
 	}
 	state := callerOf(ctx).state
 	out := adminapi.GroupList{Revision: state.Revision()}
-	out.Groups, out.Next = fill(state.Groups(), in.Limit,
+	out.Groups, out.Next = paginate(state.Groups(), in.Limit,
 		func(g *atollpb.Group) (adminapi.Group, bool) { return groupJSON(g), uint64(g.Id) > after },
 		func(g adminapi.Group) string { return strconv.FormatUint(uint64(g.ID), 10) })
 	return &reply[adminapi.GroupList]{out}, nil

@@ -114,7 +114,7 @@ func inviteJSON(i *atollpb.Invite) adminapi.Invite {
 func (a *api) listInvites(ctx context.Context, in *PageParams) (*reply[adminapi.InviteList], error) {
 	state := callerOf(ctx).state
 	out := adminapi.InviteList{Revision: state.Revision()}
-	out.Invites, out.Next = fill(state.Invites(), in.Limit, func(i *atollpb.Invite) (adminapi.Invite, bool) {
+	out.Invites, out.Next = paginate(state.Invites(), in.Limit, func(i *atollpb.Invite) (adminapi.Invite, bool) {
 		return inviteJSON(i), i.Id > in.After
 	}, func(i adminapi.Invite) string { return i.ID })
 	return &reply[adminapi.InviteList]{out}, nil

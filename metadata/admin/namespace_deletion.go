@@ -76,7 +76,7 @@ func (a *api) listDeleted(ctx context.Context, in *PageParams) (*reply[adminapi.
 	}
 	state := callerOf(ctx).state
 	out := adminapi.DeletedNamespaceList{Revision: state.Revision()}
-	out.Namespaces, out.Next = fill(state.Deleted(after), in.Limit,
+	out.Namespaces, out.Next = paginate(state.Deleted(after), in.Limit,
 		func(n *atollpb.Namespace) (adminapi.DeletedNamespace, bool) { return deletedJSON(state, n), true },
 		func(n adminapi.DeletedNamespace) string { return strconv.FormatUint(n.ID, 10) })
 	return &reply[adminapi.DeletedNamespaceList]{out}, nil

@@ -55,8 +55,8 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
 	primary := state.GroupWith(n).GetPrimary()
 	return slices.ContainsFunc(reports, func(r control.Report) bool {
-		_, held := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
-		return held && r.GetNodeId() == primary
+		_, locked := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
+		return locked && r.GetNodeId() == primary
 	})
 }
 

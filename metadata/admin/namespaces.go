@@ -51,9 +51,9 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 }
 
 // firstToken builds the token to be created together with a namespace, if the request asks for a token.
-func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (madeToken, error) {
+func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (pendingToken, error) {
 	if in == nil {
-		return madeToken{}, nil
+		return pendingToken{}, nil
 	}
 	made, refusal := a.newToken(ctx, in, p)
 	if refusal == nil && in.ID != "" {
@@ -61,13 +61,13 @@ func (a *api) firstToken(ctx context.Context, in *adminapi.CreateToken, p Change
 	}
 	if refusal != nil {
 		refusal.Field = "token." + refusal.Field
-		return madeToken{}, a.problem(refusal)
+		return pendingToken{}, a.problem(refusal)
 	}
 	return made, nil
 }
 
 // created builds the response to the creation or undeletion of a namespace.
-func (a *api) created(ctx context.Context, result raftfsm.Result, made madeToken, p ChangeParams) (*tagged[adminapi.CreatedNamespace], error) {
+func (a *api) created(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*tagged[adminapi.CreatedNamespace], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -122,14 +122,14 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		return nil, a.problem(err)
 	}
 	out := adminapi.NamespaceList{Revision: state.Revision()}
-	out.Namespaces, out.Next = fill(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
-		held := importing(state, reports, n)
-		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && held
+	out.Namespaces, out.Next = paginate(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
+		locked := importing(state, reports, n)
+		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && locked
 		if !inState || !raftfsm.HasLabels(n, labels) {
 			return adminapi.Namespace{}, false
 		}
 		one := namespaceJSON(n)
-		one.Importing = held
+		one.Importing = locked
 		return one, true
 	}, name)
 	if in.Usage {

@@ -80,13 +80,13 @@ func checkExample(t *testing.T, doc *huma.OpenAPI, what string, media *huma.Medi
 		t.Errorf("%s has no example", what)
 		return
 	}
-	for _, err := range invalidities(doc, media.Schema, mode, generic(t, media.Example)) {
+	for _, err := range schemaErrors(doc, media.Schema, mode, generic(t, media.Example)) {
 		t.Errorf("%s: the example is not what the schema says: %v", what, err)
 	}
 }
 
-// invalidities returns the errors of validating a value against a schema.
-func invalidities(doc *huma.OpenAPI, s *huma.Schema, mode huma.ValidateMode, v any) []error {
+// schemaErrors returns the errors of validating a value against a schema.
+func schemaErrors(doc *huma.OpenAPI, s *huma.Schema, mode huma.ValidateMode, v any) []error {
 	result := &huma.ValidateResult{}
 	huma.Validate(doc.Components.Schemas, s, huma.NewPathBuffer(nil, 0), mode, v, result)
 	return result.Errors
@@ -117,7 +117,7 @@ func TestExamplesAreChecked(t *testing.T) {
 		if err := json.Unmarshal([]byte(wrong), &v); err != nil {
 			t.Fatal(err)
 		}
-		if len(invalidities(doc, body, huma.ModeWriteToServer, v)) == 0 {
+		if len(schemaErrors(doc, body, huma.ModeWriteToServer, v)) == 0 {
 			t.Errorf("%s passes", wrong)
 		}
 	}
@@ -135,7 +135,7 @@ func TestExamplesAreAccepted(t *testing.T) {
 			}
 			sent++
 			w := newWorld(t)
-			status, data := w.send(op, w.furnish(op, path))
+			status, data := w.send(op, w.prepare(op, path))
 			if status != http.StatusOK {
 				t.Errorf("%s was answered %d %s", op.OperationID, status, data)
 				continue
@@ -148,7 +148,7 @@ func TestExamplesAreAccepted(t *testing.T) {
 			if err := json.Unmarshal(data, &v); err != nil {
 				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
 			}
-			for _, err := range invalidities(doc, media.Schema, huma.ModeReadFromServer, v) {
+			for _, err := range schemaErrors(doc, media.Schema, huma.ModeReadFromServer, v) {
 				t.Errorf("%s was answered %s: %v", op.OperationID, data, err)
 			}
 		}
@@ -158,8 +158,8 @@ func TestExamplesAreAccepted(t *testing.T) {
 	}
 }
 
-// furnish creates the resources that an operation needs, and returns its path with their names filled in.
-func (w *world) furnish(op *huma.Operation, path string) string {
+// prepare creates the resources that an operation needs, and returns its path with their names filled in.
+func (w *world) prepare(op *huma.Operation, path string) string {
 	w.t.Helper()
 	w.serve(time.Hour)
 	w.setAuthority()

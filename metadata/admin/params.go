@@ -30,9 +30,9 @@ type PageParams struct {
 	Limit int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
 }
 
-// fill builds a page of at most limit records, skipping the rows for which describe returns false. If more records
+// paginate builds a page of at most limit records, skipping the rows for which describe returns false. If more records
 // follow, next is the name of the page's last record, which is the cursor for the next page.
-func fill[R, T any](rows iter.Seq[R], limit int, describe func(R) (T, bool), name func(T) string) (page []T, next string) {
+func paginate[R, T any](rows iter.Seq[R], limit int, describe func(R) (T, bool), name func(T) string) (page []T, next string) {
 	page = []T{}
 	for row := range rows {
 		record, ok := describe(row)
@@ -77,9 +77,9 @@ type MatchParams struct {
 	IfMatch string `header:"If-Match" doc:"the ETag of an earlier response; the change is refused with 412 if the resource has changed since; * matches any version" example:"\"42\""`
 }
 
-// refuseUnread rejects input that the operation would ignore or misread: an unexpected body or If-Match header, a
+// refuseIgnoredInput rejects input that the operation would ignore or misread: an unexpected body or If-Match header, a
 // repeated query parameter, and a parameter without a value, which Huma would merge into the next parameter's name.
-func refuseUnread(ctx huma.Context, next func(huma.Context)) {
+func refuseIgnoredInput(ctx huma.Context, next func(huma.Context)) {
 	u, params := ctx.URL(), ctx.Operation().Parameters
 	query, malformed := url.ParseQuery(u.RawQuery)
 	find := func(in, name string) *huma.Param {

@@ -83,12 +83,12 @@ func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promo
 		return target, 0, nil
 	}
 	if in.AcceptLoss {
-		lost = c.loses(target)
+		lost = c.lostEntries(target)
 		if !in.Insist {
 			err = c.checkForced(target)
 		}
 	} else {
-		err = c.keeps(target)
+		err = c.checkLossless(target)
 	}
 	if err != nil {
 		p := newProblem(adminapi.CodePrecondition, "%s", err.Error())
@@ -104,9 +104,9 @@ type candidates struct {
 	reports map[string]control.Report
 }
 
-// has returns the end of a node's log according to its status report. ok is false if the node has no data, or if its
+// logEnd returns the end of a node's log according to its status report. ok is false if the node has no data, or if its
 // log doesn't have the group's current history id.
-func (c candidates) has(id string) (at group.Position, ok bool) {
+func (c candidates) logEnd(id string) (at group.Position, ok bool) {
 	w := c.reports[id].GetWritten()
 	return group.Position{Epoch: w.GetEpoch(), Index: w.GetIndex()}, w.GetHistoryId() != "" && w.GetHistoryId() == c.group.HistoryId
 }
@@ -116,35 +116,35 @@ func (c candidates) live(id string) bool {
 	return ok && r.Live && r.State != atollpb.NodeState_NODE_STATE_UNSPECIFIED
 }
 
-// more reports whether log position a is later than b.
-func more(a, b group.Position) bool {
+// later reports whether log position a is later than b.
+func later(a, b group.Position) bool {
 	return a.Epoch > b.Epoch || a.Epoch == b.Epoch && a.Index > b.Index
 }
 
-// best returns the live, serving replica with the most recent log, or "" if there is none. If whole is set, the replica
-// must be certain to have every acknowledged replicated or durable write.
-func (c candidates) best(whole bool) (best string) {
+// best returns the live, serving replica with the most recent log, or "" if there is none. If lossless is set, the
+// replica must be certain to have every acknowledged replicated or durable write.
+func (c candidates) best(lossless bool) (best string) {
 	var most group.Position
 	r, recorded := group.RecordOf(c.group)
 	for _, id := range c.group.Replicas {
-		at, ok := c.has(id)
+		at, ok := c.logEnd(id)
 		if !ok || !c.live(id) || c.reports[id].State != atollpb.NodeState_NODE_STATE_SERVING || c.reports[id].Syncing {
 			continue
 		}
 		if i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id }); recorded && i >= 0 &&
-			(r.Nodes[i].Draining || r.Nodes[i].Follows || whole && !r.MayLead(r.Nodes[i].Member)) {
+			(r.Nodes[i].Draining || r.Nodes[i].Follows || lossless && !r.MayLead(r.Nodes[i].Member)) {
 			continue
 		}
-		if best == "" || more(at, most) {
+		if best == "" || later(at, most) {
 			best, most = id, at
 		}
 	}
 	return best
 }
 
-// keeps returns an error if a planned promotion of target could lose acknowledged writes of durability `replicated` or
-// `durable`.
-func (c candidates) keeps(target string) error {
+// checkLossless returns an error if a planned promotion of target could lose acknowledged writes of durability
+// `replicated` or `durable`.
+func (c candidates) checkLossless(target string) error {
 	r, ok := group.RecordOf(c.group)
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == target })
 	if !ok || i >= 0 && r.MayLead(r.Nodes[i].Member) {
@@ -153,8 +153,8 @@ func (c candidates) keeps(target string) error {
 	return fmt.Errorf("node %q is not in sync, and may lack writes that were promised to last: %s", target, c.describe())
 }
 
-// loses returns how many log entries the target lacks, compared with the node that has reported the longest log.
-func (c candidates) loses(target string) (lost uint64) {
+// lostEntries returns how many log entries the target lacks, compared with the node that has reported the longest log.
+func (c candidates) lostEntries(target string) (lost uint64) {
 	for id := range c.reports {
 		n, _ := c.ahead(id, target)
 		lost = max(lost, n)
@@ -164,9 +164,9 @@ func (c candidates) loses(target string) (lost uint64) {
 
 // ahead reports whether a node's last report shows more of the log than the target's, and by how many entries.
 func (c candidates) ahead(id, target string) (entries uint64, is bool) {
-	has, ok := c.has(id)
-	at, known := c.has(target)
-	if !ok || !known || !more(has, at) {
+	has, ok := c.logEnd(id)
+	at, known := c.logEnd(target)
+	if !ok || !known || !later(has, at) {
 		return 0, false
 	}
 	return has.Index - min(has.Index, at.Index), true
@@ -176,14 +176,14 @@ func (c candidates) ahead(id, target string) (entries uint64, is bool) {
 // reporting count too: they may return in a moment, and may have acknowledged more writes than their last report shows.
 // A primary that has stopped reporting doesn't count, since accept_loss means continuing without it.
 func (c candidates) checkForced(target string) error {
-	if _, ok := c.has(target); !ok { // A log with another history id can't be compared here, so the controller decides.
+	if _, ok := c.logEnd(target); !ok { // A log with another history id can't be compared here, so the controller decides.
 		return nil
 	}
-	whole := c.group.Record != nil && c.keeps(target) == nil
+	lossless := c.group.Record != nil && c.checkLossless(target) == nil
 	var better []string
 	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
 		_, ahead := c.ahead(id, target)
-		mayBeAhead := !c.live(id) && !whole && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
+		mayBeAhead := !c.live(id) && !lossless && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
 		if id != target && (ahead || mayBeAhead) && (c.live(id) || id != c.group.Primary) {
 			better = append(better, id)
 		}
@@ -195,7 +195,7 @@ func (c candidates) checkForced(target string) error {
 	entries, _ := c.ahead(best, target)
 	insist := fmt.Sprintf("--insist promotes node %q all the same", target)
 	if !c.live(best) {
-		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeSilent(best, target, whole), insist)
+		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeSilent(best, target, lossless), insist)
 	}
 	instead := "promote it instead"
 	if best == c.group.Primary {
@@ -214,14 +214,14 @@ func (c candidates) compare(a, b string) int {
 	case inB && !inA:
 		return -1
 	}
-	x, _ := c.has(a)
-	y, _ := c.has(b)
+	x, _ := c.logEnd(a)
+	y, _ := c.logEnd(b)
 	return cmp.Or(cmp.Compare(x.Epoch, y.Epoch), cmp.Compare(x.Index, y.Index))
 }
 
 // describeSilent builds the part of an error message about a replica that has stopped reporting: its last known state,
-// and what promoting target instead may lose. whole means that target has every `replicated` and `durable` write.
-func (c candidates) describeSilent(id, target string, whole bool) string {
+// and what promoting target instead may lose. lossless means that target has every `replicated` and `durable` write.
+func (c candidates) describeSilent(id, target string, lossless bool) string {
 	r := c.reports[id]
 	report := "it has not reported to this metadata leader"
 	if r.GetWritten() != nil {
@@ -230,9 +230,9 @@ func (c candidates) describeSilent(id, target string, whole bool) string {
 	}
 	stake := "acknowledged async and local writes are at stake"
 	switch {
-	case c.group.Record != nil && !whole && slices.Contains(c.group.InSync, id):
+	case c.group.Record != nil && !lossless && slices.Contains(c.group.InSync, id):
 		stake = fmt.Sprintf("it is in the in-sync set and node %q is not, so acknowledged replicated and durable writes are at stake", target)
-	case c.group.Record != nil && !whole:
+	case c.group.Record != nil && !lossless:
 		stake = "acknowledged writes of any durability are at stake"
 	}
 	return fmt.Sprintf("node %q is silent, but is the better choice: %s; %s", id, report, stake)

@@ -15,15 +15,15 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// madeToken is a token that is ready to be proposed. secret returns its secret for a given token id; a retry passes the
-// id that the original request created. The zero value means no token.
-type madeToken struct {
+// pendingToken is a token that is ready to be proposed. secret returns its secret for a given token id; a retry passes
+// the id that the original request created. The zero value means no token.
+type pendingToken struct {
 	raftfsm.NewToken
 	secret func(id string) string
 }
 
-// list returns the token as a slice for a command, or nil for the zero madeToken.
-func (m madeToken) list() []raftfsm.NewToken {
+// list returns the token as a slice for a command, or nil for the zero pendingToken.
+func (m pendingToken) list() []raftfsm.NewToken {
 	if m.ID == "" {
 		return nil
 	}
@@ -33,10 +33,10 @@ func (m madeToken) list() []raftfsm.NewToken {
 // newToken builds a token from a request. With an Idempotency-Key, a generated secret is derived from that key, so that
 // a retry on any metadata node returns the same secret. Neither the key nor the secret is stored in the Raft log or the
 // state.
-func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (madeToken, *raftfsm.Error) {
+func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangeParams) (pendingToken, *raftfsm.Error) {
 	role, refusal := roleOf(in.Role)
 	if refusal != nil {
-		return madeToken{}, refusal
+		return pendingToken{}, refusal
 	}
 	c := callerOf(ctx)
 	tokenKey, chosen := c.state.Cluster().TokenKey, in.Secret
@@ -44,27 +44,27 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 	if in.ID == "" {
 		t.ID = "tok_" + strings.ToLower(rand.Text())
 	} else if !isTokenID(in.ID) {
-		return madeToken{}, invalid("id", "id %q is not one that a token has had", in.ID)
+		return pendingToken{}, invalid("id", "id %q is not one that a token has had", in.ID)
 	}
 	if in.ExpiresAt != nil {
 		if t.ExpiresMs, refusal = expiryMs(*in.ExpiresAt); refusal != nil {
-			return madeToken{}, refusal
+			return pendingToken{}, refusal
 		}
 	}
 	if in.Hash != "" {
 		t.Hash, refusal = parseHash(tokenKey, in)
-		return madeToken{t, func(string) string { return "" }}, refusal
+		return pendingToken{t, func(string) string { return "" }}, refusal
 	}
 	if chosen != "" {
-		least := a.SecretBytesMin
+		bytesMin := a.SecretBytesMin
 		if in.AllowShort {
 			if c.role != atollpb.Role_ROLE_ADMIN {
-				return madeToken{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "allow_short", Message: "allow_short takes a token of the role admin"}
+				return pendingToken{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "allow_short", Message: "allow_short takes a token of the role admin"}
 			}
-			least = 1
+			bytesMin = 1
 		}
-		if refusal := checkSecret(chosen, least); refusal != nil {
-			return madeToken{}, refusal
+		if refusal := checkSecret(chosen, bytesMin); refusal != nil {
+			return pendingToken{}, refusal
 		}
 	} else if p.IdempotencyKey == "" {
 		chosen = consensus.NewSecret()
@@ -73,7 +73,7 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 		return cmp.Or(chosen, consensus.DeriveSecret(tokenKey, c.tokenID, p.IdempotencyKey, id))
 	}
 	t.Hash = consensus.HashSecret(tokenKey, secret(t.ID))
-	return madeToken{t, secret}, nil
+	return pendingToken{t, secret}, nil
 }
 
 // isTokenID reports whether id has the form of a token id that this API or the NAMESPACE command generates. Other forms
@@ -110,11 +110,11 @@ func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Erro
 	return hash, nil
 }
 
-// checkSecret validates a token secret that the caller has chosen. least is the minimum length in bytes.
-func checkSecret(secret string, least int) *raftfsm.Error {
+// checkSecret validates a token secret that the caller has chosen. bytesMin is the minimum length in bytes.
+func checkSecret(secret string, bytesMin int) *raftfsm.Error {
 	switch {
-	case len(secret) < least || len(secret) > adminapi.SecretBytesMax:
-		return invalid("secret", "secret is %d bytes long: it takes %d to %d bytes", len(secret), least, adminapi.SecretBytesMax)
+	case len(secret) < bytesMin || len(secret) > adminapi.SecretBytesMax:
+		return invalid("secret", "secret is %d bytes long: it takes %d to %d bytes", len(secret), bytesMin, adminapi.SecretBytesMax)
 	case strings.ContainsRune(secret, unicode.ReplacementChar):
 		return invalid("secret", "secret contains U+FFFD, which stands for bytes that were not UTF-8")
 	case strings.ContainsFunc(secret, func(r rune) bool { return unicode.IsControl(r) || unicode.IsSpace(r) }):
@@ -126,7 +126,7 @@ func checkSecret(secret string, least int) *raftfsm.Error {
 // createdToken describes the token that a command created, or returns nil if the token has been revoked since. A
 // retried request gets the token that the original request created. The secret is then included only if the retry
 // produced the same secret.
-func createdToken(s *raftfsm.State, n *atollpb.Namespace, result raftfsm.Result, made madeToken) *adminapi.CreatedToken {
+func createdToken(s *raftfsm.State, n *atollpb.Namespace, result raftfsm.Result, made pendingToken) *adminapi.CreatedToken {
 	t := s.Token(result.TokenIDs[0])
 	if t == nil {
 		return nil

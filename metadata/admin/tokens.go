@@ -58,7 +58,7 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 }
 
 // createdReply builds the response to a change that has created a token.
-func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made madeToken, p ChangeParams) (*reply[adminapi.CreatedTokenReply], error) {
+func (a *api) createdReply(ctx context.Context, result raftfsm.Result, made pendingToken, p ChangeParams) (*reply[adminapi.CreatedTokenReply], error) {
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
@@ -92,7 +92,7 @@ func (a *api) listTokens(ctx context.Context, in *listTokensInput) (*reply[admin
 	}
 	state := callerOf(ctx).state
 	out := adminapi.TokenList{Revision: state.Revision()}
-	out.Tokens, out.Next = fill(state.Tokens(n.Id), in.Limit, func(t *atollpb.Token) (adminapi.Token, bool) {
+	out.Tokens, out.Next = paginate(state.Tokens(n.Id), in.Limit, func(t *atollpb.Token) (adminapi.Token, bool) {
 		return uses.describe(t, n.Name), t.Id > in.After
 	}, func(t adminapi.Token) string { return t.ID })
 	return &reply[adminapi.TokenList]{out}, nil
@@ -104,7 +104,7 @@ func (a *api) listAllTokens(ctx context.Context, in *PageParams) (*reply[adminap
 	caller := callerOf(ctx)
 	state := caller.state
 	out := adminapi.TokenList{Revision: state.Revision()}
-	out.Tokens, out.Next = fill(state.TokensAfter(in.After), in.Limit, func(t *atollpb.Token) (adminapi.Token, bool) {
+	out.Tokens, out.Next = paginate(state.TokensAfter(in.After), in.Limit, func(t *atollpb.Token) (adminapi.Token, bool) {
 		token := tokenJSON(t, state.Namespace(t.NamespaceId).GetName())
 		if caller.role == atollpb.Role_ROLE_ADMIN {
 			token.Hash = hashText(state.Cluster().TokenKey, t.Hash)

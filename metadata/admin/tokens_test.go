@@ -224,7 +224,7 @@ func TestAnotherSecretIsNotShown(t *testing.T) {
 	state := w.State()
 	n, result := state.NamespaceByName(raftfsm.DefaultNamespace), raftfsm.Result{TokenIDs: []string{"root"}}
 	for secret, want := range map[string]string{adminSecret: adminSecret, "another": ""} {
-		made := madeToken{secret: func(string) string { return secret }}
+		made := pendingToken{secret: func(string) string { return secret }}
 		if got := createdToken(state, n, result, made); got.ID != "root" || got.Secret != want {
 			t.Errorf("%q: %+v", secret, got)
 		}
