@@ -50,7 +50,7 @@ func (n *Node) HandleAddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (
 		if err = n.checkVoter(ctx, r); err != nil {
 			err = n.replaceVoter(ctx, r, err)
 		} else {
-			err = n.spend(ctx, invitationFor(n.fsm.State(), r, mtls.PeerOf(ctx)))
+			err = n.deleteInvite(ctx, invitationFor(n.fsm.State(), r, mtls.PeerOf(ctx)))
 		}
 	case n.raft.State() == raft.Leader:
 		err = n.addVoter(ctx, r)
@@ -131,15 +131,15 @@ func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, ref
 		return fmt.Errorf("take the place of the lost metadata node %q: %w", r.NodeId, err)
 	}
 	n.log.Info("a metadata node whose disk was lost is replaced", "node_id", r.NodeId)
-	if err := n.spend(ctx, i); err != nil {
+	if err := n.deleteInvite(ctx, i); err != nil {
 		return err
 	}
 	return n.checkVoter(ctx, r)
 }
 
-// spend deletes the invitation with which a node has joined; i may be nil. An invitation must work only once, because a
-// node that later returns with an empty directory may merely have an unmounted disk.
-func (n *Node) spend(ctx context.Context, i *atollpb.Invite) error {
+// deleteInvite deletes the invitation with which a node has joined; i may be nil. An invitation must work only once,
+// because a node that later returns with an empty directory may merely have an unmounted disk.
+func (n *Node) deleteInvite(ctx context.Context, i *atollpb.Invite) error {
 	if i == nil {
 		return nil
 	}

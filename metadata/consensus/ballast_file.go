@@ -69,14 +69,14 @@ func (s *diskReserve) refill() {
 // leader and its disk is full, it transfers the leadership. It does so only once each time that the disk fills up,
 // because the other nodes' disks may be full too.
 func (n *Node) runDiskReserve() {
-	handed := false
+	triedTransfer := false
 	tick := time.NewTicker(reserveRefillEvery)
 	defer tick.Stop()
 	for {
 		if n.store.refillReserve() {
-			handed = false
-		} else if !handed && n.raft.State() == raft.Leader {
-			handed = true
+			triedTransfer = false
+		} else if !triedTransfer && n.raft.State() == raft.Leader {
+			triedTransfer = true
 			n.log.Error("the disk of the metadata is full: changes are refused until it has room again", "dir", n.config.Dir)
 			if len(n.servers()) > 1 {
 				if err := n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
@@ -110,9 +110,9 @@ func (d *disk) releaseReserve() bool {
 	return d.reserve.release(reserveForTerms)
 }
 
-// mayWait reports whether the cluster can keep working without the command. Such commands are refused on a full disk,
-// so that the reserved disk space remains for failovers, revocations and deletions.
-func mayWait(c raftfsm.Command) bool {
+// deferrable reports whether the cluster can keep working without the command. Such commands are refused on a full
+// disk, so that the reserved disk space remains for failovers, revocations and deletions.
+func deferrable(c raftfsm.Command) bool {
 	switch c.(type) {
 	case *raftfsm.CreateNamespace, *raftfsm.UpdateNamespace, *raftfsm.UndeleteNamespace,
 		*raftfsm.CreateToken, *raftfsm.ReplaceTokens, *raftfsm.CreateInvite, *raftfsm.RecordRefusals:

@@ -36,18 +36,18 @@ const (
 	metaVersion = 2
 	metaBytes   = 80
 
-	pageBytes    = 16 // size of a page header, and of an element
-	kindBranch   = 1
-	kindLeaf     = 2
-	kindFree     = 16
-	bucketBytes  = 16
-	bucketFlag   = 1
-	noFreelist   = math.MaxUint64
-	pageSizeMost = 1 << 16
+	pageBytes   = 16 // size of a page header, and of an element
+	kindBranch  = 1
+	kindLeaf    = 2
+	kindFree    = 16
+	bucketBytes = 16
+	bucketFlag  = 1
+	noFreelist  = math.MaxUint64
+	pageSizeMax = 1 << 16
 )
 
 type boltMeta struct {
-	whole                bool
+	valid                bool
 	at                   int64 // offset in the file
 	pageSize, pages, txn int64
 	root, freelist       uint64
@@ -70,7 +70,7 @@ func readMeta(f metaReader, at int64) (m boltMeta, err error) {
 	_, _ = sum.Write(b[16:72]) // a hash never fails
 	m.pageSize, m.root, m.freelist = int64(le.Uint32(b[24:])), le.Uint64(b[32:]), le.Uint64(b[48:])
 	m.pages, m.txn = int64(le.Uint64(b[56:])), int64(le.Uint64(b[64:]))
-	m.whole = le.Uint32(b[16:]) == metaMagic && le.Uint32(b[20:]) == metaVersion && sum.Sum64() == le.Uint64(b[72:])
+	m.valid = le.Uint32(b[16:]) == metaMagic && le.Uint32(b[20:]) == metaVersion && sum.Sum64() == le.Uint64(b[72:])
 	return m, nil
 }
 
@@ -85,7 +85,7 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 	var metas [2]boltMeta
 	for i := range metas {
 		at := int64(i) * int64(os.Getpagesize())
-		if i == 1 && metas[0].whole {
+		if i == 1 && metas[0].valid {
 			at = metas[0].pageSize
 		}
 		if metas[i], err = readMeta(f, at); errors.Is(err, io.EOF) {
@@ -95,27 +95,27 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 		}
 	}
 	newest, other := metas[0], metas[1]
-	if !newest.whole || other.whole && other.txn > newest.txn {
+	if !newest.valid || other.valid && other.txn > newest.txn {
 		newest, other = other, newest
 	}
 	switch {
-	case !newest.whole:
+	case !newest.valid:
 		err = fmt.Errorf("%w: both meta pages of %s are broken", ErrDamage, f.Name())
-	case !other.whole && other.txn != newest.txn-1:
+	case !other.valid && other.txn != newest.txn-1:
 		err = fmt.Errorf("%w: a meta page of %s is broken, and may be the newest", ErrDamage, f.Name())
-	case newest.pageSize < metaBytes || newest.pageSize > pageSizeMost || newest.pages < 0 || newest.pages > math.MaxInt64/pageSizeMost:
+	case newest.pageSize < metaBytes || newest.pageSize > pageSizeMax || newest.pages < 0 || newest.pages > math.MaxInt64/pageSizeMax:
 		err = fmt.Errorf("%w: %s says that it has %d pages of %d bytes", ErrDamage, f.Name(), newest.pages, newest.pageSize)
 	case info.Size() < newest.pageSize*newest.pages:
 		err = fmt.Errorf("%w: %s is cut short: %d bytes of %d", ErrDamage, f.Name(), info.Size(), newest.pageSize*newest.pages)
 	}
-	return newest, !other.whole, err
+	return newest, !other.valid, err
 }
 
 // content summarises what checkPages found in a bbolt file.
 type content struct {
-	begun  bool        // Raft's buckets exist
-	stale  bool        // the older meta page is corrupt
-	ranges indexRanges // the indexes of the log entries
+	hasBuckets bool        // Raft's buckets exist
+	stale      bool        // the older meta page is corrupt
+	ranges     indexRanges // the indexes of the log entries
 }
 
 // checkPages validates every page that bbolt can reach. The file must have exactly Raft's two buckets, or none if the
@@ -151,7 +151,7 @@ func checkPages(path string) (c content, err error) {
 	if err != nil && !errors.As(err, &failed) {
 		err = fmt.Errorf("%w: pages of %s are broken: %w", ErrDamage, path, err)
 	}
-	c.begun, c.ranges = len(buckets) > 0, w.reach
+	c.hasBuckets, c.ranges = len(buckets) > 0, w.ranges
 	return c, err
 }
 
@@ -159,8 +159,8 @@ func checkPages(path string) (c content, err error) {
 type pages struct {
 	f *os.File
 	boltMeta
-	seen  []bool
-	reach indexRanges
+	seen   []bool
+	ranges indexRanges
 }
 
 // leaf is called for each key of a tree. The slices are valid only until it returns.
@@ -172,7 +172,7 @@ func (w *pages) bucket(name string, value []byte) error {
 			return fmt.Errorf("bucket %q holds a key of %d bytes with flags %#x", name, len(key), flags)
 		}
 		if name == "logs" {
-			w.reach.add(binary.BigEndian.Uint64(key))
+			w.ranges.add(binary.BigEndian.Uint64(key))
 		}
 		return nil
 	}
@@ -322,7 +322,7 @@ func (w *pages) elements(b []byte, s span, isRoot bool, take leaf) (children []c
 // that entry, until take returns false. The returned error covers everything except the log entries.
 func readBolt(path string, take func(*raft.Log, error) bool) (c content, err error) {
 	c, err = checkPages(path)
-	if err != nil || !c.begun {
+	if err != nil || !c.hasBuckets {
 		return c, err
 	}
 	store, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: time.Second}})

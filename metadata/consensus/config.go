@@ -106,7 +106,7 @@ const (
 	closeWait          = 5 * time.Second // how long Close waits for Raft, which may hang on a failed disk
 	reconcileWait      = time.Second
 	reserveRefillEvery = time.Second // Interval between attempts to regrow the ballast file, which reserves disk space.
-	snapshotsKept      = 2
+	snapshotsRetained  = 2
 	closeSnapshotMin   = 2048 // Close takes a snapshot if this many entries were applied since the last snapshot.
 )
 

@@ -80,7 +80,7 @@ func (n *Node) readIndexHere() (uint64, error) {
 // awaitRaft calls ask and waits for its future. It returns ErrStopped once Close has begun or the node has failed.
 func (n *Node) awaitRaft(ask func() raft.Future) error {
 	answered := make(chan error, 1)
-	if !n.goes(func() { answered <- ask().Error() }) {
+	if !n.goRaft(func() { answered <- ask().Error() }) {
 		return ErrStopped
 	}
 	select {

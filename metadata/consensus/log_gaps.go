@@ -77,9 +77,9 @@ func (r indexRanges) follows(snapshot uint64) error {
 // gapless wraps a log store and keeps its entries contiguous.
 type gapless struct{ raft.LogStore }
 
-// heal removes obsolete entries at startup, so that the log is contiguous. The caller must have checked that no entry
-// after the newest snapshot is missing.
-func (g gapless) heal(r indexRanges, newest restorable) error {
+// dropObsolete removes obsolete entries at startup, so that the log is contiguous. The caller must have checked that no
+// entry after the newest snapshot is missing.
+func (g gapless) dropObsolete(r indexRanges, newest restorable) error {
 	_, err := g.follow(newest.index, newest.term)
 	if err == nil && len(r) > 1 {
 		err = g.DeleteRange(0, r[len(r)-2].last) // all holes are below the snapshot

@@ -27,8 +27,8 @@ func cut(t *testing.T, dir string, from, to uint64) {
 	}
 }
 
-// reachOf returns the index ranges in a stopped node's log.
-func reachOf(t *testing.T, dir string) indexRanges {
+// logRanges returns the index ranges in a stopped node's log.
+func logRanges(t *testing.T, dir string) indexRanges {
 	t.Helper()
 	c, err := checkPages(filepath.Join(dir, boltFile))
 	if err != nil {
@@ -41,7 +41,7 @@ func reachOf(t *testing.T, dir string) indexRanges {
 // start removes that gap. A gap above the snapshot is damage.
 func TestHolesInTheLog(t *testing.T) {
 	t.Parallel()
-	dir, logs := used(t)
+	dir, logs := usedDirectory(t)
 	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil || newest.index == 0 {
 		t.Fatal(newest, err)
@@ -55,7 +55,7 @@ func TestHolesInTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	cut(t, dir, at-2, at)
-	if has := reachOf(t, dir); len(has) != 2 {
+	if has := logRanges(t, dir); len(has) != 2 {
 		t.Fatalf("the log has %v: there is no hole", has)
 	}
 	if _, found := check(t, dir); len(found) > 0 {
@@ -72,7 +72,7 @@ func TestHolesInTheLog(t *testing.T) {
 	if err := r.stop(); err != nil {
 		t.Fatal(err)
 	}
-	if has := reachOf(t, dir); len(has) != 1 || has[0].first != at+1 || has[0].last < last {
+	if has := logRanges(t, dir); len(has) != 1 || has[0].first != at+1 || has[0].last < last {
 		t.Errorf("after a start the log has %v, the snapshot ends at %d, the log ended at %d", has, at, last)
 	}
 
@@ -89,7 +89,7 @@ func TestHolesInTheLog(t *testing.T) {
 }
 
 // Iteration ends even at the highest possible index, which a damaged key may hold.
-func TestReach(t *testing.T) {
+func TestIndexRanges(t *testing.T) {
 	t.Parallel()
 	var has indexRanges
 	for _, index := range []uint64{3, 4, 7, 1<<64 - 2, 1<<64 - 1} {
@@ -101,13 +101,13 @@ func TestReach(t *testing.T) {
 	for _, tt := range []struct {
 		has      indexRanges
 		snapshot uint64
-		whole    bool
+		valid    bool
 	}{
 		{nil, 0, true}, {nil, 9, true}, {indexRanges{{1, 5}}, 0, true}, {indexRanges{{2, 5}}, 0, false}, {indexRanges{{2, 5}}, 1, true},
 		{indexRanges{{1, 5}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 8, false},
 		{indexRanges{{1, 5}, {7, 8}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {7, 8}, {10, 12}}, 7, false}, {indexRanges{{1, 5}, {7, 12}}, 9, true},
 	} {
-		if err := tt.has.follows(tt.snapshot); (err == nil) != tt.whole {
+		if err := tt.has.follows(tt.snapshot); (err == nil) != tt.valid {
 			t.Errorf("%v behind a snapshot at %d: %v", tt.has, tt.snapshot, err)
 		}
 	}
@@ -206,7 +206,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 		if entries > 0 {
 			want = indexRanges{{at + 1, at + entries}}
 		}
-		if has := reachOf(t, dir); !slices.Equal(has, want) {
+		if has := logRanges(t, dir); !slices.Equal(has, want) {
 			t.Errorf("%d entries behind a snapshot at %d: the log has %v, not %v", entries, at, has, want)
 		}
 		if _, found := check(t, dir); len(found) > 0 {
@@ -217,7 +217,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 			t.Errorf("%d entries behind the snapshot: it doesn't go on after a start", entries)
 		}
 		l.close()
-		if has := reachOf(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + entries + 5}) {
+		if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + entries + 5}) {
 			t.Errorf("%d entries behind a snapshot at %d: after a start the log has %v", entries, at, has)
 		}
 	}
@@ -237,7 +237,7 @@ func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 		t.Error("it takes no entry behind its last one")
 	}
 	l.close()
-	if has := reachOf(t, dir); len(has) != 1 || has[0].last != at+12 {
+	if has := logRanges(t, dir); len(has) != 1 || has[0].last != at+12 {
 		t.Errorf("the log has %v", has)
 	}
 }
@@ -264,7 +264,7 @@ func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 			t.Errorf("%d entries beyond: it doesn't go on after a start", beyond)
 		}
 		l.close()
-		if has := reachOf(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + 5}) {
+		if has := logRanges(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + 5}) {
 			t.Errorf("%d entries beyond: the log has %v", beyond, has)
 		}
 	}

@@ -49,13 +49,13 @@ type Node struct {
 	leaderMu      sync.Mutex
 	leaderChanged chan struct{}
 
-	failed  chan struct{} // closed when the node stops after a fatal error
-	closing chan struct{} // closed when Close begins
-	closeMu sync.RWMutex  // Keeps the method goes from starting a goroutine once Close has begun.
-	failure atomic.Pointer[error]
-	once    sync.Once
-	wg      sync.WaitGroup
-	applies sync.WaitGroup // calls into Raft that have not returned yet
+	failed    chan struct{} // closed when the node stops after a fatal error
+	closing   chan struct{} // closed when Close begins
+	closeMu   sync.RWMutex  // Keeps goRaft from starting a goroutine once Close has begun.
+	failure   atomic.Pointer[error]
+	once      sync.Once
+	wg        sync.WaitGroup
+	raftCalls sync.WaitGroup // calls into Raft that have not returned yet
 }
 
 // Open opens the directory and starts Raft. A new directory is bootstrapped when config has no Join;
@@ -103,7 +103,7 @@ func (n *Node) start() error {
 	}
 	n.store = store
 	store.stallMax, store.fatal = or(n.config.StallMax, 20*time.Second), n.fail
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(n.config.Dir, snapshotsDir), snapshotsKept, rc.Logger)
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(n.config.Dir, snapshotsDir), snapshotsRetained, rc.Logger)
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}
@@ -125,7 +125,7 @@ func (n *Node) start() error {
 	if err != nil {
 		return err
 	}
-	if err := n.logs.heal(has, newest); err != nil {
+	if err := n.logs.dropObsolete(has, newest); err != nil {
 		return err
 	}
 	stable := checkedStable{store}
@@ -145,7 +145,7 @@ func (n *Node) start() error {
 	if err := n.startRaft(rc, stable, namedSnapshots{snapshots}); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	store.serves.Store(true)
+	store.raftRunning.Store(true)
 	n.observer = raft.NewObserver(n.observed, false, func(o *raft.Observation) bool {
 		switch of := o.Data.(type) {
 		case raft.LeaderObservation:
@@ -271,7 +271,7 @@ func (n *Node) stopRaft() error {
 		}
 	}
 	answered := make(chan struct{})
-	go func() { n.applies.Wait(); close(answered) }() // leaks if Raft never answers
+	go func() { n.raftCalls.Wait(); close(answered) }() // leaks if Raft never answers
 	select {
 	case <-answered:
 	case <-time.After(closeWait):
@@ -314,17 +314,17 @@ func (n *Node) stopped() error {
 	}
 }
 
-// goes runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
+// goRaft runs f, which calls Raft and waits for the future, in a new goroutine. It returns false without running f once
 // Close has begun. Close waits for these goroutines before it shuts Raft down, because Raft never resolves some futures
 // after its shutdown.
-func (n *Node) goes(f func()) bool {
+func (n *Node) goRaft(f func()) bool {
 	n.closeMu.RLock()
 	defer n.closeMu.RUnlock()
 	select {
 	case <-n.closing:
 		return false
 	default:
-		n.applies.Go(f)
+		n.raftCalls.Go(f)
 		return true
 	}
 }

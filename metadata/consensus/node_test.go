@@ -584,7 +584,7 @@ func (f silentFuture) Error() error { <-f; return nil }
 
 // Raft never resolves some futures after the node has failed. Their callers must return anyway, or they would block the
 // shutdown.
-func TestQuestionThatRaftNeverAnswers(t *testing.T) {
+func TestFutureThatIsNeverResolved(t *testing.T) {
 	t.Parallel()
 	n := &Node{log: slog.New(slog.DiscardHandler), failed: make(chan struct{}), closing: make(chan struct{})}
 	f, answered := make(silentFuture), make(chan error, 1)
@@ -599,7 +599,7 @@ func TestQuestionThatRaftNeverAnswers(t *testing.T) {
 		t.Error("it waits for ever")
 	}
 	close(f)
-	n.applies.Wait()
+	n.raftCalls.Wait()
 }
 
 // A refused RaiseFormat command must stay out of the log, where it would stop a node of an earlier release.

@@ -11,7 +11,7 @@ import (
 // Salvage returns the snapshot with all later log entries applied, or fails.
 func TestSalvage(t *testing.T) {
 	t.Parallel()
-	dir, logs := used(t)
+	dir, logs := usedDirectory(t)
 	last := uint64(0)
 	for index := range logs {
 		last = max(last, index)

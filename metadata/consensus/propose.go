@@ -103,7 +103,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 		return raftfsm.Outcome{}, err
 	}
 	if n.raft.State() == raft.Leader {
-		if n.store.reserve.full.Load() && mayWait(c) {
+		if n.store.reserve.full.Load() && deferrable(c) {
 			return raftfsm.Outcome{}, ErrNoRoom
 		}
 		return n.proposeHere(ctx, data)
@@ -148,7 +148,7 @@ func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, e
 		err     error
 	}
 	answered := make(chan answer, 1)
-	taken := n.goes(func() {
+	taken := n.goRaft(func() {
 		future := n.raft.Apply(data, wait)
 		outcome, err := outcomeOf(future, future.Error())
 		answered <- answer{outcome, err}
@@ -195,7 +195,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if n.raft.State() != raft.Leader || n.stopped() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
-	if n.store.reserve.full.Load() && mayWait(p.Command) {
+	if n.store.reserve.full.Load() && deferrable(p.Command) {
 		return nil, status.Error(codes.FailedPrecondition, ErrNoRoom.Error())
 	}
 	if refusal := checkGrace(p); refusal != nil {

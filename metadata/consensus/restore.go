@@ -124,12 +124,12 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	})
 }
 
-// begins builds the first command that is applied to a restored state: RestoreCluster or BeginFromSave.
-type begins func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command
+// firstCommand builds the first command that is applied to a restored state: RestoreCluster or BeginFromSave.
+type firstCommand func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command
 
 // rebuild applies the command to fsm at index, and writes a metadata directory whose first snapshot is the resulting
 // state.
-func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secret string, command begins) (Restored, error) {
+func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secret string, command firstCommand) (Restored, error) {
 	backup := fsm.State()
 	id := identity{Format: identityFormat, NodeID: c.NodeID, Incarnation: newID(), ClusterID: clusterID, Voters: 1}
 	if err := c.begin(fsm, id, index, secret, command); err != nil {
@@ -157,7 +157,7 @@ func (c *Config) rebuild(fsm *raftfsm.FSM, clusterID string, index uint64, secre
 }
 
 // begin applies the first command (RestoreCluster or BeginFromSave) to the restored state.
-func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret string, command begins) error {
+func (c *Config) begin(fsm *raftfsm.FSM, id identity, index uint64, secret string, command firstCommand) error {
 	data, err := fsm.Encode(raftfsm.Proposal{
 		Command: command(
 			raftfsm.MetadataNode{ID: c.NodeID, Incarnation: id.Incarnation, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr},
@@ -185,7 +185,7 @@ func (c *Config) storeSnapshot(state *raftfsm.State, index uint64) error {
 	if err = errors.Join(err, store.Close()); err != nil {
 		return fmt.Errorf("write raft's term: %w", err)
 	}
-	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(c.Dir, snapshotsDir), snapshotsKept, newRaftLogger(c.Log))
+	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(c.Dir, snapshotsDir), snapshotsRetained, newRaftLogger(c.Log))
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}

@@ -38,7 +38,7 @@ func openStore(dir string) (*disk, indexRanges, error) {
 		}
 	}
 	room := &diskReserve{path: filepath.Join(dir, reserveFile)}
-	d := &disk{path: filepath.Join(dir, boltFile), reserve: room, doubt: true, stallMax: time.Hour, fatal: func(error) {}}
+	d := &disk{path: filepath.Join(dir, boltFile), reserve: room, metaUnsynced: true, stallMax: time.Hour, fatal: func(error) {}}
 	err := d.write(0, func() (err error) {
 		d.boltStore, err = raftboltdb.New(raftboltdb.Options{
 			Path: d.path,
@@ -76,17 +76,17 @@ type boltStore interface {
 // therefore rewritten and fsynced before any other write.
 type disk struct {
 	boltStore
-	path     string
-	reserve  *diskReserve
-	stallMax time.Duration
-	fatal    func(error)
-	serves   atomic.Bool // set once Raft is running
-	refused  atomic.Bool // the last append failed on a full disk
-	logFile  *logFile    // detects removal of the file; nil disables the check
+	path        string
+	reserve     *diskReserve
+	stallMax    time.Duration
+	fatal       func(error)
+	raftRunning atomic.Bool // set once Raft is running
+	refused     atomic.Bool // the last append failed on a full disk
+	logFile     *logFile    // detects removal of the file; nil disables the check
 
-	mu     sync.Mutex // one write at a time
-	doubt  bool       // the newest meta page may not be on the disk
-	broken error      // once set, all writes fail with this error
+	mu           sync.Mutex // one write at a time
+	metaUnsynced bool       // the newest meta page may not be on the disk
+	broken       error      // once set, all writes fail with this error
 }
 
 // StoreLog implements raft.LogStore.
@@ -111,7 +111,7 @@ func (d *disk) DeleteRange(first, last uint64) error {
 // calling goroutine in that case, and the node stops as after any other fatal error.
 func (d *disk) Set(key, value []byte) error {
 	err := d.write(0, func() error { return d.boltStore.Set(key, value) })
-	if err != nil && d.serves.Load() && string(key) == termKey {
+	if err != nil && d.raftRunning.Load() && string(key) == termKey {
 		d.fatal(fmt.Errorf("store raft's term: %w", err))
 		runtime.Goexit()
 	}
@@ -142,13 +142,13 @@ func (d *disk) write(leave int64, change func() error) error {
 }
 
 func (d *disk) attempt(change func() error) error {
-	if d.doubt {
+	if d.metaUnsynced {
 		if err := rewriteMetaFile(d.path); err != nil {
 			return err
 		}
 	}
 	err := change()
-	d.doubt = err != nil
+	d.metaUnsynced = err != nil
 	return err
 }
 

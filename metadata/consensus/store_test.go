@@ -95,7 +95,7 @@ func TestDiskTrouble(t *testing.T) {
 func TestTermThatCannotBeStored(t *testing.T) {
 	t.Parallel()
 	d, fatal := diskOf(t, &badStore{err: syscall.EIO}, time.Hour)
-	d.serves.Store(true)
+	d.raftRunning.Store(true)
 	returned, ended := false, make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -131,7 +131,7 @@ func TestNoRoom(t *testing.T) {
 }
 
 // An operator who frees disk space may delete the ballast file.
-func TestSpareThatIsRemoved(t *testing.T) {
+func TestBallastFileIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := &badStore{}
 	d, _ := diskOf(t, s, time.Hour)
@@ -167,7 +167,7 @@ func (f *lostMeta) Sync() error { f.disk = f.dirty; return nil }
 // still refers to. A power cut then loses durable entries, unless the meta page was rewritten first.
 func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	t.Parallel()
-	dir, _ := used(t)
+	dir, _ := usedDirectory(t)
 	path := filepath.Join(dir, boltFile)
 	store, _, err := openStore(dir)
 	if err != nil {
@@ -210,7 +210,7 @@ func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 	}
 	for _, disk := range []struct {
 		metas []byte
-		whole bool
+		valid bool
 	}{{old, false}, {lost.disk[:metas], true}} {
 		name := filepath.Join(t.TempDir(), boltFile)
 		if err := os.WriteFile(name, append(bytes.Clone(disk.metas), read()[metas:]...), 0o600); err != nil {
@@ -218,8 +218,8 @@ func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
 		}
 		broken, last := error(nil), uint64(0)
 		_, err := readBolt(name, func(l *raft.Log, e error) bool { broken, last = e, l.Index; return e == nil })
-		if err = errors.Join(err, broken); (err == nil && last == 1001) != disk.whole {
-			t.Errorf("whole %v: the log ends at %d, %v", disk.whole, last, err)
+		if err = errors.Join(err, broken); (err == nil && last == 1001) != disk.valid {
+			t.Errorf("whole %v: the log ends at %d, %v", disk.valid, last, err)
 		}
 	}
 }

@@ -30,9 +30,9 @@ type Verified struct {
 }
 
 // Verify checks the directory of a stopped metadata node without changing it: the Raft log is opened read-only, and
-// snapshots are read as plain files. It calls say for each problem. An error means that the check itself failed.
-func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
-	v := &verifier{ctx: ctx, dir: dir, say: say}
+// snapshots are read as plain files. It calls report for each problem. An error means that the check itself failed.
+func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Verified, error) {
+	v := &verifier{ctx: ctx, dir: dir, report: report}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return v.sum, fmt.Errorf("read metadata directory: %w", err)
@@ -55,13 +55,13 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 type verifier struct {
 	ctx    context.Context
 	dir    string
-	say    func(Finding)
+	report func(Finding)
 	sum    Verified
 	newest uint64 // index of the newest intact snapshot
 }
 
 func (v *verifier) find(name string, err error) {
-	v.say(Finding{File: filepath.Join(v.dir, name), Offset: -1, What: err.Error()})
+	v.report(Finding{File: filepath.Join(v.dir, name), Offset: -1, What: err.Error()})
 }
 
 func (v *verifier) identity(nodeID string) {

@@ -24,8 +24,9 @@ import (
 
 var harms = flag.Int("harms", 0, "damaged files in TestDamagedStore; 0: by the test tier")
 
-// used creates the directory of a stopped node, with a snapshot and later log entries, and returns the entries.
-func used(t *testing.T) (dir string, logs map[uint64]*raft.Log) {
+// usedDirectory creates the directory of a stopped node, with a snapshot and later log entries, and returns the
+// entries.
+func usedDirectory(t *testing.T) (dir string, logs map[uint64]*raft.Log) {
 	t.Helper()
 	dir = t.TempDir()
 	c := testConfig(t, dir)
@@ -79,7 +80,7 @@ func check(t *testing.T, dir string) (Verified, []Finding) {
 // intact page of the same tree.
 func TestDamagedStore(t *testing.T) {
 	t.Parallel()
-	dir, logs := used(t)
+	dir, logs := usedDirectory(t)
 	if sum, found := check(t, dir); len(found) > 0 || sum.Entries != uint64(len(logs)) || sum.Snapshots != 1 {
 		t.Fatalf("clean: %+v, %+v", sum, found)
 	}
@@ -181,7 +182,7 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 	flip := func(b []byte) []byte { b[len(b)/2] ^= 1; return b }
 	for _, c := range []struct {
 		name, what string
-		harm       func(t *testing.T, dir string)
+		damage     func(t *testing.T, dir string)
 	}{
 		{"an entry", "raft log", put("logs", "", flip)},
 		{"the term", "CurrentTerm", put("conf", "CurrentTerm", flip)},
@@ -195,8 +196,8 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 		{"a snapshot of another place", "says term", snapshot(replace("meta.json", `"Index":`, `"Index":1`))},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir, _ := used(t)
-			c.harm(t, dir)
+			dir, _ := usedDirectory(t)
+			c.damage(t, dir)
 			n, err := Open(testConfig(t, dir))
 			if err == nil {
 				t.Fatal("it opens", n.Close())
@@ -212,9 +213,9 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 }
 
 // Verify reports files that don't belong in the directory.
-func TestStrangerInTheDirectory(t *testing.T) {
+func TestUnexpectedFile(t *testing.T) {
 	t.Parallel()
-	dir, _ := used(t)
+	dir, _ := usedDirectory(t)
 	if err := os.WriteFile(filepath.Join(dir, "notes.txt"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
