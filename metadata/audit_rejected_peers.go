@@ -56,7 +56,7 @@ func (r *refusals) add(reason, node string, roles []mtls.Role, source net.Addr) 
 		r.counts[reason] = c
 	}
 	c.Count++
-	c.NodeID, c.Role, c.Source = claimed(node), rolesText(roles), ""
+	c.NodeID, c.Role, c.Source = loggableNodeID(node), rolesText(roles), ""
 	if source != nil {
 		c.Source = strings.ToValidUTF8(source.String(), "")
 		c.Source = c.Source[:min(len(c.Source), sourceBytesMax)]
@@ -67,9 +67,9 @@ func (r *refusals) add(reason, node string, roles []mtls.Role, source net.Addr) 
 	}
 }
 
-// claimed returns the node id that a peer claims, or a placeholder if it doesn't look like a node id. Such a value may
-// be a secret that was pasted into the wrong field, and must not be logged.
-func claimed(node string) string {
+// loggableNodeID returns the node id that a peer claims, or a placeholder if it doesn't look like a node id. Such a
+// value may be a secret that was pasted into the wrong field, and must not be logged.
+func loggableNodeID(node string) string {
 	if node != "" && (ident.Check(node) != nil || strings.HasPrefix(node, "atoll")) {
 		return "(no id)"
 	}

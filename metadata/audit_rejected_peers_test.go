@@ -86,8 +86,8 @@ func (p *process) enrolRaw(token mtls.JoinToken, node string, change func(*atoll
 	return err
 }
 
-// knocks makes a TLS handshake with the cluster port, with a certificate that authority issued at the given time.
-func (p *process) knocks(authority *mtls.Authority, name mtls.Name, at time.Time) {
+// handshake makes a TLS handshake with the cluster port, with a certificate that authority issued at the given time.
+func (p *process) handshake(authority *mtls.Authority, name mtls.Name, at time.Time) {
 	p.t.Helper()
 	dir := p.t.TempDir()
 	i, err := mtls.OpenIdentity(dir)
@@ -150,7 +150,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.knocks(a, mtls.Name{ClusterID: cluster, NodeID: "old", Roles: []mtls.Role{mtls.Data}}, time.Now().Add(-100*24*time.Hour))
+	p.handshake(a, mtls.Name{ClusterID: cluster, NodeID: "old", Roles: []mtls.Role{mtls.Data}}, time.Now().Add(-100*24*time.Hour))
 	cert, key, err := mtls.NewAuthority(cluster, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -159,7 +159,7 @@ func TestRefusalsAreAudited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.knocks(other, mtls.Name{ClusterID: cluster, NodeID: "m1", Roles: []mtls.Role{mtls.Meta}}, time.Now())
+	p.handshake(other, mtls.Name{ClusterID: cluster, NodeID: "m1", Roles: []mtls.Role{mtls.Meta}}, time.Now())
 	foreign := fresh
 	foreign.CA = sha256.Sum256(cert)
 	if err := p.tryEnrol(newIdentity(t), foreign, "foreign1", mtls.Data); !errors.Is(err, mtls.ErrForeign) {

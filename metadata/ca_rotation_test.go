@@ -44,8 +44,8 @@ func voters(t *testing.T) []*process {
 	return all
 }
 
-// begins starts a rotation of the certificate authority, and returns the new authority's certificate.
-func begins(c *adminapi.Client, p *process) []byte {
+// beginRotation starts a rotation of the certificate authority, and returns the new authority's certificate.
+func beginRotation(c *adminapi.Client, p *process) []byte {
 	p.t.Helper()
 	made, err := c.BeginAuthority(p.t.Context())
 	if err != nil {
@@ -55,8 +55,8 @@ func begins(c *adminapi.Client, p *process) []byte {
 	return p.node.consensus.State().Authority().Next.Cert
 }
 
-// has waits until each node has a certificate from the given authority.
-func has(ca []byte, nodes ...*process) {
+// awaitCertificates waits until each node has a certificate from the given authority.
+func awaitCertificates(ca []byte, nodes ...*process) {
 	for _, p := range nodes {
 		p.t.Helper()
 		p.until("a certificate of the next authority", func() bool { return bytes.Equal(p.identity.Authority(), ca) })
@@ -111,8 +111,8 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 
 	old := second.node.consensus.State().Authority().Cert
 	third.stop()
-	next := begins(admin, second)
-	has(next, first, second)
+	next := beginRotation(admin, second)
+	awaitCertificates(next, first, second)
 	reports() // with the old certificate
 	finishes("from m3, n1:")
 	if err := first.node.consensus.Transfer(t.Context(), ""); err != nil {
@@ -122,7 +122,7 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	reports()
 	finishes("from m3:")
 	third.start()
-	has(next, third)
+	awaitCertificates(next, third)
 	second.until("every node's certificate", func() bool { return len(second.node.consensus.State().Unrenewed()) == 0 })
 	second.until("the end", func() bool { // the leadership has moved
 		_, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{})
@@ -140,8 +140,8 @@ func TestReplacementOfTheAuthority(t *testing.T) {
 	}
 
 	third.stop()
-	last := begins(admin, second)
-	has(last, first, second)
+	last := beginRotation(admin, second)
+	awaitCertificates(last, first, second)
 	renews()
 	reports()
 	finishes("from m3:")
@@ -207,8 +207,8 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 		t.Errorf("it is not shown: %+v, %v", shown, err)
 	}
 
-	next := begins(admin, first)
-	has(next, all[0], all[1])
+	next := beginRotation(admin, first)
+	awaitCertificates(next, all[0], all[1])
 	first.until("the end", func() bool {
 		_, err := admin.FinishAuthority(t.Context(), adminapi.FinishAuthority{})
 		return err == nil
@@ -230,7 +230,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p.knocks(a, own.Name, time.Now())
+		p.handshake(a, own.Name, time.Now())
 	}
 	shown, err = admin.Authority(t.Context())
 	if err != nil || slices.ContainsFunc(shown.Nodes, func(n adminapi.AuthorityNode) bool { return n.ID == "m3" }) || len(shown.Unrenewed) != 0 {
@@ -243,7 +243,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 
 // After a crash, a node's stored copy of the authority may move its certificate to a newer authority, but never to an
 // older one.
-func TestResignGoesForward(t *testing.T) {
+func TestOwnRenewalNeverGoesBack(t *testing.T) {
 	t.Parallel()
 	now, name := time.Now(), mtls.Name{ClusterID: "c1", NodeID: "m1", Roles: []mtls.Role{mtls.Meta}}
 	made := func() *mtls.Authority {
@@ -268,11 +268,11 @@ func TestResignGoesForward(t *testing.T) {
 	}
 	const life = 100 * 24 * time.Hour
 	for _, tt := range []struct {
-		name        string
-		shows, kept *mtls.Authority
-		signed      time.Time
-		want        *mtls.Authority
-		renewed     bool
+		name           string
+		issuer, stored *mtls.Authority
+		signed         time.Time
+		want           *mtls.Authority
+		renewed        bool
 	}{
 		{"nothing to do", old, old, now, old, false},
 		{"it has ended", old, old, now.Add(-life), old, true},
@@ -283,12 +283,12 @@ func TestResignGoesForward(t *testing.T) {
 		{"of nobody's", old, other, now.Add(-life), old, false},
 	} {
 		i := newIdentity(t)
-		err := errors.Join(sign(i, tt.shows, name, tt.signed), i.KeepAuthority(tt.kept))
+		err := errors.Join(sign(i, tt.issuer, name, tt.signed), i.KeepAuthority(tt.stored))
 		before := i.NotAfter()
 		if err = errors.Join(err, renewOwnCertificate(i, now)); err != nil {
 			t.Fatal(err)
 		}
-		renewed := !bytes.Equal(i.Authority(), tt.shows.CA.Raw) || !i.NotAfter().Equal(before)
+		renewed := !bytes.Equal(i.Authority(), tt.issuer.CA.Raw) || !i.NotAfter().Equal(before)
 		if !bytes.Equal(i.Authority(), tt.want.CA.Raw) || renewed != tt.renewed {
 			t.Errorf("%s: renewed %v", tt.name, renewed)
 		}

@@ -55,7 +55,7 @@ func TestGraceOfNamespaceDel(t *testing.T) {
 }
 
 // The leader accumulates usage statistics from successive reports, and every metadata node returns them.
-func TestUsesAreKept(t *testing.T) {
+func TestUsageAccumulates(t *testing.T) {
 	t.Parallel()
 	ps := newSteadyCluster(t) // a new leader has no reports
 	d := newDataNode(t, "n1")

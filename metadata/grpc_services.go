@@ -133,7 +133,7 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 		s.node.RefusedCall(ctx, mtls.PeerOf(ctx), err)
 		return nil, err
 	}
-	if err := s.idFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
+	if err := s.checkIDFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
 		return nil, err
 	}
 	result, err := s.registerNode(ctx, r)
@@ -169,11 +169,11 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
-// idFree returns AlreadyExists while another live process seems to use the caller's node id. Either that process has
-// just exited and its last report has not expired yet, or a second node was started with the same id or a copy of the
-// data directory. A caller with the same data directory and the same address is accepted, because it is the restarted
-// process.
-func (s *metadataService) idFree(ctx context.Context, nodeID, incarnation, clusterAddr string) error {
+// checkIDFree returns AlreadyExists while another live process seems to use the caller's node id. Either that process
+// has just exited and its last report has not expired yet, or a second node was started with the same id or a copy of
+// the data directory. A caller with the same data directory and the same address is accepted, because it is the
+// restarted process.
+func (s *metadataService) checkIDFree(ctx context.Context, nodeID, incarnation, clusterAddr string) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
 		return statusError(err)
@@ -195,10 +195,10 @@ func (s *metadataService) idFree(ctx context.Context, nodeID, incarnation, clust
 	return nil
 }
 
-// hasMost checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was restored
-// from an old backup may not know that another node has been the primary since. So if the caller's data is newer than
-// the metadata, every other node must report its log position first.
-func (s *metadataService) hasMost(ctx context.Context, r *atollpb.BeginEpochRequest) error {
+// checkNewestData checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was
+// restored from an old backup may not know that another node has been the primary since. So if the caller's data is
+// newer than the metadata, every other node must report its log position first.
+func (s *metadataService) checkNewestData(ctx context.Context, r *atollpb.BeginEpochRequest) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
 		return statusError(err)
@@ -222,11 +222,11 @@ func (s *metadataService) BeginEpoch(ctx context.Context, r *atollpb.BeginEpochR
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
 	if r.ClusterAddr != "" { // earlier releases don't send the address
-		if err := s.idFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
+		if err := s.checkIDFree(ctx, r.NodeId, r.Incarnation, r.ClusterAddr); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.hasMost(ctx, r); err != nil {
+	if err := s.checkNewestData(ctx, r); err != nil {
 		return nil, err
 	}
 	result, err := raft.Propose(ctx, &raftfsm.BeginEpoch{
@@ -247,7 +247,7 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	}
 	result, err := s.namespaces(ctx, r)
 	var refusal *raftfsm.Error
-	if errors.As(err, &refusal) && answered(refusal.Code) {
+	if errors.As(err, &refusal) && isResult(refusal.Code) {
 		return &atollpb.NamespacesResponse{Result: namespacesResult(refusal.Code), Message: refusal.Message}, nil
 	}
 	if err != nil {
@@ -285,10 +285,10 @@ func clientRequestOf(r clientRequest) (consensus.ProposeOptions, error) {
 	return o, nil
 }
 
-// mayAsk reports whether the client's token still permits the request. The data node has checked that, but it may not
-// have seen a revocation yet. The token id is empty for a client that uses the default namespace without a token, and
-// in requests from earlier releases.
-func mayAsk(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int64) bool {
+// tokenPermits reports whether the client's token still permits the request. The data node has checked that, but it may
+// not have seen a revocation yet. The token id is empty for a client that uses the default namespace without a token,
+// and in requests from earlier releases.
+func tokenPermits(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int64) bool {
 	if r.TokenId == "" {
 		return !state.Cluster().GetRequireToken()
 	}
@@ -327,7 +327,7 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 	if r.Op == atollpb.NamespacesOp_NAMESPACES_OP_FLUSHED {
 		return raft.Propose(ctx, recordFlushes(r), options)
 	}
-	if !mayAsk(state, r, time.Now().UnixMilli()) {
+	if !tokenPermits(state, r, time.Now().UnixMilli()) {
 		return raftfsm.Result{}, errRevoked
 	}
 	token := raftfsm.NewToken{ID: newID(), Hash: r.TokenHash, Role: atollpb.Role_ROLE_READ_WRITE}
@@ -365,8 +365,8 @@ func recordFlushes(r *atollpb.NamespacesRequest) *raftfsm.RecordFlushes {
 	return c
 }
 
-// answered reports whether a refusal with this code is returned as a NamespacesResult rather than as a gRPC error.
-func answered(c raftfsm.Code) bool {
+// isResult reports whether a refusal with this code is returned as a NamespacesResult rather than as a gRPC error.
+func isResult(c raftfsm.Code) bool {
 	switch c {
 	case raftfsm.CodeConflict, raftfsm.CodePrecondition, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending:
 		return false

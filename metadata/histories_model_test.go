@@ -69,7 +69,7 @@ const (
 // have the same value, so a value stands for its revision.
 type registerChange struct {
 	name    string
-	expect  string // value at the revision of If-Match
+	ifMatch string // value at the revision of If-Match
 	set     string // empty: a read
 	outcome outcome
 	read    string
@@ -88,10 +88,10 @@ func (registerChange) model() porcupine.Model {
 			case op.set == "":
 				return op.read == now, now
 			case op.outcome == done:
-				return op.expect == now, op.set
+				return op.ifMatch == now, op.set
 			case op.outcome == refused:
-				return op.expect != now, now
-			case op.expect == now: // if it never happened, it is linearized last
+				return op.ifMatch != now, now
+			case op.ifMatch == now: // if it never happened, it is linearized last
 				return true, op.set
 			}
 			return true, now
@@ -102,17 +102,17 @@ func (registerChange) model() porcupine.Model {
 // keyedRequest is an attempt at a request with an Idempotency-Key, or a read of the resource that the request creates.
 type keyedRequest struct {
 	key      string
-	look     bool
+	read     bool
 	outcome  outcome
 	repeated bool
 	made     string // id of the created resource; empty if a read found none
-	shown    string // the rest of the reply, including the secret
+	body     string // the rest of the reply, including the secret
 }
 
 // keyState is the effect that a key's request has had so far.
 type keyState struct {
-	happened    bool
-	made, shown string // empty until a client has observed them
+	happened   bool
+	made, body string // empty until a client has observed them
 }
 
 func (r keyedRequest) subject() string { return r.key }
@@ -126,16 +126,16 @@ func (keyedRequest) model() porcupine.Model {
 			now, op := state.(keyState), input.(keyedRequest)
 			seen := func(have, got string) bool { return have == "" || have == got }
 			switch {
-			case op.look && op.made == "":
+			case op.read && op.made == "":
 				return !now.happened, now
-			case op.look:
-				return now.happened && seen(now.made, op.made), keyState{true, op.made, now.shown}
+			case op.read:
+				return now.happened && seen(now.made, op.made), keyState{true, op.made, now.body}
 			case op.outcome == unknown:
-				return true, keyState{true, now.made, now.shown}
+				return true, keyState{true, now.made, now.body}
 			case op.outcome == refused || now.happened && !op.repeated:
 				return false, now
 			}
-			return seen(now.made, op.made) && seen(now.shown, op.shown), keyState{true, op.made, op.shown}
+			return seen(now.made, op.made) && seen(now.body, op.body), keyState{true, op.made, op.body}
 		},
 	}
 }
@@ -144,14 +144,14 @@ func (keyedRequest) model() porcupine.Model {
 // unknown.
 func TestHistoryModels(t *testing.T) {
 	t.Parallel()
-	set := func(expect, value string, o outcome) operation {
-		return registerChange{expect: expect, set: value, outcome: o}
+	set := func(ifMatch, value string, o outcome) operation {
+		return registerChange{ifMatch: ifMatch, set: value, outcome: o}
 	}
 	get := func(value string) operation { return registerChange{read: value} }
-	try := func(o outcome, repeated bool, made, shown string) operation {
-		return keyedRequest{outcome: o, repeated: repeated, made: made, shown: shown}
+	try := func(o outcome, repeated bool, made, body string) operation {
+		return keyedRequest{outcome: o, repeated: repeated, made: made, body: body}
 	}
-	look := func(made string) operation { return keyedRequest{look: true, made: made} }
+	read := func(made string) operation { return keyedRequest{read: true, made: made} }
 	for name, tt := range map[string]struct {
 		right   bool
 		history []operation
@@ -167,16 +167,16 @@ func TestHistoryModels(t *testing.T) {
 		"unknown beside a winner":        {false, []operation{set("", "a", unknown), set("", "b", done), get("b"), get("a")}},
 		"unknown why another is refused": {true, []operation{set("", "a", unknown), set("", "b", refused), get("a")}},
 
-		"one effect":                {true, []operation{look(""), try(done, false, "1", "s"), try(done, true, "1", "s"), look("1")}},
+		"one effect":                {true, []operation{read(""), try(done, false, "1", "s"), try(done, true, "1", "s"), read("1")}},
 		"two effects":               {false, []operation{try(done, false, "1", "s"), try(done, false, "2", "s")}},
 		"another result":            {false, []operation{try(done, false, "1", "s"), try(done, true, "2", "s")}},
 		"another secret":            {false, []operation{try(done, false, "1", "s"), try(done, true, "1", "t")}},
 		"a refused retry":           {false, []operation{try(done, false, "1", "s"), try(refused, false, "", "")}},
-		"a lost effect":             {false, []operation{try(done, false, "1", "s"), look("")}},
-		"unknown, then a retry":     {true, []operation{try(unknown, false, "", ""), look(""), look("1"), try(done, true, "1", "s")}},
-		"unknown, then the first":   {true, []operation{try(unknown, false, "", ""), look(""), try(done, false, "1", "s")}},
-		"unknown and a new effect":  {false, []operation{try(unknown, false, "", ""), look("1"), try(done, false, "2", "s")}},
-		"an effect that nobody had": {false, []operation{look("1")}},
+		"a lost effect":             {false, []operation{try(done, false, "1", "s"), read("")}},
+		"unknown, then a retry":     {true, []operation{try(unknown, false, "", ""), read(""), read("1"), try(done, true, "1", "s")}},
+		"unknown, then the first":   {true, []operation{try(unknown, false, "", ""), read(""), try(done, false, "1", "s")}},
+		"unknown and a new effect":  {false, []operation{try(unknown, false, "", ""), read("1"), try(done, false, "2", "s")}},
+		"an effect that nobody had": {false, []operation{read("1")}},
 	} {
 		var h history
 		for i, op := range tt.history {

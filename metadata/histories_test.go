@@ -183,11 +183,11 @@ func (s *workload) ask(method, path string, header map[string]string, in, out an
 func (s *workload) settings(client int) {
 	for !s.stopped() {
 		name := fmt.Sprintf("register%d", s.network.roll(3))
-		value, revision, ok := s.look(client, name)
+		value, revision, ok := s.read(client, name)
 		if !ok || s.network.roll(3) == 0 {
 			continue
 		}
-		op := registerChange{name: name, expect: value, set: crand.Text(), outcome: unknown}
+		op := registerChange{name: name, ifMatch: value, set: crand.Text(), outcome: unknown}
 		header := map[string]string{adminapi.IfMatch: adminapi.ETag(revision)}
 		attempts := 1
 		if s.network.roll(2) == 0 {
@@ -204,7 +204,7 @@ func (s *workload) settings(client int) {
 				continue
 			}
 			if op.outcome = r.outcome; r.outcome == done {
-				s.shown(client, out.Namespace, r, last)
+				s.recordRead(client, out.Namespace, r, last)
 			}
 			break
 		}
@@ -214,8 +214,8 @@ func (s *workload) settings(client int) {
 	}
 }
 
-// look reads a register.
-func (s *workload) look(client int, name string) (value string, revision uint64, ok bool) {
+// read reads a register.
+func (s *workload) read(client int, name string) (value string, revision uint64, ok bool) {
 	var n adminapi.Namespace
 	call := s.now()
 	r := s.ask(http.MethodGet, "/v1/namespaces/"+name, nil, nil, &n)
@@ -225,12 +225,12 @@ func (s *workload) look(client int, name string) (value string, revision uint64,
 	if r.nothing || r.outcome != done {
 		return "", 0, false
 	}
-	s.shown(client, n, r, call)
+	s.recordRead(client, n, r, call)
 	return n.Labels["v"], n.ModifiedRevision, true
 }
 
-// shown adds the register value in a response to the history, as a read.
-func (s *workload) shown(client int, n adminapi.Namespace, r reply, call time.Duration) {
+// recordRead adds the register value in a response to the history, as a read.
+func (s *workload) recordRead(client int, n adminapi.Namespace, r reply, call time.Duration) {
 	if r.header.Get("ETag") != adminapi.ETag(n.ModifiedRevision) {
 		s.t.Errorf("ETag %s of %+v", r.header.Get("ETag"), n)
 	}
@@ -272,7 +272,7 @@ func (s *workload) keyed(client int) {
 	// Every created resource still exists, and no retry creates it again.
 	for _, r := range all {
 		s.attempt(client, r)
-		s.lookFor(client, r)
+		s.readCreated(client, r)
 	}
 }
 
@@ -292,7 +292,7 @@ func (s *workload) complete(client int, r *request) bool {
 			return true
 		}
 		if s.network.roll(2) == 0 {
-			s.lookFor(client, r)
+			s.readCreated(client, r)
 		}
 	}
 	s.t.Errorf("%s: no outcome in time", r.path)
@@ -308,12 +308,12 @@ func (s *workload) attempt(client int, r *request) string {
 	if r.path == "/v1/namespaces" {
 		var out adminapi.CreatedNamespace
 		if got = s.ask(http.MethodPost, r.path, header, r.body, &out); got.outcome == done {
-			op.made, op.repeated, op.shown = fmt.Sprint(out.Namespace.ID), out.Repeated, out.Token.ID+" "+out.Token.Secret
+			op.made, op.repeated, op.body = fmt.Sprint(out.Namespace.ID), out.Repeated, out.Token.ID+" "+out.Token.Secret
 		}
 	} else {
 		var out adminapi.CreatedTokenReply
 		if got = s.ask(http.MethodPost, r.path, header, r.body, &out); got.outcome == done {
-			op.made, op.repeated, op.shown = out.Token.ID, out.Repeated, out.Token.Secret
+			op.made, op.repeated, op.body = out.Token.ID, out.Repeated, out.Token.Secret
 		}
 	}
 	if op.outcome = got.outcome; got.nothing {
@@ -323,9 +323,9 @@ func (s *workload) attempt(client int, r *request) string {
 	return op.made
 }
 
-// lookFor reads the resource that a request has created, and adds the read to the history.
-func (s *workload) lookFor(client int, r *request) {
-	op := keyedRequest{key: r.key, look: true, outcome: done}
+// readCreated reads the resource that a request has created, and adds the read to the history.
+func (s *workload) readCreated(client int, r *request) {
+	op := keyedRequest{key: r.key, read: true, outcome: done}
 	call := s.now()
 	if r.path == "/v1/namespaces" {
 		var n adminapi.Namespace
@@ -417,7 +417,7 @@ func TestP2HTTPHistories(t *testing.T) {
 			case registerChange:
 				outcomes[fmt.Sprintf("setting %v (read %v)", op.outcome, op.set == "")]++
 			case keyedRequest:
-				outcomes[fmt.Sprintf("key %v (repeated %v, look %v)", op.outcome, op.repeated, op.look)]++
+				outcomes[fmt.Sprintf("key %v (repeated %v, read %v)", op.outcome, op.repeated, op.read)]++
 			}
 		}
 	}

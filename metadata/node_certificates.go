@@ -168,7 +168,7 @@ func (s *enrolmentService) recordRefusal(ctx context.Context, r *atollpb.EnrollR
 	s.node.refusals.add(reason, r.GetNodeId(), r.GetRoles(), from)
 	now, last := time.Now().UnixMilli(), s.loggedAt.Load()
 	if now-last >= 1000 && s.loggedAt.CompareAndSwap(last, now) {
-		s.node.config.Log.Warn("a node may not enrol", "node_id", claimed(r.GetNodeId()), "invite", truncateForLog(r.GetInviteId()), "remote_addr", from, "err", refusal)
+		s.node.config.Log.Warn("a node may not enrol", "node_id", loggableNodeID(r.GetNodeId()), "invite", truncateForLog(r.GetInviteId()), "remote_addr", from, "err", refusal)
 	}
 }
 
@@ -196,7 +196,7 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 		s.recordRefusal(ctx, r, raftfsm.RefusedClock, err)
 		return nil, status.Error(codes.OutOfRange, err.Error())
 	}
-	if err := s.keyFree(ctx, r.GetNodeId(), sum); err != nil {
+	if err := s.checkKeyFree(ctx, r.GetNodeId(), sum); err != nil {
 		return nil, err
 	}
 	result, err := raft.Propose(ctx, use, consensus.ProposeOptions{Actor: "invite:" + use.ID})
@@ -241,9 +241,9 @@ func (s *enrolmentService) checkInvite(ctx context.Context, r *atollpb.EnrollReq
 // truncateForLog shortens untrusted input for a log line.
 func truncateForLog(s string) string { return s[:min(len(s), 64)] }
 
-// keyFree returns Unavailable while a live data node uses this id with another key. The state machine makes all other
-// checks.
-func (s *enrolmentService) keyFree(ctx context.Context, nodeID string, sum [sha256.Size]byte) error {
+// checkKeyFree returns Unavailable while a live data node uses this id with another key. The state machine makes all
+// other checks.
+func (s *enrolmentService) checkKeyFree(ctx context.Context, nodeID string, sum [sha256.Size]byte) error {
 	k := s.node.consensus.State().NodeKey(nodeID)
 	if k == nil || bytes.Equal(k.KeySha256, sum[:]) {
 		return nil

@@ -250,7 +250,7 @@ func TestBadRequests(t *testing.T) {
 }
 
 // A cluster that was down until its certificates expired can start again.
-func TestCertificatesThatEnded(t *testing.T) {
+func TestExpiredCertificates(t *testing.T) {
 	t.Parallel()
 	first := newSecure(t, "m1", nil)
 	first.ready()

@@ -275,7 +275,7 @@ func TestP3NamespacesOfARevokedToken(t *testing.T) {
 	}
 }
 
-func TestMayAsk(t *testing.T) {
+func TestTokenPermits(t *testing.T) {
 	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
@@ -313,7 +313,7 @@ func TestMayAsk(t *testing.T) {
 		{notify, "admin", id, 0, false},
 		{notify, "", home, 0, true}, // the default namespace needs no token
 	} {
-		if got := mayAsk(state, &atollpb.NamespacesRequest{Op: c.op, TokenId: c.token, NamespaceId: c.namespace}, c.nowMs); got != c.want {
+		if got := tokenPermits(state, &atollpb.NamespacesRequest{Op: c.op, TokenId: c.token, NamespaceId: c.namespace}, c.nowMs); got != c.want {
 			t.Errorf("%v by %q in %d at %d: %v", c.op, c.token, c.namespace, c.nowMs, got)
 		}
 	}

@@ -353,7 +353,7 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 		return reports[i]
 	}
 	t := find(target)
-	better := ahead(group, reports, t)
+	better := replicaAhead(group, reports, t)
 	switch {
 	case !t.Live:
 		return refuse("node %q has not reported within %v: it can't be promoted", target, liveMax)
@@ -374,8 +374,9 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	return nil
 }
 
-// ahead returns the id of a live, serving replica that has more of the group's log than t, or "" if there is none.
-func ahead(group *atollpb.Group, reports []Report, t Report) string {
+// replicaAhead returns the id of a live, serving replica that has more of the group's log than t, or "" if there is
+// none.
+func replicaAhead(group *atollpb.Group, reports []Report, t Report) string {
 	for _, r := range reports {
 		if r.Live && !r.Syncing && r.NodeId != group.Primary && r.State == atollpb.NodeState_NODE_STATE_SERVING &&
 			r.Written.GetHistoryId() == group.HistoryId && r.Written.GetIndex() > t.Written.GetIndex() {

@@ -13,7 +13,7 @@ import (
 // reading holds the counts of data nodes and groups for one scrape of the leader's metrics.
 type reading struct {
 	registered, live, serving int
-	groups, led               int // Number of groups, and number of groups whose primary is live and serving.
+	groups, withPrimary       int // Number of groups, and number of groups whose primary is live and serving.
 }
 
 // Metrics returns this package's Prometheus collectors. They call controller at each scrape. Except for the count of
@@ -36,7 +36,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 				r.live++
 				if report.State == atollpb.NodeState_NODE_STATE_SERVING {
 					r.serving++
-					r.led += int(metric.Bool(report.NodeId == state.GroupOf(report.NodeId).GetPrimary()))
+					r.withPrimary += int(metric.Bool(report.NodeId == state.GroupOf(report.NodeId).GetPrimary()))
 				}
 			}
 		}
@@ -45,7 +45,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		of("atoll_control_nodes", "Registered data nodes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.registered) }),
 		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s. Reported by the metadata leader.", func(r reading) float64 { return float64(r.live) }),
 		of("atoll_control_serving_nodes", "Live data nodes that are serving and that accept or forward writes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.serving) }),
-		of("atoll_control_primary_serving", "1 while the group's primary is live and serving, whether or not the primary is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.led == r.groups) }),
+		of("atoll_control_primary_serving", "1 while the group's primary is live and serving, whether or not the primary is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
 	)}
 }
 

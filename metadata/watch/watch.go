@@ -20,11 +20,11 @@ import (
 
 const (
 	heartbeat = time.Second
-	// leaderless is how long a stream stays open while this node has no leader. ahead is how long it stays open while
-	// the watcher's view is newer than this node's state. In both cases another metadata node may be more up to date.
-	// No heartbeats are sent meanwhile, because a heartbeat confirms that the view is current.
-	leaderless = 5 * time.Second
-	ahead      = 5 * time.Second
+	// leaderlessMax is how long a stream stays open while this node has no leader. viewAheadMax is how long it stays
+	// open while the watcher's view is newer than this node's state. In both cases another metadata node may be more up
+	// to date. No heartbeats are sent meanwhile, because a heartbeat confirms that the view is current.
+	leaderlessMax = 5 * time.Second
+	viewAheadMax  = 5 * time.Second
 	// pause is the minimum time between two deltas. A single change is sent at once, and a burst is merged.
 	pause = 5 * time.Millisecond
 )
@@ -92,9 +92,9 @@ type watcher struct {
 func (w *watcher) run() error {
 	ticker := time.NewTicker(heartbeat)
 	defer ticker.Stop()
-	// led is the last time that this node knew a Raft leader. level is the last time that the watcher's view was not
-	// newer than this node's state.
-	led, level := time.Now(), time.Now()
+	// leaderAt is the last time that this node knew a Raft leader. currentAt is the last time that the watcher's view
+	// was not newer than this node's state.
+	leaderAt, currentAt := time.Now(), time.Now()
 	var pausing <-chan time.Time
 	for {
 		var changed <-chan struct{}
@@ -124,19 +124,19 @@ func (w *watcher) run() error {
 		now := time.Now()
 		revision := w.source.State().Revision()
 		if w.source.Follows() {
-			led = now
+			leaderAt = now
 		}
 		if w.revision <= revision {
-			level = now
+			currentAt = now
 		}
 		switch {
-		case led == now && level == now:
+		case leaderAt == now && currentAt == now:
 			if err := w.stream.Send(&atollpb.ViewFrame{Heartbeat: true, Revision: w.revision}); err != nil {
 				return err
 			}
-		case now.Sub(led) >= leaderless:
+		case now.Sub(leaderAt) >= leaderlessMax:
 			return status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
-		case now.Sub(level) >= ahead:
+		case now.Sub(currentAt) >= viewAheadMax:
 			return status.Errorf(codes.Unavailable, "the metadata node is at revision %d, the view at %d", revision, w.revision)
 		}
 	}

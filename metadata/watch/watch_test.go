@@ -228,7 +228,7 @@ func TestWatcherIsSentElsewhere(t *testing.T) {
 				case f := <-frames:
 					t.Fatalf("frame %v", f) // a heartbeat would say that the view is fresh
 				case err := <-ended:
-					if status.Code(err) != codes.Unavailable || time.Since(begin) < leaderless {
+					if status.Code(err) != codes.Unavailable || time.Since(begin) < leaderlessMax {
 						t.Fatalf("ended after %v: %v", time.Since(begin), err)
 					}
 				}

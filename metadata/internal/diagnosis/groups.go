@@ -13,7 +13,7 @@ const namesMax = 3 // the most namespace names in one message
 
 func (f *finder) checkGroup(g *atollpb.Group) {
 	subject := fmt.Sprintf("group %d", g.Id)
-	led := f.checkPrimary(subject, g)
+	withPrimary := f.checkPrimary(subject, g)
 	r, ok := group.RecordOf(g)
 	if !ok { // Groups have no failover configuration before format version 2. The problem upgradePending covers that case.
 		return
@@ -22,7 +22,7 @@ func (f *finder) checkGroup(g *atollpb.Group) {
 		f.add(notReported, subject, "the metadata leader did not say whether it reaches the members", "try again in a few seconds")
 	}
 	replicated := f.replicatedNamespaces(g)
-	if led {
+	if withPrimary {
 		f.checkInSync(subject, g, r, replicated)
 	}
 	switch {

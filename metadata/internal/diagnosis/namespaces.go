@@ -41,10 +41,10 @@ func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
 
 // namespaceUse is a namespace's usage, combined over all nodes.
 type namespaceUse struct {
-	keys, bytes     uint64 // on the primary
-	connections     uint64 // on all nodes
-	connectionsMost uint64 // on the node that has the most
-	refusedAt       time.Time
+	keys, bytes    uint64 // on the primary
+	connections    uint64 // on all nodes
+	connectionsMax uint64 // on the node that has the most
+	refusedAt      time.Time
 }
 
 func (f *finder) uses() map[uint64]namespaceUse {
@@ -60,7 +60,7 @@ func (f *finder) uses() map[uint64]namespaceUse {
 				sum.keys, sum.bytes = u.Keys, u.Bytes
 			}
 			sum.connections += uint64(u.Connections)
-			sum.connectionsMost = max(sum.connectionsMost, uint64(u.Connections))
+			sum.connectionsMax = max(sum.connectionsMax, uint64(u.Connections))
 			// LimitedMs and TimeMs are from the node's clock, so only their difference is used.
 			if at := f.Now.Add(-r.Age - millis(r.TimeMs-u.LimitedMs)); u.LimitedMs != 0 && at.After(sum.refusedAt) {
 				sum.refusedAt = at
@@ -97,7 +97,7 @@ func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
 		name      string
 		use, hard uint64
 	}{
-		{"keys", use.keys, n.Limits.Keys.GetHard()}, {"bytes", use.bytes, n.Limits.Bytes.GetHard()}, {"connections", use.connectionsMost, n.Limits.Connections.GetHard()},
+		{"keys", use.keys, n.Limits.Keys.GetHard()}, {"bytes", use.bytes, n.Limits.Bytes.GetHard()}, {"connections", use.connectionsMax, n.Limits.Connections.GetHard()},
 	} {
 		if l.hard != 0 && l.use >= l.hard-l.hard/100 { // 99% counts as full, since another write rarely fits
 			reached = append(reached, fmt.Sprintf("%d of %d %s", l.use, l.hard, l.name))
