@@ -15,8 +15,8 @@ type Verified = consensus.Verified
 // Begun reports whether dir belongs to a metadata node that has ever been part of a cluster.
 func Begun(dir string) bool { return consensus.Begun(dir) }
 
-// Verify checks the directory of a stopped metadata node without changing it, and calls report for each problem. An error
-// means that the check itself failed.
+// Verify checks the directory of a stopped metadata node without changing it, and calls report for each problem. An
+// error means that the check itself failed.
 func Verify(ctx context.Context, dir, nodeID string, report func(Finding)) (Verified, error) {
 	return consensus.Verify(ctx, dir, nodeID, report)
 }

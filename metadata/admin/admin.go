@@ -219,6 +219,16 @@ func (a *api) propose(ctx context.Context, c raftfsm.Command, p ChangeParams) (r
 	return result, nil
 }
 
+// proposeAndRead is like propose, but also returns a state that includes the change.
+func (a *api) proposeAndRead(ctx context.Context, c raftfsm.Command, p ChangeParams) (raftfsm.Result, *raftfsm.State, error) {
+	result, err := a.propose(ctx, c, p)
+	if err != nil {
+		return result, nil, err
+	}
+	state, err := a.stateAt(ctx, result.Revision)
+	return result, state, err
+}
+
 // proposeOrDryRun is like propose, but for a dry run it applies the command to a copy of the state instead. The
 // returned context then carries that copy, which stateAt returns.
 func (a *api) proposeOrDryRun(ctx context.Context, c raftfsm.Command, p ChangeParams, t TrialParams) (context.Context, raftfsm.Result, error) {

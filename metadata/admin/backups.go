@@ -75,11 +75,7 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 			command.KeepWeekly = uint64(*body.KeepWeekly)
 		}
 	}
-	result, err := a.propose(ctx, command, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}

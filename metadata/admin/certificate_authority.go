@@ -86,11 +86,7 @@ func (a *api) finishAuthority(ctx context.Context, in *finishAuthorityInput) (*r
 }
 
 func (a *api) changeAuthority(ctx context.Context, command raftfsm.Command, p ChangeParams) (*reply[adminapi.ChangedAuthority], error) {
-	result, err := a.propose(ctx, command, p)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
+	result, state, err := a.proposeAndRead(ctx, command, p)
 	if err != nil {
 		return nil, err
 	}

@@ -45,11 +45,7 @@ func (a *api) updateCluster(ctx context.Context, in *updateClusterInput) (*reply
 	if refusal != nil {
 		return nil, a.problem(refusal)
 	}
-	result, err := a.propose(ctx, &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability}, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
+	result, state, err := a.proposeAndRead(ctx, &raftfsm.UpdateCluster{RequireToken: switchOf(in.Body.RequireToken), DefaultDurability: durability}, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}

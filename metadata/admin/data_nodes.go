@@ -121,11 +121,7 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	if never := in.Body.NeverLeads; never != nil {
 		command.Leads = switchOf(new(!*never))
 	}
-	result, err := a.propose(ctx, command, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func (p *streamSlots) take(token string) *streamSlot {
 	return got
 }
 
-// release releases a slot. It does nothing if another token has already taken the slot over.
+// release frees a slot. It does nothing if another token has already taken the slot over.
 func (p *streamSlots) release(of *streamSlot) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -62,13 +62,9 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 	if err != nil {
 		return nil, err
 	}
-	result, err := a.propose(ctx, &raftfsm.ConfigureGroup{
+	result, state, err := a.proposeAndRead(ctx, &raftfsm.ConfigureGroup{
 		GroupID: in.ID, MinInSync: uint64(in.Body.MinInSync), FailoverAfterMs: in.Body.FailoverAfterMs, Failover: switchOf(in.Body.Failover), ExpectedRevision: revision,
 	}, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
 	}

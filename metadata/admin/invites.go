@@ -50,11 +50,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 		UsesMax: uint64(max(in.Body.Uses, 1)), ExpiresMs: a.Now().Add(ttl).UnixMilli(),
 	}
 
-	result, err := a.propose(ctx, command, in.ChangeParams)
-	if err != nil {
-		return nil, err
-	}
-	state, err := a.stateAt(ctx, result.Revision)
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}

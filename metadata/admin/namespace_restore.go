@@ -70,11 +70,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 			return nil, err
 		}
 	}
-	result, err := a.propose(ctx, command, in.ChangeParams)
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
-		return nil, err
-	}
-	if state, err = a.stateAt(ctx, result.Revision); err != nil {
 		return nil, err
 	}
 	ask.Op, ask.TargetId, ask.Revision = atollpb.RestoreOp_RESTORE_OP_BEGIN, result.NamespaceID, result.Revision
