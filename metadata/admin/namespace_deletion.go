@@ -29,27 +29,22 @@ type deleteNamespaceInput struct {
 }
 
 func (a *api) deleteNamespace(ctx context.Context, in *deleteNamespaceInput) (*reply[adminapi.DeletedNamespaceReply], error) {
-	// A retry finds the namespace already deleted. With an Idempotency-Key the command is therefore proposed anyway,
-	// with the unused id 0, and the state machine returns the result that it remembers for the key.
-	n, notFound := namespaceNamed(ctx, in.Name)
-	if notFound != nil && in.IdempotencyKey == "" {
-		return nil, notFound
+	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	if err != nil {
+		return nil, err
 	}
 	revision, err := in.revision()
 	if err != nil {
 		return nil, err
 	}
-	command := &raftfsm.DeleteNamespace{ID: n.GetId(), ExpectedRevision: revision}
+	command := &raftfsm.DeleteNamespace{ID: id, ExpectedRevision: revision}
 	if !in.Now && a.DeleteGrace > 0 {
 		command.PurgeAtMs = a.Now().Add(a.DeleteGrace).UnixMilli()
 	}
 
 	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
-		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
-			return nil, notFound
-		}
-		return nil, err
+		return nil, withNamespaceName(ctx, in.Name, err)
 	}
 	return a.deleted(ctx, result, in.ChangeParams)
 }

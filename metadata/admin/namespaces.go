@@ -184,6 +184,26 @@ func namespaceNamed(ctx context.Context, name string) (*atollpb.Namespace, error
 	return n, nil
 }
 
+// namespaceToChange returns the id of the namespace that a change names. A retry may find the namespace renamed or
+// deleted. With an Idempotency-Key it therefore returns the unused id 0 instead of an error: the command is proposed
+// anyway, and the state machine returns the result that it remembers for the key.
+func namespaceToChange(ctx context.Context, name string, p ChangeParams) (uint64, error) {
+	n, err := namespaceNamed(ctx, name)
+	if err != nil && p.IdempotencyKey == "" {
+		return 0, err
+	}
+	return n.GetId(), nil
+}
+
+// withNamespaceName replaces the state machine's not-found error for the id 0 of namespaceToChange by an error that has
+// the name from the request. It returns other errors unchanged.
+func withNamespaceName(ctx context.Context, name string, err error) error {
+	if _, notFound := namespaceNamed(ctx, name); notFound != nil && isCode(err, adminapi.CodeNotFound) {
+		return notFound
+	}
+	return err
+}
+
 // lookUp finds an active namespace by name, and accepts "default" for the default namespace.
 func lookUp(state *raftfsm.State, name string) *atollpb.Namespace {
 	return state.NamespaceByName(fullName(name))
@@ -207,29 +227,25 @@ type updateNamespaceInput struct {
 }
 
 func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*tagged[adminapi.UpdatedNamespace], error) {
-	// The retry of a rename no longer finds the old name. With an Idempotency-Key the command is therefore proposed
-	// anyway, with the unused id 0, and the state machine returns the result that it remembers for the key.
-	n, notFound := namespaceNamed(ctx, in.Name)
-	if notFound != nil && in.IdempotencyKey == "" {
-		return nil, notFound
+	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	if err != nil {
+		return nil, err
 	}
-	command, err := a.updateCommand(n.GetId(), in)
+	command, err := a.updateCommand(id, in)
 	if err != nil {
 		return nil, err
 	}
 
 	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
-		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
-			return nil, notFound
-		}
-		return nil, err
+		return nil, withNamespaceName(ctx, in.Name, err)
 	}
 	state, err := a.stateAt(ctx, result.Revision)
 	if err != nil {
 		return nil, err
 	}
-	if n = state.Namespace(result.NamespaceID); n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+	n := state.Namespace(result.NamespaceID)
+	if n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 		return nil, newProblem(adminapi.CodePrecondition, "the namespace was changed at revision %d and has been deleted since", result.Revision)
 	}
 

@@ -32,11 +32,9 @@ type createTokenInput struct {
 }
 
 func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adminapi.CreatedTokenReply], error) {
-	// A retry may find the namespace renamed. With an Idempotency-Key the command is therefore proposed anyway, with
-	// the unused id 0, and the state machine returns the result that it remembers for the key.
-	n, notFound := namespaceNamed(ctx, in.Name)
-	if notFound != nil && in.IdempotencyKey == "" {
-		return nil, notFound
+	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	if err != nil {
+		return nil, err
 	}
 	made, refusal := a.newToken(ctx, &in.Body, in.ChangeParams)
 	if refusal != nil {
@@ -46,13 +44,10 @@ func (a *api) createToken(ctx context.Context, in *createTokenInput) (*reply[adm
 	// Set Restore, which rejects revoked secrets, whenever the caller chooses the token id. The same Idempotency-Key
 	// and token id always derive the same secret. Once the state machine has forgotten the request, repeating it could
 	// otherwise revive a revoked secret.
-	command := &raftfsm.CreateToken{NamespaceID: n.GetId(), Token: made.NewToken, Restore: in.Body.ID != ""}
+	command := &raftfsm.CreateToken{NamespaceID: id, Token: made.NewToken, Restore: in.Body.ID != ""}
 	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {
-		if notFound != nil && isCode(err, adminapi.CodeNotFound) {
-			return nil, notFound
-		}
-		return nil, err
+		return nil, withNamespaceName(ctx, in.Name, err)
 	}
 	return a.createdReply(ctx, result, made, in.ChangeParams)
 }
