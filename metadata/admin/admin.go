@@ -4,6 +4,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -95,9 +96,7 @@ func New(c Config) (http.Handler, error) {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.SecretBytesMin == 0 {
-		c.SecretBytesMin = adminapi.SecretBytesMin
-	}
+	c.SecretBytesMin = cmp.Or(c.SecretBytesMin, adminapi.SecretBytesMin)
 	a := &api{Config: c, hosts: []string{"localhost", host}, lookups: make(chan struct{}, lookupsMax), guesses: guess.NewGuard()}
 
 	mux := http.NewServeMux()
@@ -147,7 +146,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerBackups(h)
 	a.registerMetadataNodes(h)
 	a.registerStreams(h)
-	a.registerProfiles(mux)
+	registerProfiles(mux)
 	addExamples(h.OpenAPI())
 	return h.OpenAPI()
 }

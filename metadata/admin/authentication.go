@@ -2,9 +2,7 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"maps"
 	"net"
 	"net/http"
 	"path"
@@ -20,9 +18,6 @@ import (
 
 // lookupsMax limits the concurrent checks of unknown tokens with the leader, so that token guessing can't overload it.
 const lookupsMax = 16
-
-// roleLeader is the value of consensus.Status.Role on the Raft leader.
-const roleLeader = "leader"
 
 // caller identifies the sender of a request. state is the result of the linearizable read in which the token was
 // validated, and handlers answer from that state.
@@ -145,7 +140,7 @@ func (a *api) authenticate(r *http.Request) (caller, error) {
 	if findToken(a.Consensus.State(), secret) == nil {
 		// A follower may not have the token yet, so it must check with the leader. A leader that has applied its log
 		// can reject the token at once.
-		if s := a.Consensus.Status(); s.Role == roleLeader && !s.CatchingUp {
+		if s := a.Consensus.Status(); s.Role == consensus.RoleLeader && !s.CatchingUp {
 			return caller{}, errBadToken
 		}
 		select {
@@ -225,14 +220,3 @@ type discard struct{ header http.Header }
 func (d *discard) Header() http.Header         { return d.header }
 func (d *discard) Write(p []byte) (int, error) { return len(p), nil }
 func (d *discard) WriteHeader(int)             {}
-
-func writeProblem(w http.ResponseWriter, p *problem) {
-	w.Header().Set("Content-Type", "application/problem+json")
-	maps.Copy(w.Header(), p.GetHeaders())
-	w.WriteHeader(p.Status)
-	e := json.NewEncoder(w)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(p); err != nil {
-		return // the client is gone
-	}
-}

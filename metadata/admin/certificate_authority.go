@@ -33,11 +33,7 @@ func (a *api) getAuthority(ctx context.Context, _ *struct{}) (*reply[adminapi.Au
 	return &reply[adminapi.Authority]{out}, nil
 }
 
-type beginAuthorityInput struct {
-	ChangeParams
-}
-
-func (a *api) beginAuthority(ctx context.Context, in *beginAuthorityInput) (*reply[adminapi.ChangedAuthority], error) {
+func (a *api) beginAuthority(ctx context.Context, in *ChangeParams) (*reply[adminapi.ChangedAuthority], error) {
 	state := callerOf(ctx).state
 	if state.Authority() == nil {
 		return nil, noAuthority()
@@ -46,7 +42,7 @@ func (a *api) beginAuthority(ctx context.Context, in *beginAuthorityInput) (*rep
 	if err != nil {
 		return nil, err
 	}
-	return a.changeAuthority(ctx, command, in.ChangeParams)
+	return a.changeAuthority(ctx, command, *in)
 }
 
 // nextAuthority generates a new certificate authority (CA), and returns the command that starts the rotation to it. The

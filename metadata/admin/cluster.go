@@ -82,7 +82,7 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 	out.FormatVersion, out.RequireToken = state.Format(), state.Cluster().GetRequireToken()
 	out.DefaultDurability = durabilityWord(max(state.Cluster().GetDefaultDurability(), atollpb.Durability_DURABILITY_ASYNC))
 	// If no leader is reachable, return the description without the nodes that need an upgrade.
-	if behind, err := a.Control.Behind(ctx); err == nil && len(behind) > 0 {
+	if behind, err := a.Control.Behind(ctx); err == nil {
 		out.WaitsFor = waitsFor(behind)
 	}
 	return out

@@ -2,8 +2,11 @@ package admin
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -80,6 +83,27 @@ func (p *problem) GetHeaders() http.Header {
 		return http.Header{"Retry-After": {"1"}}
 	}
 	return nil
+}
+
+// encode writes the problem as a response body.
+func (p *problem) encode(w io.Writer) {
+	e := json.NewEncoder(w)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(p) // fails only if the client is gone
+}
+
+func writeProblem(w http.ResponseWriter, p *problem) {
+	w.Header().Set("Content-Type", "application/problem+json")
+	maps.Copy(w.Header(), p.GetHeaders())
+	w.WriteHeader(p.Status)
+	p.encode(w)
+}
+
+// refuse writes a problem response from middleware, before the handler runs.
+func refuse(ctx huma.Context, p *problem) {
+	ctx.SetHeader("Content-Type", "application/problem+json")
+	ctx.SetStatus(p.Status)
+	p.encode(ctx.BodyWriter())
 }
 
 // problem converts an error to the problem that the client receives. For the error of a change, use changeProblem.

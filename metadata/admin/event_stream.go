@@ -27,9 +27,9 @@ const (
 )
 
 func (a *api) registerStreams(h huma.API) {
-	stream(a, h, "/v1/watch", "watch", "Stream changed records as server-sent events named change, reset and heartbeat", a.changes,
+	a.registerStream(h, "/v1/watch", "watch", "Stream changed records as server-sent events named change, reset and heartbeat", a.changes,
 		adminapi.StateChange{})
-	stream(a, h, "/v1/events", "events", "Stream audit records as server-sent events named audit, reset and heartbeat", a.audits,
+	a.registerStream(h, "/v1/events", "events", "Stream audit records as server-sent events named audit, reset and heartbeat", a.audits,
 		adminapi.LabelledRecord{})
 }
 
@@ -45,9 +45,9 @@ type event struct {
 	data any
 }
 
-// stream registers an operation that sends server-sent events. next returns the events after a revision, and the
-// revision up to which they are complete. A reset event ends the stream.
-func stream[T any](a *api, h huma.API, path, id, summary string, next func(uint64) ([]event, uint64), example T) {
+// registerStream registers an operation that sends server-sent events. next returns the events after a revision, and
+// the revision up to which they are complete. A reset event ends the stream.
+func (a *api) registerStream(h huma.API, path, id, summary string, next func(uint64) ([]event, uint64), example any) {
 	schema := h.OpenAPI().Components.Schemas
 	data := &huma.Schema{OneOf: []*huma.Schema{
 		huma.SchemaFromType(schema, reflect.TypeOf(example)), huma.SchemaFromType(schema, reflect.TypeFor[adminapi.Reset]()), huma.SchemaFromType(schema, reflect.TypeFor[adminapi.Heartbeat]()),

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -41,10 +42,7 @@ func (a *api) createInvite(ctx context.Context, in *createInviteInput) (*reply[a
 	_, _ = rand.Read(id[:]) // never fails
 	token := newJoinToken(ctx, authority, mtls.InviteID(id), in.ChangeParams)
 	hash := sha256.Sum256(token.Secret[:])
-	ttl := time.Duration(in.Body.TTLMs) * time.Millisecond
-	if ttl == 0 {
-		ttl = inviteTTL
-	}
+	ttl := cmp.Or(time.Duration(in.Body.TTLMs)*time.Millisecond, inviteTTL)
 	command := &raftfsm.CreateInvite{
 		ID: token.InviteID, Hash: hash[:], Roles: inviteRoles(in.Body.Role), NodeID: in.Body.NodeID,
 		UsesMax: uint64(max(in.Body.Uses, 1)), ExpiresMs: a.Now().Add(ttl).UnixMilli(),

@@ -116,16 +116,13 @@ func checkKeys(d *json.Decoder, location string, depth int, null bool) error {
 }
 
 func checkKey(key, location string, seen, free bool) *problem {
-	message := ""
 	switch {
 	case seen:
-		message = "the key comes twice"
+		return refuseAt(location, "the key comes twice")
 	case !free && strings.ContainsFunc(key, func(r rune) bool { return (r < 'a' || r > 'z') && r != '_' }):
-		message = "there is no such key: keys are lower-case"
-	default:
-		return nil
+		return refuseAt(location, "there is no such key: keys are lower-case")
 	}
-	return refuseAt(location, message)
+	return nil
 }
 
 func refuseAt(location, message string) *problem {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
@@ -75,10 +76,7 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 	out := adminapi.Namespace{
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
 		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
-		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(n.CreatedMs), ModifiedRevision: n.ModifiedRevision,
-	}
-	if n.ModifiedMs != 0 {
-		out.ModifiedAt = timeOf(n.ModifiedMs)
+		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
 	}
 	for _, l := range n.Labels {
 		if out.Labels == nil {
@@ -91,12 +89,11 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 
 func tokenJSON(t *atollpb.Token, namespace string) adminapi.Token {
 	out := adminapi.Token{
-		ID: t.Id, Namespace: namespace, Role: word(t.Role.String(), "ROLE_"), Label: t.Label, CreatedAt: timeOf(t.CreatedMs),
+		ID: t.Id, Namespace: namespace, Role: roleWord(t.Role), Label: t.Label, CreatedAt: timeOf(t.CreatedMs),
 		ReplacedBy: t.ReplacedBy, ModifiedRevision: t.ModifiedRevision,
 	}
 	if t.ExpiresMs != 0 {
-		at := timeOf(t.ExpiresMs)
-		out.ExpiresAt = &at
+		out.ExpiresAt = new(timeOf(t.ExpiresMs))
 	}
 	return out
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"time"
@@ -34,16 +35,10 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	m.durations.Collect(c)
 }
 
-// otherOperation is the label of requests that match no operation.
-const otherOperation = "other"
-
 // Around wraps h so that its requests are counted. pattern returns a request's operation, or "" if none matches.
 func (m *Metrics) Around(h http.Handler, pattern func(*http.Request) string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		began, operation := time.Now(), pattern(r)
-		if operation == "" {
-			operation = otherOperation
-		}
+		began, operation := time.Now(), cmp.Or(pattern(r), "other")
 		o := &observed{ResponseWriter: w, status: http.StatusOK}
 		defer func() {
 			m.requests.WithLabelValues(operation, strconv.Itoa(o.status)).Inc()

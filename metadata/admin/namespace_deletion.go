@@ -57,8 +57,7 @@ func (a *api) deleted(ctx context.Context, result raftfsm.Result, p ChangeParams
 	}
 	out := adminapi.DeletedNamespaceReply{}
 	if n := state.Namespace(result.NamespaceID); n != nil && n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-		d := deletedJSON(state, n)
-		out.Namespace = &d
+		out.Namespace = new(deletedJSON(state, n))
 	}
 	out.Change = a.change(ctx, result, p)
 	return &reply[adminapi.DeletedNamespaceReply]{out}, nil

@@ -181,13 +181,11 @@ func restoreJSON(s *raftfsm.State, r *atollpb.RestoreResponse) adminapi.Restore 
 	if n := s.Namespace(r.TargetId); n != nil {
 		out.Into = n.Name
 	}
-	for _, t := range []struct {
-		ms int64
-		to **time.Time
-	}{{r.AtMs, &out.At}, {r.EndedMs, &out.EndedAt}} {
-		if t.ms != 0 {
-			*t.to = new(time.UnixMilli(t.ms).UTC())
-		}
+	if r.AtMs != 0 {
+		out.At = new(time.UnixMilli(r.AtMs).UTC())
+	}
+	if r.EndedMs != 0 {
+		out.EndedAt = new(time.UnixMilli(r.EndedMs).UTC())
 	}
 	return out
 }

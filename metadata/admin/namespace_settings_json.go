@@ -95,8 +95,7 @@ func deletedJSON(s *raftfsm.State, n *atollpb.Namespace) adminapi.DeletedNamespa
 		ModifiedRevision: n.ModifiedRevision,
 	}
 	if n.State == atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE {
-		at := timeOf(n.PurgeAtMs)
-		out.PurgeAt = &at
+		out.PurgeAt = new(timeOf(n.PurgeAtMs))
 		return out
 	}
 	for _, node := range s.Unpurged(n) {

@@ -140,8 +140,7 @@ func (u tokenUses) describe(t *atollpb.Token, namespace string) adminapi.Token {
 	if use := u[t.Id]; use != nil {
 		out.Connections = uint64(use.Connections)
 		if use.LastUsedMs > 0 {
-			at := timeOf(use.LastUsedMs)
-			out.LastUsedAt = &at
+			out.LastUsedAt = new(timeOf(use.LastUsedMs))
 		}
 	}
 	return out

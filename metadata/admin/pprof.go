@@ -12,16 +12,16 @@ import (
 
 // registerProfiles serves the Go runtime's profiles to admins, in the format of `go tool pprof`. These endpoints are
 // not part of the OpenAPI document.
-func (a *api) registerProfiles(mux *http.ServeMux) {
+func registerProfiles(mux *http.ServeMux) {
 	for path, h := range map[string]http.HandlerFunc{
 		"cmdline": pprof.Cmdline,
 		"profile": pprof.Profile,
 		"symbol":  pprof.Symbol,
 		"trace":   pprof.Trace,
 	} {
-		mux.Handle("GET /v1/pprof/"+path, a.adminsOnly(h))
+		mux.Handle("GET /v1/pprof/"+path, adminsOnly(h))
 	}
-	mux.Handle("GET /v1/pprof/{name}", a.adminsOnly(func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("GET /v1/pprof/{name}", adminsOnly(func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("name")
 		if profiles.Lookup(name) == nil {
 			writeProblem(w, newProblem(adminapi.CodeNotFound, "there is no profile %q", name))
@@ -32,7 +32,7 @@ func (a *api) registerProfiles(mux *http.ServeMux) {
 }
 
 // adminsOnly rejects callers without the admin role, and profiles longer than profileSecondsMax.
-func (a *api) adminsOnly(h http.HandlerFunc) http.Handler {
+func adminsOnly(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if c := callerOf(r.Context()); c.role != atollpb.Role_ROLE_ADMIN {
 			writeProblem(w, newProblem(adminapi.CodeForbidden, "profiles take a token of the role admin: this one's is %s", roleWord(c.role)))

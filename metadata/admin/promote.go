@@ -240,12 +240,8 @@ func (c candidates) describeSilent(id, target string, lossless bool) string {
 
 // describe lists the members of the in-sync set with their states, for an error message.
 func (c candidates) describe() string {
-	var b strings.Builder
-	b.WriteString("in sync are")
-	for i, id := range c.group.InSync {
-		if i > 0 {
-			b.WriteByte(',')
-		}
+	var members []string
+	for _, id := range c.group.InSync {
 		state := "silent"
 		if c.live(id) {
 			state = reportJSON(c.reports[id]).State
@@ -253,7 +249,7 @@ func (c candidates) describe() string {
 		if id == c.group.Primary {
 			state = "the primary, " + state
 		}
-		fmt.Fprintf(&b, " %s (%s)", id, state)
+		members = append(members, fmt.Sprintf(" %s (%s)", id, state))
 	}
-	return b.String()
+	return "in sync are" + strings.Join(members, ",")
 }

@@ -1,8 +1,6 @@
 package admin
 
 import (
-	"encoding/json"
-
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/atolldb/atoll/raftfsm"
@@ -66,16 +64,5 @@ func requireRole(operation string) func(huma.Context, func(huma.Context)) {
 			return
 		}
 		next(ctx)
-	}
-}
-
-// refuse writes a problem response from middleware, before the handler runs.
-func refuse(ctx huma.Context, p *problem) {
-	ctx.SetHeader("Content-Type", "application/problem+json")
-	ctx.SetStatus(p.Status)
-	e := json.NewEncoder(ctx.BodyWriter())
-	e.SetEscapeHTML(false)
-	if err := e.Encode(p); err != nil {
-		return // the client is gone
 	}
 }
