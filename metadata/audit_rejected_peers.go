@@ -118,14 +118,11 @@ func (n *Node) auditRefusals(ctx context.Context) {
 	windows := retry.Backoff{Min: first, Max: max(first, refusalWindowMax)}
 	for {
 		window := windows.Next()
-		quiet := time.NewTimer(window)
 		select {
 		case <-ctx.Done():
-			quiet.Stop()
 			return
 		case <-n.refusals.some:
-			quiet.Stop()
-		case <-quiet.C:
+		case <-time.After(window):
 			windows.Reset()
 			continue
 		}

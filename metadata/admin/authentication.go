@@ -181,10 +181,8 @@ func (a *api) badToken(w http.ResponseWriter, r *http.Request) *problem {
 	}
 	if wait > 0 {
 		defer a.guesses.Waited(r.RemoteAddr)
-		timer := time.NewTimer(wait)
-		defer timer.Stop()
 		select {
-		case <-timer.C:
+		case <-time.After(wait):
 		case <-stopping(r.Context()):
 		case <-r.Context().Done():
 		}

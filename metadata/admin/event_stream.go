@@ -103,10 +103,9 @@ func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, aft
 		if after = to; len(events) > 0 {
 			continue
 		}
-		timer := time.NewTimer(streamHeartbeat)
 		select {
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(streamHeartbeat):
 			if !a.tokenStillValid(c) {
 				return
 			}
@@ -115,16 +114,12 @@ func (a *api) serveStream(h huma.Context, c caller, evicted <-chan struct{}, aft
 				return
 			}
 		case <-stopping(h.Context()):
-			timer.Stop()
 			return
 		case <-evicted:
-			timer.Stop()
 			return
 		case <-h.Context().Done():
-			timer.Stop()
 			return
 		}
-		timer.Stop()
 	}
 }
 

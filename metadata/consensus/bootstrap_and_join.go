@@ -34,14 +34,12 @@ func (n *Node) Run(ctx context.Context) error {
 			return err
 		}
 		reasons.note(n.log, err)
-		timer := time.NewTimer(reconcileWait)
 		select {
 		case <-ctx.Done():
 		case <-n.failed:
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(reconcileWait):
 		}
-		timer.Stop()
 	}
 }
 

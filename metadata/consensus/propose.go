@@ -82,17 +82,14 @@ func withCallWait(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // waitRetry waits for a change of leader or for retryWait, whichever comes first.
 func (n *Node) waitRetry(ctx context.Context, changed <-chan struct{}) error {
-	timer := time.NewTimer(retryWait)
-	defer timer.Stop()
 	select {
 	case <-changed:
-	case <-timer.C:
+	case <-time.After(retryWait):
 	case <-n.failed:
 		return n.stopped()
 	case <-n.closing:
 		return ErrStopped
 	case <-ctx.Done():
-		return ctx.Err()
 	}
 	return ctx.Err()
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -53,15 +54,8 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 
 // runBackupAssignment renews the backup assignment while this node is the leader and a backup schedule exists.
 func (c *Controller) runBackupAssignment(ctx context.Context) {
-	tick := time.NewTicker(backupAssignEvery)
-	defer tick.Stop()
 	var failing outage.Teller
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range retry.Ticks(ctx, backupAssignEvery) {
 		state := c.node.State()
 		if _, ok := c.lead(); !ok || state.Cluster().GetBackups() == nil {
 			continue

@@ -273,18 +273,14 @@ func (c *Controller) WaitApplied(ctx context.Context, revision uint64, d time.Du
 		if _, ok := c.node.Leading(); !ok {
 			wait = pollInterval
 		}
-		poll := time.NewTimer(wait)
 		select {
 		case <-reported:
-		case <-poll.C:
+		case <-time.After(wait):
 		case <-timer.C:
-			poll.Stop()
 			return lag
 		case <-ctx.Done():
-			poll.Stop()
 			return lag
 		}
-		poll.Stop()
 	}
 }
 

@@ -108,14 +108,13 @@ func (fc *failoverController) run(ctx context.Context) {
 		} else {
 			backoff.Reset()
 		}
-		began, timer := time.Now(), time.NewTimer(wait)
+		began := time.Now()
 		select {
 		case <-ctx.Done():
 		case <-changed:
 		case <-fc.woken:
-		case <-timer.C:
+		case <-time.After(wait):
 		}
-		timer.Stop()
 		if time.Since(began) > wait+stallMin {
 			fc.resetSilence()
 		}

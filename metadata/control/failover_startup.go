@@ -22,13 +22,11 @@ func (c *Controller) runFailover(ctx context.Context) {
 				}
 			}
 		}
-		timer := time.NewTimer(tick)
 		select {
 		case <-ctx.Done():
 		case <-leader:
-		case <-timer.C:
+		case <-time.After(tick):
 		}
-		timer.Stop()
 	}
 }
 
@@ -51,14 +49,12 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 				wg.Go(func() { fc.run(ctx) })
 			}
 		}
-		timer := time.NewTimer(tick)
 		select {
 		case <-ctx.Done():
 		case <-leader:
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(tick):
 		}
-		timer.Stop()
 	}
 }
 

@@ -135,13 +135,11 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 				c.log.Debug("the format version is not told", "err", err)
 			}
 		}
-		timer := time.NewTimer(tick)
 		select {
 		case <-ctx.Done():
 		case <-leader:
-		case <-timer.C:
+		case <-time.After(tick):
 		}
-		timer.Stop()
 	}
 }
 

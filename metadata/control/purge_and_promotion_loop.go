@@ -27,15 +27,13 @@ func (c *Controller) Run(ctx context.Context) {
 		if term, ok := c.lead(); ok {
 			c.step(ctx, term)
 		}
-		timer := time.NewTimer(tick)
 		select {
 		case <-ctx.Done():
 		case <-reported:
 		case <-changed:
 		case <-leader:
-		case <-timer.C:
+		case <-time.After(tick):
 		}
-		timer.Stop()
 	}
 }
 
