@@ -101,10 +101,7 @@ func (n *Node) checkVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	if err != nil {
 		return err
 	}
-	if err := n.checkVoterIn(state, r); err != nil {
-		return err
-	}
-	return nil
+	return n.checkVoterIn(state, r)
 }
 
 // replaceVoter lets a node that has lost its disk rejoin under its old id, if an admin has issued an invitation for
@@ -174,7 +171,7 @@ func invitationFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer
 
 // checkVoterIn checks the caller against both the cluster record and the Raft configuration, because the two hold
 // different addresses while a voter's address is being changed.
-func (n *Node) checkVoterIn(state *raftfsm.State, r *atollpb.AddVoterRequest) *raftfsm.Error {
+func (n *Node) checkVoterIn(state *raftfsm.State, r *atollpb.AddVoterRequest) error {
 	if err := raftfsm.CheckMetadataNode(state.Cluster(), recordOf(r)); err != nil {
 		return err
 	}

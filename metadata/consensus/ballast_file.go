@@ -79,7 +79,7 @@ func (n *Node) runDiskReserve() {
 			triedTransfer = true
 			n.log.Error("the disk of the metadata is full: changes are refused until it has room again", "dir", n.config.Dir)
 			if len(n.servers()) > 1 {
-				if err := n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
+				if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
 					n.log.Warn("the leadership was not transferred", "err", err)
 				}
 			}

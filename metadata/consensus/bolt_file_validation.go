@@ -147,8 +147,7 @@ func checkPages(path string) (c content, err error) {
 		// This store doesn't write a freelist, but a new file, or a file that another tool has opened, may have one.
 		err = w.free(meta.freelist)
 	}
-	var failed *os.PathError
-	if err != nil && !errors.As(err, &failed) {
+	if _, ioFailed := errors.AsType[*os.PathError](err); err != nil && !ioFailed {
 		err = fmt.Errorf("%w: pages of %s are broken: %w", ErrDamage, path, err)
 	}
 	c.hasBuckets, c.ranges = len(buckets) > 0, w.ranges

@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,19 +118,10 @@ func (c *Config) raftConfig(timing Timing) *raft.Config {
 	rc.LeaderLeaseTimeout, rc.CommitTimeout = timing.Lease, timing.Commit
 	rc.BatchApplyCh = false // a buffered proposal is never answered if Raft shuts down before it is taken
 	rc.MaxAppendEntries = 256
-	rc.TrailingLogs = or(c.TrailingLogs, 8192)
-	rc.SnapshotThreshold = or(c.SnapshotThreshold, 16_384)
-	rc.SnapshotInterval = or(c.SnapshotInterval, 15*time.Second)
+	rc.TrailingLogs = cmp.Or(c.TrailingLogs, 8192)
+	rc.SnapshotThreshold = cmp.Or(c.SnapshotThreshold, 16_384)
+	rc.SnapshotInterval = cmp.Or(c.SnapshotInterval, 15*time.Second)
 	rc.NoLegacyTelemetry = true
 	rc.Logger = newRaftLogger(c.Log)
 	return rc
-}
-
-// or returns v, or its default when it is zero.
-func or[T comparable](v, byDefault T) T {
-	var zero T
-	if v == zero {
-		return byDefault
-	}
-	return v
 }

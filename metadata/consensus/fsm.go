@@ -26,10 +26,6 @@ type adaptor struct {
 	applied chan struct{} // closed and replaced after each command if there are waiters
 }
 
-func newAdaptor(fsm *raftfsm.FSM, restored func(io.ReadCloser) error, fatal func(error)) *adaptor {
-	return &adaptor{fsm: fsm, restored: restored, fatal: fatal, applied: make(chan struct{})}
-}
-
 // Apply implements raft.FSM. It returns a raftfsm.Outcome or an error.
 func (a *adaptor) Apply(log *raft.Log) any {
 	if err := a.broken.Load(); err != nil {

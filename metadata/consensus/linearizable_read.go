@@ -68,7 +68,7 @@ func (n *Node) readIndexHere() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := n.awaitRaft(func() raft.Future { return n.raft.VerifyLeader() }); err != nil {
+	if err := n.awaitRaft(n.raft.VerifyLeader); err != nil {
 		return 0, err
 	}
 	if n.raft.CurrentTerm() != term { // another node may have led in between

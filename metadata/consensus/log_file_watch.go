@@ -61,7 +61,7 @@ func (n *Node) watchLogFile() {
 			n.log.Warn("the metadata node's files are back; it takes changes again")
 		}
 		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.servers()) > 1 {
-			if err := n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
+			if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
 				n.log.Warn("no other metadata node takes the lead", "err", err)
 			}
 		}

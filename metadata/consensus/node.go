@@ -1,11 +1,13 @@
 package consensus
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -75,7 +77,7 @@ func Open(config Config) (*Node, error) {
 		failed: make(chan struct{}), closing: make(chan struct{}), observed: make(chan raft.Observation, 16),
 	}
 	n.clusterID.Store(&id.ClusterID)
-	n.adaptor = newAdaptor(fsm, n.restored, n.fail)
+	n.adaptor = &adaptor{fsm: fsm, restored: n.restored, fatal: n.fail, applied: make(chan struct{})}
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
@@ -102,7 +104,7 @@ func (n *Node) start() error {
 		return err
 	}
 	n.store = store
-	store.stallMax, store.fatal = or(n.config.StallMax, 20*time.Second), n.fail
+	store.stallMax, store.fatal = cmp.Or(n.config.StallMax, 20*time.Second), n.fail
 	snapshots, err := raft.NewFileSnapshotStoreWithLogger(filepath.Join(n.config.Dir, snapshotsDir), snapshotsRetained, rc.Logger)
 	if err != nil {
 		return fmt.Errorf("open raft snapshots: %w", err)
@@ -290,7 +292,11 @@ func (n *Node) stopRaft() error {
 	}
 }
 
-func (n *Node) lastSnapshot() uint64 { return statNumber(n.raft.Stats()["last_snapshot_index"]) }
+// lastSnapshot returns the index of the newest snapshot, or 0 if it is unknown.
+func (n *Node) lastSnapshot() uint64 {
+	index, _ := strconv.ParseUint(n.raft.Stats()["last_snapshot_index"], 10, 64)
+	return index
+}
 
 // fail stops the node permanently. Run returns the error that was passed to the first call of fail.
 func (n *Node) fail(err error) {

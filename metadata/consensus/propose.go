@@ -146,8 +146,7 @@ func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, e
 	}
 	answered := make(chan answer, 1)
 	taken := n.goRaft(func() {
-		future := n.raft.Apply(data, wait)
-		outcome, err := outcomeOf(future, future.Error())
+		outcome, err := outcomeOf(n.raft.Apply(data, wait))
 		answered <- answer{outcome, err}
 	})
 	if !taken {
@@ -161,7 +160,9 @@ func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, e
 	}
 }
 
-func outcomeOf(future raft.ApplyFuture, err error) (raftfsm.Outcome, error) {
+// outcomeOf waits until Raft has applied or rejected a command.
+func outcomeOf(future raft.ApplyFuture) (raftfsm.Outcome, error) {
+	err := future.Error()
 	switch {
 	case err == nil:
 		switch response := future.Response().(type) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -120,18 +119,10 @@ func (n *Node) Follows() bool {
 	return ok && !n.store.refused.Load() && n.store.logFile.lost() == nil
 }
 
-// leaderClient returns a client of the leader's Consensus service. It fails if no leader is known, or if this node is
-// the leader.
+// leaderClient is LeaderClient for callers that need only the Consensus service.
 func (n *Node) leaderClient() (atollpb.ConsensusClient, error) {
-	id, addr, ok := n.Leader()
-	if !ok || id == n.config.NodeID {
-		return nil, ErrNoLeader
-	}
-	conn, err := n.peers.Conn(addr)
-	if err != nil {
-		return nil, err
-	}
-	return atollpb.NewConsensusClient(conn), nil
+	leader, _, err := n.LeaderClient()
+	return leader, err
 }
 
 // LeaderClient returns the leader's Consensus and Metadata services. It fails with ErrNoLeader when no
@@ -146,14 +137,6 @@ func (n *Node) LeaderClient() (atollpb.ConsensusClient, atollpb.MetadataClient, 
 		return nil, nil, fmt.Errorf("reach the leader: %w", err)
 	}
 	return atollpb.NewConsensusClient(conn), atollpb.NewMetadataClient(conn), nil
-}
-
-func statNumber(s string) uint64 {
-	v, err := strconv.ParseUint(s, 10, 64)
-	if err != nil {
-		return 0
-	}
-	return v
 }
 
 // Silent returns the metadata nodes that don't answer the leader's heartbeats, and for how long each has been silent.
