@@ -201,9 +201,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if err := n.checkVoter(ctx, r); err != nil {
 		return err
 	}
-	known := slices.ContainsFunc(n.servers(), func(server raft.Server) bool {
-		return string(server.ID) == r.NodeId && string(server.Address) == r.ClusterAddr
-	})
+	known := n.hasVoter(r.NodeId, r.ClusterAddr)
 	if !known {
 		if err := n.probeVoter(ctx, r); err != nil {
 			return err

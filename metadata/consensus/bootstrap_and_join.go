@@ -104,18 +104,28 @@ func (n *Node) reconcile(ctx context.Context) error {
 
 // learnCluster asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
 func (n *Node) learnCluster(ctx context.Context) error {
+	response, err := n.askAnyVoter(ctx, n.config.Join)
+	if response == nil {
+		return err
+	}
+	return n.updateIdentity(func(id *identity) { id.ClusterID = response.ClusterId })
+}
+
+// askAnyVoter calls askVoter for each address but this node's own, until a call succeeds. Both results are nil if there
+// is no other address.
+func (n *Node) askAnyVoter(ctx context.Context, addrs []string) (*atollpb.AddVoterResponse, error) {
 	var errs []error
-	for _, addr := range n.config.Join {
+	for _, addr := range addrs {
 		if addr == n.config.ClusterAddr {
 			continue
 		}
 		response, err := n.askVoter(ctx, addr)
 		if err == nil {
-			return n.updateIdentity(func(id *identity) { id.ClusterID = response.ClusterId })
+			return response, nil
 		}
 		errs = append(errs, err)
 	}
-	return errors.Join(errs...)
+	return nil, errors.Join(errs...)
 }
 
 // askVoter asks the node at an address to make this node a voter.
@@ -205,14 +215,11 @@ func (n *Node) checkReplaced(ctx context.Context) error {
 
 // ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses.
 func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) error {
-	m, settled := metadataNode(cluster, n.config.NodeID), false
+	m := metadataNode(cluster, n.config.NodeID)
 	if m != nil && m.Incarnation != n.incarnation {
 		return n.checkReplaced(ctx)
 	}
-	for _, server := range n.servers() {
-		settled = settled || string(server.ID) == n.config.NodeID && string(server.Address) == n.config.ClusterAddr
-	}
-	if settled && m != nil && m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr {
+	if n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr {
 		return nil
 	}
 	if n.raft.State() == raft.Leader {
@@ -225,16 +232,6 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	if _, addr, ok := n.Leader(); ok {
 		addrs = []string{addr}
 	}
-	var errs []error
-	for _, addr := range addrs {
-		if addr == n.config.ClusterAddr {
-			continue
-		}
-		_, err := n.askVoter(ctx, addr)
-		if err == nil {
-			return nil
-		}
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+	_, err := n.askAnyVoter(ctx, addrs)
+	return err
 }

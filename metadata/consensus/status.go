@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,6 +96,11 @@ func (n *Node) servers() []raft.Server {
 		return nil
 	}
 	return future.Configuration().Servers
+}
+
+// hasVoter reports whether Raft's newest configuration has this node id at this address.
+func (n *Node) hasVoter(id, addr string) bool {
+	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.ID) == id && string(s.Address) == addr })
 }
 
 func metadataNode(c *atollpb.ClusterInfo, id string) *atollpb.MetadataNode {
