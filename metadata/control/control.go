@@ -8,6 +8,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -104,9 +105,7 @@ type receivedReport struct {
 
 // New returns a Controller. Call Run to start its background work.
 func New(config Config) *Controller {
-	if config.PromotionMax == 0 {
-		config.PromotionMax = PromotionMax
-	}
+	config.PromotionMax = cmp.Or(config.PromotionMax, PromotionMax)
 	if len(config.DialOptions) == 0 {
 		config.DialOptions = []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	}
@@ -134,6 +133,19 @@ func (c *Controller) lead() (uint64, bool) {
 	return term, true
 }
 
+// forwardTarget returns a client of the leader, to which a follower forwards a data node's request. A request is
+// forwarded only once, because two nodes may each believe that the other is the leader. Errors are gRPC statuses.
+func (c *Controller) forwardTarget(forwarded bool) (atollpb.MetadataClient, error) {
+	_, leader, err := c.node.LeaderClient()
+	if err == nil && forwarded {
+		err = consensus.ErrNoLeader
+	}
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	return leader, nil
+}
+
 // HandleReport stores a data node's status report, or forwards it to the leader. It returns FailedPrecondition if the
 // node is not registered with the data directory and address in the report, and Unavailable if there is no leader.
 func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.ReportResponse, error) {
@@ -141,12 +153,9 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.Report.GetNodeId(), consensus.ErrForeign)
 	}
 	if _, ok := c.lead(); !ok {
-		_, leader, err := c.node.LeaderClient()
-		if err == nil && r.Forwarded { // Forward only once: two nodes may each believe that the other is the leader.
-			err = consensus.ErrNoLeader
-		}
+		leader, err := c.forwardTarget(r.Forwarded)
 		if err != nil {
-			return nil, status.Error(codes.Unavailable, err.Error())
+			return nil, err
 		}
 		r.Forwarded = true
 		return leader.Report(ctx, r)
@@ -318,7 +327,8 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 		return raftfsm.Result{}, err
 	}
 	group := state.GroupOf(target)
-	if state.Node(target) != nil && group.GetPrimary() != target && !repeated(state, o) {
+	_, repeated := state.Recall(o.RequestID, o.Digest) // the state machine answers a retry with the first result
+	if state.Node(target) != nil && group.GetPrimary() != target && !repeated {
 		if err := promotable(group, reports, target, acceptLoss, c.liveMax()); err != nil {
 			return raftfsm.Result{}, err
 		}
@@ -328,12 +338,6 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 		return c.node.Propose(ctx, &raftfsm.ForcePromotion{Target: target, NewHistoryID: newID(), DataHistoryID: data}, o)
 	}
 	return c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
-}
-
-// repeated reports whether the request is a retry, which the state machine answers with the first attempt's result.
-func repeated(state *raftfsm.State, o consensus.ProposeOptions) bool {
-	_, ok := state.Recall(o.RequestID, o.Digest)
-	return ok
 }
 
 // promotable checks the preconditions of a promotion that depend on reports. The state machine checks the others.

@@ -210,7 +210,7 @@ func (fc *failoverController) describe(s *GroupState) {
 	defer fc.mu.Unlock()
 	s.Stuck = fc.stuck
 	if fc.last != nil {
-		s.Last = proto.Clone(fc.last).(*atollpb.GroupState_Failover)
+		s.Last = proto.CloneOf(fc.last)
 	}
 	for _, n := range r.Nodes {
 		m := &atollpb.MemberState{NodeId: n.Node}

@@ -27,14 +27,8 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 	}
 	term, ok := c.lead()
 	if !ok {
-		_, leader, err := c.node.LeaderClient()
-		if err == nil && forwarded {
-			err = consensus.ErrNoLeader
-		}
-		if err != nil {
-			return nil, 0, nil, status.Error(codes.Unavailable, err.Error())
-		}
-		return nil, 0, leader, nil
+		leader, err := c.forwardTarget(forwarded)
+		return nil, 0, leader, err
 	}
 	if c.node.State().Group(id).GetRecord() == nil {
 		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no record yet", id)

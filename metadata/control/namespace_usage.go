@@ -1,6 +1,8 @@
 package control
 
 import (
+	"maps"
+
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/raftfsm"
@@ -45,16 +47,8 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 
 // sweep removes the entries of namespaces and tokens that no longer exist.
 func (u *nodeUsage) sweep(state *raftfsm.State) {
-	for id := range u.tokens {
-		if state.Token(id) == nil {
-			delete(u.tokens, id)
-		}
-	}
-	for id := range u.namespaces {
-		if state.Namespace(id) == nil {
-			delete(u.namespaces, id)
-		}
-	}
+	maps.DeleteFunc(u.tokens, func(id string, _ *atollpb.TokenUse) bool { return state.Token(id) == nil })
+	maps.DeleteFunc(u.namespaces, func(id uint64, _ *atollpb.NamespaceUse) bool { return state.Namespace(id) == nil })
 	u.sweepAt = max(sweepMin, 2*(len(u.tokens)+len(u.namespaces)))
 }
 
