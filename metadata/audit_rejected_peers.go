@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -77,10 +78,7 @@ func loggableNodeID(node string) string {
 }
 
 func rolesText(roles []mtls.Role) string {
-	meta, data := false, false
-	for _, r := range roles {
-		meta, data = meta || r == mtls.Meta, data || r == mtls.Data
-	}
+	meta, data := slices.Contains(roles, mtls.Meta), slices.Contains(roles, mtls.Data)
 	switch {
 	case meta && data:
 		return "server"
@@ -111,10 +109,7 @@ func (r *refusals) take() *raftfsm.RecordRefusals {
 
 // auditRefusals periodically writes the counted rejections to the audit log, until the context ends.
 func (n *Node) auditRefusals(ctx context.Context) {
-	first := n.config.refusalWindow
-	if first == 0 {
-		first = refusalWindow
-	}
+	first := cmp.Or(n.config.refusalWindow, refusalWindow)
 	windows := retry.Backoff{Min: first, Max: max(first, refusalWindowMax)}
 	for {
 		window := windows.Next()

@@ -5,6 +5,8 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,11 +123,8 @@ func (p *proofs) add(peer mtls.Peer) {
 func (p *proofs) take() []mtls.Peer {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var all []mtls.Peer
-	for id, peer := range p.open {
-		all = append(all, peer)
-		delete(p.open, id)
-	}
+	all := slices.Collect(maps.Values(p.open))
+	clear(p.open)
 	return all
 }
 

@@ -28,38 +28,32 @@ const waitAppliedMax = 10 * time.Second
 // errRevoked rejects a client whose token is revoked, has expired, or lacks the required role.
 var errRevoked = errors.New("the session's token is revoked or has expired, or may not do this")
 
-// consensusService is the gRPC service that metadata nodes call on each other.
+// consensusService implements atollpb.ConsensusServer, the gRPC service that metadata nodes call on each other.
 type consensusService struct {
 	atollpb.UnimplementedConsensusServer
 	node *Node
 }
 
-// Propose implements atollpb.ConsensusServer.
 func (s *consensusService) Propose(ctx context.Context, r *atollpb.ProposeRequest) (*atollpb.ProposeResponse, error) {
 	return s.node.consensus.HandlePropose(ctx, r)
 }
 
-// ReadIndex implements atollpb.ConsensusServer.
 func (s *consensusService) ReadIndex(ctx context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
 	return s.node.control.HandleReadIndex(ctx, r)
 }
 
-// AddVoter implements atollpb.ConsensusServer.
 func (s *consensusService) AddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
 	return s.node.consensus.HandleAddVoter(ctx, r)
 }
 
-// Reports implements atollpb.ConsensusServer.
 func (s *consensusService) Reports(ctx context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	return s.node.control.HandleReports(ctx, r)
 }
 
-// ChangeVoters implements atollpb.ConsensusServer.
 func (s *consensusService) ChangeVoters(ctx context.Context, r *atollpb.ChangeVotersRequest) (*atollpb.ChangeVotersResponse, error) {
 	return s.node.consensus.HandleChangeVoters(ctx, r)
 }
 
-// Follows implements atollpb.ConsensusServer.
 func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
 	answer, err := s.node.consensus.HandleFollows(ctx, r)
 	if err == nil && r.Health {
@@ -68,38 +62,32 @@ func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsReques
 	return answer, err
 }
 
-// Group implements atollpb.ConsensusServer.
 func (s *consensusService) Group(ctx context.Context, r *atollpb.GroupRequest) (*atollpb.GroupState, error) {
 	return s.node.control.HandleGroup(ctx, r)
 }
 
-// metadataService is the gRPC service that data nodes call on metadata nodes.
+// metadataService implements atollpb.MetadataServer, the gRPC service that data nodes call on metadata nodes.
 type metadataService struct {
 	atollpb.UnimplementedMetadataServer
 	node *Node
 }
 
-// Watch implements atollpb.MetadataServer.
 func (s *metadataService) Watch(r *atollpb.WatchRequest, stream grpc.ServerStreamingServer[atollpb.ViewFrame]) error {
 	return s.node.watch.Watch(r, stream)
 }
 
-// Report implements atollpb.MetadataServer.
 func (s *metadataService) Report(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.ReportResponse, error) {
 	return s.node.control.HandleReport(ctx, r)
 }
 
-// Lease implements atollpb.MetadataServer.
 func (s *metadataService) Lease(ctx context.Context, r *atollpb.LeaseRequest) (*atollpb.LeaseResponse, error) {
 	return s.node.control.HandleLease(ctx, r)
 }
 
-// ChangeGroup implements atollpb.MetadataServer.
 func (s *metadataService) ChangeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
 	return s.node.control.HandleChangeGroup(ctx, r)
 }
 
-// HandOver implements atollpb.MetadataServer.
 func (s *metadataService) HandOver(ctx context.Context, r *atollpb.HandOverRequest) (*atollpb.HandOverResponse, error) {
 	options, err := clientRequestOf(r)
 	if err != nil {
@@ -150,14 +138,10 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 		return nil, statusError(err)
 	}
 	state := raft.State()
-	response := &atollpb.JoinResponse{
+	return &atollpb.JoinResponse{
 		ClusterId: own, Revision: result.Revision, Group: state.GroupOf(r.NodeId),
-		MetadataNodes: state.Cluster().MetadataNodes,
-	}
-	for node := range state.Nodes() {
-		response.Nodes = append(response.Nodes, node)
-	}
-	return response, nil
+		MetadataNodes: state.Cluster().MetadataNodes, Nodes: slices.Collect(state.Nodes()),
+	}, nil
 }
 
 func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinRequest) (raftfsm.Result, error) {
@@ -246,8 +230,7 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)
 	}
 	result, err := s.namespaces(ctx, r)
-	var refusal *raftfsm.Error
-	if errors.As(err, &refusal) && isResult(refusal.Code) {
+	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok && isResult(refusal.Code) {
 		return &atollpb.NamespacesResponse{Result: namespacesResult(refusal.Code), Message: refusal.Message}, nil
 	}
 	if err != nil {
