@@ -153,7 +153,7 @@ func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string)
 	}
 	n := control.BackupNode(state, reports)
 	if n == nil {
-		return "", nil, newProblem(adminapi.CodeUnavailable, "no data node is live and serves: none can look after the backups")
+		return "", nil, newProblem(adminapi.CodeUnavailable, "no data node is live and serving, so none can manage the backups")
 	}
 	got, err = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name})
 	return n.Id, got, err

@@ -117,7 +117,7 @@ func (a *api) problem(err error) *problem {
 		return refused(refusal)
 	case errors.Is(err, consensus.ErrIndeterminate):
 		return newProblem(adminapi.CodeIndeterminate,
-			"the change may or may not have happened: look, or retry with the same %s", adminapi.IdempotencyKey)
+			"the change may or may not have happened: check, or retry with the same %s", adminapi.IdempotencyKey)
 	case errors.Is(err, consensus.ErrNoRoom):
 		return newProblem(adminapi.CodeUnavailable, "the disk of the metadata service is full: nothing has happened")
 	case errors.Is(err, consensus.ErrNoLeader):

@@ -55,7 +55,7 @@ func (a *api) registerStream(h huma.API, path, id, summary string, next func(uin
 	op := operation(http.MethodGet, path, id, summary)
 	op.Errors = append(op.Errors, http.StatusTooManyRequests)
 	op.Responses = map[string]*huma.Response{"200": {
-		Description: "events without an end, of which data is one of these",
+		Description: "an endless stream of events; each event's data has one of these schemas",
 		Content:     map[string]*huma.MediaType{"text/event-stream": {Schema: data}},
 	}}
 	huma.Register(h, op, func(ctx context.Context, in *streamInput) (*huma.StreamResponse, error) {

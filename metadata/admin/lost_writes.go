@@ -70,7 +70,7 @@ func (a *api) recordWrittenBack(ctx context.Context, node string, counts []*atol
 			c.Namespaces = append(c.Namespaces, raftfsm.WrittenBack{NamespaceID: n.NamespaceId, Keys: n.Keys})
 		}
 		if _, err := a.Consensus.Propose(ctx, c, a.options(ctx, ChangeParams{})); err != nil {
-			a.Log.Warn("lost writes were written back, and the audit doesn't say so", "token_id", callerOf(ctx).tokenID, "node_id", node, "namespaces", len(counts), "err", err)
+			a.Log.Warn("lost writes were restored, but the audit record could not be written", "token_id", callerOf(ctx).tokenID, "node_id", node, "namespaces", len(counts), "err", err)
 			return
 		}
 	}

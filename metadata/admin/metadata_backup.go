@@ -15,7 +15,7 @@ func (a *api) registerBackup(h huma.API) {
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "a snapshot of the state machine, with its own checksum at the end",
 		Content:     map[string]*huma.MediaType{"application/octet-stream": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},
-		Headers:     map[string]*huma.Param{adminapi.RevisionHeader: {Schema: &huma.Schema{Type: huma.TypeInteger}, Description: "that the snapshot holds"}},
+		Headers:     map[string]*huma.Param{adminapi.RevisionHeader: {Schema: &huma.Schema{Type: huma.TypeInteger}, Description: "the revision of the snapshot"}},
 	}}
 	huma.Register(h, op, a.getBackup)
 }
@@ -27,7 +27,7 @@ func (a *api) getBackup(ctx context.Context, _ *struct{}) (*huma.StreamResponse,
 		h.SetHeader(adminapi.RevisionHeader, fmt.Sprint(state.Revision()))
 		if err := state.WriteSnapshot(h.BodyWriter()); err != nil {
 			// The client detects the truncation, because the snapshot's trailer is missing.
-			a.Log.Warn("a backup was not sent whole", "err", err)
+			a.Log.Warn("a backup was not sent completely", "err", err)
 		}
 	}}, nil
 }

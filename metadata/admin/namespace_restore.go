@@ -48,7 +48,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 			command.Name = in.Body.Into
 		}
 	case source == nil:
-		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: give into, the name of a new one, to have back the data of one that is gone", in.Name)
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: to restore a deleted namespace, set into to the name of a new one", in.Name)
 	case in.Body.At == nil:
 		return nil, invalidAt("body.at", "at is missing: it is the moment to go back to")
 	}
@@ -83,7 +83,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		return nil, err
 	}
 	if result.Repeated && (got.TargetId != ask.TargetId || got.AtMs != ask.AtMs || got.Only != ask.Only) {
-		return nil, newProblem(adminapi.CodePrecondition, "the restore was asked for at revision %d, and its node knows nothing of it now: look whether the data is there, and else ask with another %s",
+		return nil, newProblem(adminapi.CodePrecondition, "the restore was requested at revision %d, and its node no longer knows it: check whether the data is there, and otherwise retry with another %s",
 			result.Revision, adminapi.IdempotencyKey)
 	}
 	out := adminapi.BegunRestore{Restore: restoreJSON(state, got)}

@@ -54,7 +54,7 @@ func (p PageParams) number() (uint64, error) {
 	}
 	n, err := strconv.ParseUint(p.After, 10, 64)
 	if err != nil {
-		return 0, invalidAt("query.after", "after takes the next of the page before, a number")
+		return 0, invalidAt("query.after", "after takes the previous page's next value, a number")
 	}
 	return n, nil
 }
@@ -95,7 +95,7 @@ func refuseIgnoredInput(ctx huma.Context, next func(huma.Context)) {
 	}
 	if ctx.Operation().RequestBody == nil {
 		if n, _ := ctx.BodyReader().Read(make([]byte, 1)); n > 0 {
-			refuse(ctx, refuseAt("body", "this request takes none: what it can be told stands in the path and behind a ?"))
+			refuse(ctx, refuseAt("body", "this request takes none: its parameters are in the path and the query"))
 			return
 		}
 	}

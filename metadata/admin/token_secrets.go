@@ -44,7 +44,7 @@ func (a *api) newToken(ctx context.Context, in *adminapi.CreateToken, p ChangePa
 	if in.ID == "" {
 		t.ID = "tok_" + strings.ToLower(rand.Text())
 	} else if !isTokenID(in.ID) {
-		return pendingToken{}, invalid("id", "id %q is not one that a token has had", in.ID)
+		return pendingToken{}, invalid("id", "id %q does not have the form of a token id", in.ID)
 	}
 	if in.ExpiresAt != nil {
 		if t.ExpiresMs, refusal = expiryMs(*in.ExpiresAt); refusal != nil {
@@ -103,7 +103,7 @@ func parseHash(tokenKey []byte, in *adminapi.CreateToken) ([]byte, *raftfsm.Erro
 	case in.ID == "":
 		return nil, invalid("id", "id is absent: a hash comes with the id of its token")
 	case err != nil || len(hash) != raftfsm.HashBytes:
-		return nil, invalid("hash", "hash is not one of a listed token")
+		return nil, invalid("hash", "hash is malformed: copy it from the list of tokens")
 	case key != consensus.TokenKeyID(tokenKey):
 		return nil, invalid("hash", "hash is of the token key %s, and this cluster has %s", key, consensus.TokenKeyID(tokenKey))
 	}

@@ -135,7 +135,7 @@ func checkPages(path string) (c content, err error) {
 	var buckets []string
 	err = w.tree(meta.root, func(flags uint32, name, value []byte) error {
 		if flags != bucketFlag || len(value) < bucketBytes {
-			return errors.New("the root holds what is no bucket")
+			return errors.New("the root holds a value that is not a bucket")
 		}
 		buckets = append(buckets, string(name))
 		return w.bucket(string(name), value)
@@ -263,7 +263,7 @@ func (w *pages) free(id uint64) error {
 	for ; count > 0; count, ids = count-1, ids[8:] {
 		free := le.Uint64(ids)
 		if free < 2 || free >= uint64(w.pages) || w.seen[free] {
-			return fmt.Errorf("page %d of %d is free, and is none, used, or free twice", free, w.pages)
+			return fmt.Errorf("page %d of %d is listed as free, but is out of range, in use or listed twice", free, w.pages)
 		}
 		w.seen[free] = true
 	}

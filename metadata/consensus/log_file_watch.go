@@ -56,13 +56,13 @@ func (n *Node) watchLogFile() {
 		err := n.store.logFile.lost()
 		switch {
 		case err != nil && !gone:
-			n.log.Error("the metadata node's files are gone; it takes no changes. What it still answers can be saved as long as it runs", "err", err)
+			n.log.Error("the metadata node's files are gone; it takes no changes. Its metadata can still be backed up while it runs", "err", err)
 		case err == nil && gone:
 			n.log.Warn("the metadata node's files are back; it takes changes again")
 		}
 		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.servers()) > 1 {
 			if err := n.awaitRaft(n.raft.LeadershipTransfer); err != nil {
-				n.log.Warn("no other metadata node takes the lead", "err", err)
+				n.log.Warn("the leadership was not transferred", "err", err)
 			}
 		}
 	}

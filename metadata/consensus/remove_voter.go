@@ -206,5 +206,5 @@ func transferred(err error) error {
 	if err == nil {
 		return nil
 	}
-	return voterRefusal(raftfsm.CodePrecondition, "the leadership was not handed over: %v", err)
+	return voterRefusal(raftfsm.CodePrecondition, "the leadership was not transferred: %v", err)
 }

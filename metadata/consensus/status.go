@@ -157,10 +157,10 @@ func (n *Node) Silent(ctx context.Context) (map[string]time.Duration, error) {
 	}
 	response, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: n.ClusterID(), Contacts: true})
 	if err == nil && !response.Contacts {
-		err = errors.New("it doesn't say")
+		err = errors.New("its release does not report them")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("ask the leader of whom it hears: %w", err)
+		return nil, fmt.Errorf("ask the leader for silent metadata nodes: %w", err)
 	}
 	silent := map[string]time.Duration{}
 	for id, ms := range response.SilentMs {

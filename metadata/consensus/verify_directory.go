@@ -157,7 +157,7 @@ func (v *verifier) bolt() error {
 		return true
 	})
 	if has.stale {
-		v.find(boltFile, errors.New("the older meta page is broken; the next transaction mends it"))
+		v.find(boltFile, errors.New("the older meta page is broken; the next transaction repairs it"))
 	}
 	if err != nil {
 		return err

@@ -66,7 +66,7 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 		}
 		if err := c.assignBackups(ctx, node); err != nil && ctx.Err() == nil {
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
-				c.log.Warn("can't have a data node make the backups; trying on", "node", node.Id, "err", err, "times", times)
+				c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
 			}
 		}
 	}

@@ -367,7 +367,7 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	case t.Syncing && !acceptLoss:
 		return refuse("node %q is taking a full sync: it can't be promoted before that has ended", target)
 	case t.Syncing && better != "":
-		return refuse("node %q is taking a full sync, and what it shows is old: node %q has more", target, better)
+		return refuse("node %q is taking a full sync, and its data is old: node %q has more", target, better)
 	case !acceptLoss && !find(group.Primary).Live && !replaceable(group, target):
 		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, which takes atoll group promote --accept-loss", group.Primary, liveMax)
 	}

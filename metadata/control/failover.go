@@ -219,7 +219,7 @@ func (fc *failoverController) noteStuck(r group.Record) {
 	why := startOneOf + strings.Join(missing, ", ")
 	switch {
 	case r.AllMarked() && len(missing) > 0:
-		why = "all nodes that had everything have restarted with their machines, and only all of them together tell who has most: start " + strings.Join(missing, ", ")
+		why = "the machines of all in-sync nodes have restarted, and all of them are needed to find the longest log: start " + strings.Join(missing, ", ")
 	case len(missing) == 0:
 		why = "the nodes that have everything answer, and none of them may lead"
 	}

@@ -132,7 +132,7 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 			if term, ok := c.lead(); ok {
 				c.raiseFormat(ctx, term, state)
 			} else if _, err := c.Behind(ctx); err != nil {
-				c.log.Debug("the format version is not told", "err", err)
+				c.log.Debug("can't report the format version to the leader", "err", err)
 			}
 		}
 		select {

@@ -34,7 +34,7 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no record yet", id)
 	}
 	if fc = c.failoverOf(term, id); fc == nil {
-		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader has only begun")
+		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader is still starting")
 	}
 	return fc, term, nil, nil
 }
