@@ -21,9 +21,6 @@ type Saved = save.Saved
 // Deprecated: Use save.PointInTime.
 type Past = save.PointInTime
 
-// Deprecated: Use save.Replayed.
-type Replayed = save.Replayed
-
 // Deprecated: Use save.Scheduled.
 type AutoSave = save.Scheduled
 
@@ -53,22 +50,9 @@ var ErrSaveDamage = save.ErrDamage
 // Deprecated: Use save.ErrNotRestorable.
 var ErrNoPast = save.ErrNotRestorable
 
-// Deprecated: Use save.ErrForked.
-var ErrForked = save.ErrForked
-
 // Deprecated: Use save.Open.
 func OpenSave(fs vfs.FS, dir string) (*save.Saved, error) {
 	return save.Open(fs, dir)
-}
-
-// Deprecated: Use save.Discard.
-func DiscardSave(fs vfs.FS, dir string) error {
-	return save.Discard(fs, dir)
-}
-
-// Deprecated: Use save.DiscardUnfinished.
-func DiscardUnfinished(fs vfs.FS, dir string) error {
-	return save.DiscardUnfinished(fs, dir)
 }
 
 // Deprecated: Use save.ListScheduled.
@@ -76,14 +60,9 @@ func ListAutoSaves(ctx context.Context, fs vfs.FS, dir string) ([]save.Scheduled
 	return save.ListScheduled(ctx, fs, dir)
 }
 
-// Deprecated: Use save.Advance.
-func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read save.LogReader, toMS int64, finish func(save.Replayed) (*tenant.View, time.Time, error)) error {
-	return save.Advance(ctx, fs, dir, o, read, toMS, finish)
-}
-
-// AdvanceSave is Advance to a moment, which keeps the save's view. It returns the time of the last entry.
+// AdvanceSave rolls a save forward to a point in time, and keeps its view. It returns the time of the last entry.
 //
-// Deprecated: Use save.Advance, which can bring the view up to the moment too.
+// Deprecated: Use save.Advance, which can bring the view up to that time too.
 func AdvanceSave(ctx context.Context, fs vfs.FS, dir string, o store.Options, read save.LogReader, at time.Time) (last time.Time, err error) {
 	err = save.Advance(ctx, fs, dir, o, read, at.UnixMilli(), func(r save.Replayed) (*tenant.View, time.Time, error) {
 		last = r.Last
