@@ -50,7 +50,7 @@ func (r *Renewer) Run(ctx context.Context) {
 		} else {
 			backoff.Reset()
 		}
-		if !r.awaitAuthorities(ctx, seen, pause) {
+		if r.awaitAuthorities(ctx, seen, pause); ctx.Err() != nil {
 			return
 		}
 	}
@@ -64,21 +64,13 @@ func (r *Renewer) authorities() [][]byte {
 	return nil
 }
 
-// awaitAuthorities waits until the view's authorities differ from seen, or for at most d. It returns false if ctx ends.
-func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	for {
-		changed := r.Views.Changed()
+// awaitAuthorities waits until the view's authorities differ from seen, or for at most d.
+func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	for range r.Views.Updates(ctx) {
 		if !slices.EqualFunc(seen, r.authorities(), bytes.Equal) {
-			return true
-		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-timer.C:
-			return true
-		case <-changed:
+			return
 		}
 	}
 }
@@ -137,19 +129,15 @@ func (r *Renewer) renewOnce(ctx context.Context) error {
 func Enrolled(ctx context.Context, views *tenant.Views, p mtls.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, viewWait)
 	defer cancel()
-	for {
-		changed := views.Changed()
-		if v := views.Current(); v != nil {
-			node := v.Node(p.NodeID)
-			key := node.GetKeySha256()
-			if node != nil && (len(key) == 0 || bytes.Equal(key, p.KeySHA256[:])) {
-				return nil
-			}
+	for v := range views.Updates(ctx) {
+		if v == nil {
+			continue
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return status.Errorf(codes.Unavailable, "this node's view doesn't know node %q with its key: was it removed?", p.NodeID)
+		node := v.Node(p.NodeID)
+		key := node.GetKeySha256()
+		if node != nil && (len(key) == 0 || bytes.Equal(key, p.KeySHA256[:])) {
+			return nil
 		}
 	}
+	return status.Errorf(codes.Unavailable, "this node's view doesn't know node %q with its key: was it removed?", p.NodeID)
 }

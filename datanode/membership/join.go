@@ -107,21 +107,17 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 //   - The view lacks the node's boot ID. The cluster records boot IDs only once all nodes run a release that reports
 //     them.
 func (r *Registration) Stay(ctx context.Context) error {
-	for ctx.Err() == nil {
-		changed := r.Views.Changed()
-		if v := r.Views.Current(); v != nil && v.Revision() >= r.Identity.Joined().GetRevision() {
-			at := v.Node(r.Identity.NodeID())
-			moved := at.GetClusterAddr() != r.ClusterAddr
-			if at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v)) {
-				r.Log.Warn("the cluster knows this node by another address or boot; joining again", "addr", at.GetClusterAddr())
-				if _, err := r.Arrive(ctx, false); err != nil {
-					return err
-				}
-			}
+	for v := range r.Views.Updates(ctx) {
+		if ctx.Err() != nil || v == nil || v.Revision() < r.Identity.Joined().GetRevision() {
+			continue
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
+		at := v.Node(r.Identity.NodeID())
+		moved := at.GetClusterAddr() != r.ClusterAddr
+		if at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v)) {
+			r.Log.Warn("the cluster knows this node by another address or boot; joining again", "addr", at.GetClusterAddr())
+			if _, err := r.Arrive(ctx, false); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

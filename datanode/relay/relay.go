@@ -106,15 +106,10 @@ func (r *Relay) drop(peer string, n int, err error) {
 func (r *Relay) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
-	for {
-		changed := r.cfg.Views.Changed()
-		r.updatePeers(ctx, r.cfg.Views.Current(), &all)
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return nil
-		}
+	for v := range r.cfg.Views.Updates(ctx) {
+		r.updatePeers(ctx, v, &all)
 	}
+	return nil
 }
 
 // updatePeers starts and stops peers to match the group's members in v.

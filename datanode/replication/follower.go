@@ -117,19 +117,11 @@ func (f *follower) run(ctx context.Context) error {
 
 // pause waits for d before the next stream. It returns early if the primary's address changes.
 func (f *follower) pause(ctx context.Context, d time.Duration, address string) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	for {
-		changed := f.m.cfg.Views.Changed()
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	for range f.m.cfg.Views.Updates(ctx) {
 		if f.address() != address {
 			return
-		}
-		select {
-		case <-ctx.Done():
-			return
-		case <-t.C:
-			return
-		case <-changed:
 		}
 	}
 }

@@ -97,19 +97,28 @@ func (s *Views) Current() *View { return s.state.Load().view }
 // Current.
 func (s *Views) Changed() <-chan struct{} { return s.state.Load().changed }
 
-// Wait returns the current view once its revision is at least revision.
-func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
-	for {
-		st := s.state.Load()
-		if st.view != nil && st.view.revision >= revision {
-			return st.view, nil
-		}
-		select {
-		case <-st.changed:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("wait for view %d: %w", revision, ctx.Err())
+// Updates yields the current view, which may be nil, and then the newest view after each change, until ctx ends. Views
+// that are replaced while the loop body runs are skipped.
+func (s *Views) Updates(ctx context.Context) iter.Seq[*View] {
+	return func(yield func(*View) bool) {
+		for st := s.state.Load(); yield(st.view); st = s.state.Load() {
+			select {
+			case <-st.changed:
+			case <-ctx.Done():
+				return
+			}
 		}
 	}
+}
+
+// Wait returns the current view once its revision is at least revision.
+func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
+	for v := range s.Updates(ctx) {
+		if v != nil && v.revision >= revision {
+			return v, nil
+		}
+	}
+	return nil, fmt.Errorf("wait for view %d: %w", revision, ctx.Err())
 }
 
 // Install applies changes in order, writes and fsyncs the result, and makes it the current view. It skips changes that

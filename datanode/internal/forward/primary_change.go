@@ -70,10 +70,9 @@ func (t *tenure) endAfter(d time.Duration) {
 
 // Run watches the view, and cancels the calls to each primary that is replaced. It returns when ctx ends.
 func (c *Client) Run(ctx context.Context) {
-	for {
-		changed := c.cfg.Views.Changed()
+	for range c.cfg.Views.Updates(ctx) {
 		c.mu.Lock()
-		v := c.cfg.Views.Current()
+		v := c.cfg.Views.Current() // Read the view under the lock, so that it is no older than any that primaryOf has used.
 		for id, t := range c.tenures {
 			if v.Group(id).GetPrimary() != t.primary {
 				t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
@@ -81,11 +80,6 @@ func (c *Client) Run(ctx context.Context) {
 			}
 		}
 		c.mu.Unlock()
-		select {
-		case <-ctx.Done():
-			return
-		case <-changed:
-		}
 	}
 }
 
