@@ -244,11 +244,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 		start("report", report)
 		start("stay registered", registration.Stay)
 	} else {
-		revision := uint64(0)
-		if v := n.views.Current(); v != nil {
-			revision = v.Revision()
-		}
-		n.cfg.Log.Warn("not joined yet; continuing with the stored view", "revision", revision)
+		n.cfg.Log.Warn("not joined yet; continuing with the stored view", "revision", n.views.Revision())
 		// Join before reporting, because another process may be running with this node's id.
 		start("join and report", func(ctx context.Context) error {
 			if _, err := registration.Arrive(ctx, false); err != nil {

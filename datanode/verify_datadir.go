@@ -60,7 +60,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,
 		Options: options,
-		Check:   store.Check{Namespaces: v.namespaceIDs(), Row: datatype.CheckRow, Say: v.translate},
+		Check:   store.Check{Namespaces: view.NamespaceIDs(), Row: datatype.CheckRow, Say: v.translate},
 	})
 	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(got.Namespaces)
 	v.checkUnknownNamespaces(got)
@@ -102,16 +102,6 @@ func (v *verifier) nameOf(id uint64) string {
 		}
 	}
 	return fmt.Sprintf("id %d", id)
-}
-
-func (v *verifier) namespaceIDs() (ids []uint64) {
-	if v.view == nil {
-		return nil
-	}
-	for ns := range v.view.AllNamespaces() {
-		ids = append(ids, ns.ID)
-	}
-	return ids
 }
 
 // identity checks identity.json, and returns whether that file says that the node has data.

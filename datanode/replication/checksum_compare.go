@@ -146,16 +146,10 @@ func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Checksu
 // nextNamespace returns the id of the namespace after c.namespace, wrapping around. It returns 0 if there are no
 // namespaces.
 func (c *comparer) nextNamespace() uint64 {
-	var ids []uint64
-	if v := c.m.cfg.Views.Current(); v != nil {
-		for n := range v.AllNamespaces() {
-			ids = append(ids, n.ID)
-		}
-	}
+	ids := c.m.cfg.Views.Current().NamespaceIDs()
 	if len(ids) == 0 {
 		return 0
 	}
-	slices.Sort(ids)
 	i, _ := slices.BinarySearch(ids, c.namespace+1)
 	return ids[i%len(ids)]
 }

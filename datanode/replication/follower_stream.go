@@ -262,10 +262,7 @@ func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 	if in.comparison != nil {
 		index = min(index, in.comparison.GetIndex())
 	}
-	have := uint64(0)
-	if v := in.f.m.cfg.Views.Current(); v != nil {
-		have = v.Revision()
-	}
+	have := in.f.m.cfg.Views.Revision()
 	for len(in.needs) > 0 && ViewBeforeData(have, in.needs[0].revision) {
 		in.needs = in.needs[1:]
 	}
@@ -326,9 +323,7 @@ func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error
 			a.Epoch = in.epoch
 		}
 		a.Loading = in.f.m.Store() == nil || in.f.m.Blocked() != nil
-		if v := in.f.m.cfg.Views.Current(); v != nil {
-			a.ViewRevision = v.Revision()
-		}
+		a.ViewRevision = in.f.m.cfg.Views.Revision()
 		if err := in.stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}); err != nil {
 			return fmt.Errorf("acknowledge: %w", err)
 		}

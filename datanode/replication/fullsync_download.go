@@ -195,9 +195,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 			r.Have = append(r.Have, f.haveBytes(file))
 		}
 	}
-	if v := f.m.cfg.Views.Current(); v != nil {
-		r.ViewRevision = v.Revision()
-	}
+	r.ViewRevision = f.m.cfg.Views.Revision()
 	began := f.m.cfg.Now()
 	stream, err := client.Snapshot(ctx, r)
 	if err != nil {

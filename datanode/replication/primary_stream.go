@@ -478,10 +478,8 @@ func (f *sender) sendView(m *Member, need uint64) error {
 // heartbeat sends a heartbeat, which lists the primary and its connected replicas. It first sends the current view if
 // the follower lacks it, because the follower may be cut off from the metadata service.
 func (f *sender) heartbeat(m *Member) error {
-	if v := m.cfg.Views.Current(); v != nil {
-		if err := f.sendView(m, v.Revision()); err != nil {
-			return err
-		}
+	if err := f.sendView(m, m.cfg.Views.Revision()); err != nil {
+		return err
 	}
 	return f.sendHeartbeat(m, &atollpb.SourceHeartbeat{Roster: m.Roster()})
 }
@@ -491,8 +489,6 @@ func (f *sender) sendHeartbeat(m *Member, h *atollpb.SourceHeartbeat) error {
 	st := f.store.Log().State()
 	f.sentCommit = st.Committed
 	h.CommitIndex, h.LastIndex, h.Epoch = st.Committed, st.Last, f.store.Applied().Epoch
-	if v := m.cfg.Views.Current(); v != nil {
-		h.ViewRevision = v.Revision()
-	}
+	h.ViewRevision = m.cfg.Views.Revision()
 	return f.stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Heartbeat{Heartbeat: h}})
 }

@@ -93,6 +93,17 @@ func (v *View) Namespaces() iter.Seq[*Namespace] { return v.byName.all() }
 // AllNamespaces yields every namespace, tombstones too, in the order of their ids.
 func (v *View) AllNamespaces() iter.Seq[*Namespace] { return v.byID.all() }
 
+// NamespaceIDs returns the ids of all namespaces, tombstones too, in ascending order. v may be nil.
+func (v *View) NamespaceIDs() (ids []uint64) {
+	if v == nil {
+		return nil
+	}
+	for n := range v.AllNamespaces() {
+		ids = append(ids, n.ID)
+	}
+	return ids
+}
+
 // NamespacesAfter yields the namespaces with a greater ID, ordered by ID. It skips tombstones.
 func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 	return func(yield func(*Namespace) bool) {

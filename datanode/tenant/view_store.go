@@ -93,6 +93,14 @@ func (s *Views) Silence() time.Duration { return max(0, s.clock()-time.Duration(
 // Current returns the current view, or nil if the node has not received a view yet. It costs one atomic load.
 func (s *Views) Current() *View { return s.state.Load().view }
 
+// Revision returns the revision of the current view, or 0 if the node has not received a view yet.
+func (s *Views) Revision() uint64 {
+	if v := s.Current(); v != nil {
+		return v.revision
+	}
+	return 0
+}
+
 // Changed returns a channel that is closed when the next view is installed. To miss no change, call Changed before
 // Current.
 func (s *Views) Changed() <-chan struct{} { return s.state.Load().changed }

@@ -184,10 +184,7 @@ func (s *Saved) Floor() uint64 { return max(s.man.View, s.man.MinRevision, s.man
 // It returns ErrDamage with the name of the first damaged file.
 func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Options, row func(store.Row) error) error {
 	var found []replog.Finding
-	check := store.Check{Row: row, Say: func(f replog.Finding) { found = append(found, f) }}
-	for n := range s.view.AllNamespaces() {
-		check.Namespaces = append(check.Namespaces, n.ID)
-	}
+	check := store.Check{Namespaces: s.view.NamespaceIDs(), Row: row, Say: func(f replog.Finding) { found = append(found, f) }}
 	got, err := store.Verify(ctx, options(s.dir), check)
 	if err != nil {
 		return err
