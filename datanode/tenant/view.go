@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"iter"
+	"maps"
 	"strings"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -50,15 +51,7 @@ func (v *View) Format() uint64 { return max(v.cluster.GetFormatVersion(), 1) }
 func (v *View) Node(id string) *atollpb.Node { return v.nodes[id] }
 
 // Nodes yields every registered node, in no order.
-func (v *View) Nodes() iter.Seq[*atollpb.Node] {
-	return func(yield func(*atollpb.Node) bool) {
-		for _, n := range v.nodes {
-			if !yield(n) {
-				return
-			}
-		}
-	}
-}
+func (v *View) Nodes() iter.Seq[*atollpb.Node] { return maps.Values(v.nodes) }
 
 // Group returns the group of that id, or nil.
 func (v *View) Group(id uint32) *atollpb.Group { return v.groups[id] }

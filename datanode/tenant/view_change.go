@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/viewframe"
@@ -103,22 +104,13 @@ func (c *Change) add(f *atollpb.ViewFrame) {
 
 // Full returns a change that replaces any view with v.
 func (v *View) Full() *Change {
-	c := &Change{Full: true, Revision: v.revision, cluster: v.cluster}
-	c.namespaces = make([]*Namespace, 0, v.byID.len)
-	for n := range v.byID.all() {
-		c.namespaces = append(c.namespaces, n)
+	return &Change{
+		Full: true, Revision: v.revision, cluster: v.cluster,
+		namespaces: slices.Concat(v.byID.chunks...),
+		tokens:     slices.Concat(v.tokens.chunks...),
+		nodes:      slices.Collect(maps.Values(v.nodes)),
+		groups:     slices.Collect(maps.Values(v.groups)),
 	}
-	c.tokens = make([]*Token, 0, v.tokens.len)
-	for t := range v.tokens.all() {
-		c.tokens = append(c.tokens, t)
-	}
-	for n := range maps.Values(v.nodes) {
-		c.nodes = append(c.nodes, n)
-	}
-	for g := range maps.Values(v.groups) {
-		c.groups = append(c.groups, g)
-	}
-	return c
 }
 
 // Frames yields the change as frames of bounded size, with Last set on the final one. The caller may retain the frames.

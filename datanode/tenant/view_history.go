@@ -176,12 +176,9 @@ func DecodeSteps(b []byte) (steps []Step, err error) {
 		}
 		step := Step{SinceMS: int64(le.Uint64(b)), AtMS: int64(le.Uint64(b[8:]))}
 		var a Assembler
-		err := frames(body, func(f *atollpb.ViewFrame) error {
-			c, err := a.Add(f)
-			if c != nil {
-				step.Changes = append(step.Changes, c)
-			}
-			return err
+		err := a.addRecord(body, func(c *Change) error {
+			step.Changes = append(step.Changes, c)
+			return nil
 		})
 		if err != nil {
 			return nil, err

@@ -101,8 +101,8 @@ func record(b []byte) (body, rest []byte, ok bool) {
 	return body, b[recordBytes+n:], true
 }
 
-// frames calls add for each frame in a record's body.
-func frames(body []byte, add func(*atollpb.ViewFrame) error) error {
+// addRecord adds the frames in a record's body, and calls take for each change that they complete.
+func (a *Assembler) addRecord(body []byte, take func(*Change) error) error {
 	for len(body) > 0 {
 		n, k := binary.Uvarint(body)
 		if k <= 0 || n > uint64(len(body)-k) {
@@ -112,7 +112,11 @@ func frames(body []byte, add func(*atollpb.ViewFrame) error) error {
 		if err := proto.Unmarshal(body[k:k+int(n)], f); err != nil {
 			return fmt.Errorf("%w: frame: %w", ErrDamage, err)
 		}
-		if err := add(f); err != nil {
+		c, err := a.Add(f)
+		if c != nil {
+			err = take(c)
+		}
+		if err != nil {
 			return err
 		}
 		body = body[k+int(n):]
@@ -149,11 +153,7 @@ func decodeBase(b []byte) (*View, error) {
 		if !ok || v != nil {
 			return nil, fmt.Errorf("%w: %s", ErrDamage, baseName)
 		}
-		err := frames(body, func(f *atollpb.ViewFrame) error {
-			c, err := a.Add(f)
-			if err != nil || c == nil {
-				return err
-			}
+		err := a.addRecord(body, func(c *Change) (err error) {
 			v, err = v.apply(c)
 			return err
 		})
@@ -182,11 +182,7 @@ func replay(v *View, b []byte) (*View, error) {
 			return v, nil // The last write was torn. Its view never became current, so dropping it is safe.
 		}
 		var a Assembler
-		err := frames(body, func(f *atollpb.ViewFrame) error {
-			c, err := a.Add(f)
-			if err != nil || c == nil {
-				return err
-			}
+		err := a.addRecord(body, func(c *Change) (err error) {
 			v, err = v.apply(c)
 			return err
 		})
