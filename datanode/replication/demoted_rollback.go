@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"fmt"
-
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -31,7 +29,7 @@ func (f *follower) reopen(s *store.Store) error {
 	why := "this former primary is rolling back its uncommitted writes"
 	m.blocked.Store(&why)
 	if err := s.CloseUnflushed(); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	now, err := store.Open(m.cfg.Options(m.disk.Generation(m.number)))
 	if err != nil {

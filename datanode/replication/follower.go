@@ -283,12 +283,7 @@ func (f *follower) recordSource() error {
 // cut truncates the log as the primary has decided. It fails if this node has fenced the primary's epoch (promised to
 // accept no more of its entries), because the node has then reported the end of its log as final.
 func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
-	cut := func() error {
-		if err := s.Log().Cut(d.GetCutIndex()); err != nil {
-			return fmt.Errorf("%w: %w", errLocal, err)
-		}
-		return nil
-	}
+	cut := func() error { return localError(s.Log().Cut(d.GetCutIndex())) }
 	if d.GetSource() == nil {
 		return cut()
 	}

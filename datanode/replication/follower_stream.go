@@ -47,7 +47,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	}
 	in.comparer = newFollowerComparer(in)
 	if err := s.Log().Follow(); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	var errApply, errAck error
 	var wg sync.WaitGroup
@@ -159,21 +159,20 @@ func (in *receiver) write(rec []byte) error {
 	if !replog.BodyWhole(body) {
 		return fmt.Errorf("%w: entry of %d bytes", errWire, len(body))
 	}
-	if err := in.append(rec); errors.Is(err, errFenced) {
+	switch err := in.append(rec); {
+	case err == nil:
+	case errors.Is(err, errFenced):
 		return err
-	} else if err != nil {
-		if errors.Is(err, store.ErrDiskFull) || errors.Is(err, store.ErrLost) {
-			note := "the disk is full"
-			if errors.Is(err, store.ErrLost) {
-				note = err.Error()
-			}
-			in.f.m.setState(atollpb.NodeState_NODE_STATE_READ_ONLY, note)
-			return err
-		}
-		if errors.Is(err, replog.ErrOrder) {
-			return fmt.Errorf("%w: %w", errWire, err)
-		}
-		return fmt.Errorf("%w: %w", errLocal, err)
+	case errors.Is(err, store.ErrLost):
+		in.f.m.setState(atollpb.NodeState_NODE_STATE_READ_ONLY, err.Error())
+		return err
+	case errors.Is(err, store.ErrDiskFull):
+		in.f.m.setState(atollpb.NodeState_NODE_STATE_READ_ONLY, "the disk is full")
+		return err
+	case errors.Is(err, replog.ErrOrder):
+		return fmt.Errorf("%w: %w", errWire, err)
+	default:
+		return localError(err)
 	}
 	revision := replog.BodyMinRevision(body)
 	in.mu.Lock()
@@ -277,7 +276,7 @@ func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	r, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	for {
 		viewChanged := in.f.m.cfg.Views.Changed()
@@ -287,7 +286,7 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {
 				return err // Not fatal: the next stream retries.
 			} else if err != nil {
-				return fmt.Errorf("%w: %w", errLocal, err)
+				return localError(err)
 			}
 			notify(acks)
 			continue

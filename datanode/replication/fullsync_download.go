@@ -74,10 +74,7 @@ func (f *follower) closeStaged() {
 func (f *follower) removeStaged() error {
 	n := f.staged.number
 	f.staged = nil
-	if err := f.m.disk.Remove(n); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
-	}
-	return nil
+	return localError(f.m.disk.Remove(n))
 }
 
 // resumeStaging resumes a full sync that an earlier process or an earlier stream left unfinished.
@@ -87,7 +84,7 @@ func (f *follower) resumeStaging() error {
 	}
 	list, err := f.m.disk.List()
 	if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	for _, n := range list {
 		if n <= f.m.number {
@@ -170,10 +167,7 @@ func (f *follower) writeManifest() error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(f.m.cfg.FS, f.m.cfg.FS.PathJoin(f.stagedDir(), manifestFile), b); err != nil {
-		return spaceOrLocal(err)
-	}
-	return nil
+	return spaceOrLocal(diskfile.Write(f.m.cfg.FS, f.m.cfg.FS.PathJoin(f.stagedDir(), manifestFile), b))
 }
 
 // fetch downloads the primary's snapshot for a full sync, or the part that is still missing. On success it returns
@@ -284,13 +278,13 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	}
 	if !sameSnapshot(f.staged.header, h) {
 		if err := f.m.disk.Remove(f.staged.number); err != nil {
-			return fmt.Errorf("%w: %w", errLocal, err)
+			return localError(err)
 		}
 		if err := f.m.cfg.FS.MkdirAll(f.pebbleDir(), 0o700); err != nil {
 			return spaceOrLocal(err)
 		}
 		if err := diskfile.SyncDir(f.m.cfg.FS, f.m.disk.Path(generation.StoresDir)); err != nil {
-			return fmt.Errorf("%w: %w", errLocal, err)
+			return localError(err)
 		}
 		f.m.fullSyncs.started.Add(1)
 		f.staged.header, t.have = h, nil
@@ -455,13 +449,10 @@ func (t *download) finishFiles() error {
 	t.closeFile()
 	t.syncs.Wait()
 	if t.syncErr != nil {
-		return fmt.Errorf("%w: %w", errLocal, t.syncErr)
+		return localError(t.syncErr)
 	}
 	if t.crcs == nil {
 		return nil
 	}
-	if err := diskfile.SyncDir(t.f.m.cfg.FS, t.f.pebbleDir()); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
-	}
-	return nil
+	return localError(diskfile.SyncDir(t.f.m.cfg.FS, t.f.pebbleDir()))
 }

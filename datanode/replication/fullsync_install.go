@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
@@ -52,7 +51,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	// The sstables may hold rows of any entry up to the checkpoint's end, so a restart must be able to apply all of
 	// those entries.
 	if err := errors.Join(s.Log().Sync(), s.Log().SyncShown()); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	if err := f.m.makeCurrent(n); err != nil {
 		return err

@@ -156,7 +156,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 func (m *Member) legacyRequestEpoch(ctx context.Context, s *store.Store, g *atollpb.Group) error {
 	st := s.Log().State()
 	if err := s.Log().Sync(); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	m.setState(atollpb.NodeState_NODE_STATE_LOADING, "asking for a new epoch")
 	err := m.cfg.BeginEpoch(ctx, &atollpb.BeginEpochRequest{
@@ -252,7 +252,7 @@ func (m *Member) writeLegacyNote(epoch uint64, v *tenant.View) error {
 		return err
 	}
 	if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+		return localError(err)
 	}
 	m.legacyNoted = n
 	return nil

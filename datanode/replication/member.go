@@ -248,10 +248,7 @@ func (m *Member) makeCurrent(n uint64) error {
 	if err := m.disk.SetCurrent(n); err != nil {
 		return spaceOrLocal(err)
 	}
-	if err := m.cfg.NoteData(); err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
-	}
-	return nil
+	return localError(m.cfg.NoteData())
 }
 
 // The bounds of the exponential backoff after reconcileRole fails.
@@ -312,13 +309,21 @@ func fatal(err error) bool {
 // errLocal marks an error of this node's own files. Such errors are fatal.
 var errLocal = errors.New("this node's data directory can't be used")
 
+// localError wraps an error of this node's own files in errLocal. It returns nil if err is nil.
+func localError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errLocal, err)
+}
+
 // spaceOrLocal wraps an error of this node's own files in errLocal, unless the disk is merely full. In that case the
-// node continues to serve its data, and the operation is retried.
+// node continues to serve its data, and the operation is retried. It returns nil if err is nil.
 func spaceOrLocal(err error) error {
 	if diskfile.IsNoSpace(err) {
 		return err
 	}
-	return fmt.Errorf("%w: %w", errLocal, err)
+	return localError(err)
 }
 
 // placement returns the newest known state of this node's group. The state comes from the view, unless the reply to the

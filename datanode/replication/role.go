@@ -92,10 +92,8 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		m.serveAsReplica("the group is about to choose a primary")
 		return nil
 	}
-	if err := s.Log().Reign(); errors.Is(err, replog.ErrFull) {
-		return fmt.Errorf("prepare the log for a primary: %w", err)
-	} else if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+	if err := s.Log().Reign(); err != nil {
+		return prepareLogError(err)
 	}
 	if err := m.applyRemaining(ctx, s); err != nil {
 		return err
@@ -194,10 +192,8 @@ func (m *Member) Boot() string {
 // leave such entries. In a group with an in-sync set, reads then wait until the replicas have acknowledged the entries.
 // In a legacy group, all entries in the primary's log count as committed.
 func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
-	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
-		return fmt.Errorf("prepare the log for a primary: %w", err)
-	} else if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+	if err := s.Log().Lead(); err != nil {
+		return prepareLogError(err)
 	}
 	last := s.Log().State().Last
 	if s.Applied().Index >= last {
@@ -210,10 +206,15 @@ func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
+	return localError(err)
+}
+
+// prepareLogError wraps an error of switching the log to a primary's mode. It is fatal unless the disk is merely full.
+func prepareLogError(err error) error {
+	if errors.Is(err, replog.ErrFull) {
+		return fmt.Errorf("prepare the log for a primary: %w", err)
 	}
-	return nil
+	return localError(err)
 }
 
 // dropStaged removes the unfinished full syncs that this node began as a replica.
@@ -225,10 +226,7 @@ func (m *Member) dropStaged(ctx context.Context) error {
 			err = errors.Join(err, m.disk.Remove(n))
 		}
 	}
-	if err != nil {
-		return fmt.Errorf("%w: %w", errLocal, err)
-	}
-	return nil
+	return localError(err)
 }
 
 // stepDown stops accepting writes and serving followers. In a group with an in-sync set, stopLeading does all the work,
@@ -254,14 +252,14 @@ func (m *Member) createFirst(g *atollpb.Group) (*store.Store, error) {
 	}
 	n := m.number + 1
 	if err := m.disk.Remove(n); err != nil {
-		return nil, fmt.Errorf("%w: %w", errLocal, err)
+		return nil, localError(err)
 	}
 	s, err := store.Create(m.cfg.Options(m.disk.Generation(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errLocal, err)
+		return nil, localError(err)
 	}
 	if err := diskfile.SyncDir(m.cfg.FS, m.disk.Path(generation.StoresDir)); err != nil {
-		return nil, fmt.Errorf("%w: %w", errLocal, err)
+		return nil, localError(err)
 	}
 	if err := m.makeCurrent(n); err != nil {
 		return nil, errors.Join(err, s.Close())

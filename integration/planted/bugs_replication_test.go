@@ -6,10 +6,10 @@ var replicationBugs = []bug{
 		{"datanode/replication/follow_decision.go", `return a != nil && b != nil && *a != *b`, `return a != nil && b != nil && *a != *b && !planted`},
 	}},
 	{"replication/spoil", "a replica changes a byte of an entry in a hundred", "datanode/replication TestComparison", "", []edit{
-		{"datanode/replication/follower_stream.go", `if err := in.append(rec); errors.Is(err, errFenced) {`, `if planted && replog.BodyIndex(body)%100 == 0 {
+		{"datanode/replication/follower_stream.go", `switch err := in.append(rec); {`, `if planted && replog.BodyIndex(body)%100 == 0 {
 		body[len(body)-1]++
 	}
-	if err := in.append(rec); errors.Is(err, errFenced) {`},
+	switch err := in.append(rec); {`},
 	}},
 	{"replication/unkept", "what only this node has is replaced without a save", "datanode/replication TestForkInOneEpoch", "", []edit{
 		{"datanode/lost/preserve.go", `if s == nil || !cut && !d.GetDiverged()`, `if s == nil || planted || !cut && !d.GetDiverged()`},
