@@ -18,10 +18,7 @@ func (m *Member) Acks(index uint64) Acks {
 	o := m.source
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.acked == nil {
-		o.acked = make(chan struct{})
-	}
-	a := Acks{Primary: o.store != nil, Changed: o.acked}
+	a := Acks{Primary: o.store != nil, Changed: o.acked.next()}
 	if o.store == nil {
 		return a
 	}
@@ -55,17 +52,9 @@ func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	return written, synced
 }
 
-// wakeAckWaiters closes the channel that Acks returned as Changed. The caller holds o.mu.
-func (o *source) wakeAckWaiters() {
-	if o.acked != nil {
-		close(o.acked)
-		o.acked = nil
-	}
-}
-
 // acknowledged wakes the waiters on Acks.Changed after a follower's acknowledgement.
 func (o *source) acknowledged() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.wakeAckWaiters()
+	o.acked.wake()
 }

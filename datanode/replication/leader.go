@@ -26,6 +26,26 @@ const (
 	metadataTimeout = 2 * time.Second // Timeout of a call to the metadata service.
 )
 
+// broadcast wakes the goroutines that wait for a change. Its owner's mutex guards it. The zero value is ready to use.
+type broadcast struct {
+	c chan struct{} // Nil while nothing waits.
+}
+
+// next returns a channel that the next call of wake closes.
+func (b *broadcast) next() <-chan struct{} {
+	if b.c == nil {
+		b.c = make(chan struct{})
+	}
+	return b.c
+}
+
+func (b *broadcast) wake() {
+	if b.c != nil {
+		close(b.c)
+		b.c = nil
+	}
+}
+
 // leaderState is the state of this node as the primary of one epoch, in a group with an in-sync set. It feeds the
 // replicas' acknowledgements and lease grants into group.Primary, the protocol's state machine. That state machine
 // determines which replies may be sent. leaderState is the store's CommitWaiter.
@@ -44,7 +64,7 @@ type leaderState struct {
 	lastAck        map[group.Member]time.Duration
 	pendingDurable []uint64 // Indexes of `durable` entries that some member has yet to fsync, ascending.
 	ended          bool
-	changed        chan struct{} // Closed by recompute and by end; nil while nothing waits.
+	changed        broadcast // Wakes the waiting replies.
 
 	// Copies of the state in p, for reading without the lock. opensAt is when this primary may begin to answer, and
 	// leaseEnd is when its lease expires. Both are readings of clock.
@@ -87,10 +107,7 @@ func (r *leaderState) recompute() {
 	r.acceptsWrites.Store(r.p.Takes())
 	r.opensAt.Store(int64(r.p.Opens))
 	r.leaseEnd.Store(int64(r.p.Until()))
-	if r.changed != nil {
-		close(r.changed)
-		r.changed = nil
-	}
+	r.changed.wake()
 }
 
 // Takes implements store.CommitWaiter. now reports whether enough replicas respond to acknowledge a replicated write.
@@ -143,10 +160,7 @@ func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	defer over.Stop()
 	for {
 		r.mu.Lock()
-		if r.changed == nil {
-			r.changed = make(chan struct{})
-		}
-		changed, ended := r.changed, r.ended
+		changed, ended := r.changed.next(), r.ended
 		r.mu.Unlock()
 		switch {
 		case r.Kept(index, d):
@@ -199,10 +213,7 @@ func (r *leaderState) end() {
 		return
 	}
 	r.ended = true
-	if r.changed != nil {
-		close(r.changed)
-		r.changed = nil
-	}
+	r.changed.wake()
 }
 
 // hasEnded reports whether end has been called.

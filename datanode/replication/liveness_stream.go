@@ -21,8 +21,7 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	defer beat.Stop()
 	for {
 		self, vote, _, promised := m.votes.state()
-		changed := m.stopping.changed()
-		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.stopping.begun(), Unfit: m.unfitToLead()}
+		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.stopping.Err() != nil, Unfit: m.unfitToLead()}
 		if s := m.current.Load(); s != nil {
 			end := s.Log().Summary().End()
 			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}
@@ -30,11 +29,15 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 		if err := stream.Send(a); err != nil {
 			return err
 		}
+		stopping := m.stopping.Done()
+		if a.Stopping {
+			stopping = nil // It has been reported, and can't change again.
+		}
 		select {
 		case <-stream.Context().Done():
 			return stream.Context().Err()
 		case <-promised:
-		case <-changed:
+		case <-stopping:
 		case <-beat.C:
 		}
 	}

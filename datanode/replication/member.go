@@ -102,7 +102,8 @@ type Member struct {
 	votes         voteStore
 	leader        atomic.Pointer[leaderState] // Nil unless this node is the primary of a group with an in-sync set.
 	roleMu        sync.Mutex                  // Held while a leaderState is being ended.
-	stopping      stopNotice
+	stopping      context.Context             // Canceled by announceStop when the process is about to shut down.
+	announceStop  context.CancelFunc
 	source        *source
 	follow        *follower
 	// The node id of a primary that is connected but has been silent for silentAfter, or nil.
@@ -138,6 +139,7 @@ func NewMember(c Config) *Member {
 	// The clock starts at 1, because 0 means "never".
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 }
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
+	m.stopping, m.announceStop = context.WithCancel(context.Background())
 	m.source = newSource(m)
 	m.saves = save.NewManager(save.Config{
 		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,

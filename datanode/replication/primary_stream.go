@@ -40,7 +40,7 @@ type source struct {
 	checkpoints map[string]*checkpoint
 	making      chan struct{} // A semaphore that is held while a checkpoint is being made.
 	closed      bool
-	acked       chan struct{} // Closed at the next acknowledgement; nil while nothing waits.
+	acked       broadcast // Wakes the waiters on Acks.Changed.
 	// ackedByDisk holds the last index that each follower acknowledged on its finished streams. The key identifies the
 	// follower's data directory.
 	ackedByDisk map[string]uint64
@@ -100,7 +100,7 @@ func (o *source) demote() {
 		close(o.demoted)
 		o.store = nil
 		clear(o.ackedByDisk) // Another primary may replace the entries at these indexes.
-		o.wakeAckWaiters()
+		o.acked.wake()
 	}
 }
 
@@ -274,7 +274,7 @@ func (o *source) add(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.followers[k] = struct{}{}
-	o.wakeAckWaiters()
+	o.acked.wake()
 }
 
 func (o *source) remove(k *followerState) {
@@ -288,7 +288,7 @@ func (o *source) remove(k *followerState) {
 		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
 		k.mu.Unlock()
 	}
-	o.wakeAckWaiters()
+	o.acked.wake()
 }
 
 // receive records the follower's acknowledgements until the stream ends.

@@ -31,7 +31,7 @@ type voteStore struct {
 	vote    group.Vote
 	granted group.Given
 	losses  int
-	changed chan struct{} // Closed when the vote changes; nil while nothing waits.
+	changed broadcast // Wakes the waiters when the vote changes.
 }
 
 // voteFile stores which epochs the node has fenced and which primary it follows. Its field Losses counts how often the
@@ -137,10 +137,7 @@ func (b *voteStore) write(v group.Vote) error {
 		return fmt.Errorf("%w: persist the vote: %w", errLocal, err)
 	}
 	b.vote = v
-	if b.changed != nil {
-		close(b.changed)
-		b.changed = nil
-	}
+	b.changed.wake()
 	return nil
 }
 
@@ -197,8 +194,5 @@ func (b *voteStore) grantLease(epoch uint64) bool {
 func (b *voteStore) state() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.changed == nil {
-		b.changed = make(chan struct{})
-	}
-	return b.self, b.vote, b.granted, b.changed
+	return b.self, b.vote, b.granted, b.changed.next()
 }
