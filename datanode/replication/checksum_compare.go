@@ -126,18 +126,16 @@ func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Checksu
 			c.m.source.comparing.Store(now) // Publish first, so that a sender that reads a later entry sees the request.
 			return s.Log().State().Last == index
 		})
+		if err != nil {
+			close(now.done)
+			c.m.cfg.Logger.Warn("can't compare rows with the replicas", "err", err)
+		}
 		if snapshot != nil || err != nil {
-			if err != nil {
-				close(now.done)
-				c.m.cfg.Logger.Warn("can't compare rows with the replicas", "err", err)
-			}
 			return snapshot, now
 		}
 		c.m.source.comparing.Store(nil)
-		select {
-		case <-ctx.Done():
-			return nil, nil
-		case <-time.After(time.Millisecond):
+		if !retry.Sleep(ctx, time.Millisecond) {
+			break
 		}
 	}
 	return nil, nil

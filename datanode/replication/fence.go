@@ -11,10 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const (
-	// drainMax is how long a primary waits for its replicas to acknowledge pending writes before its epoch is fenced.
-	drainMax = 500 * time.Millisecond
-)
+// drainMax is how long a primary waits for its replicas to acknowledge pending writes before its epoch is fenced.
+const drainMax = 500 * time.Millisecond
 
 // checkTarget refuses a call that is meant for another node, cluster or group.
 func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {

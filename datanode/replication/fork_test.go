@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -295,7 +296,7 @@ func TestAcksAreForgottenOnDemotion(t *testing.T) {
 		o := k.m.source
 		for _, late := range []bool{false, true} {
 			o.promote(k.Store)
-			_, demoted, err := o.serving("c", "a")
+			_, demoted, err := o.serving("c", "a", rpc.WireVersion)
 			must(t, err)
 			s := &followerState{disk: "b/b", demoted: demoted}
 			s.ack.WrittenIndex = 7

@@ -64,11 +64,9 @@ func (f *follower) closeStaged() {
 		if err := f.staged.store.Close(); err != nil {
 			f.m.cfg.Logger.Error("close the staged store", "err", err)
 		}
-	}
-	f.m.update(func(s *Status) { s.Syncing = false })
-	if f.staged != nil {
 		f.staged.store = nil
 	}
+	f.m.update(func(s *Status) { s.Syncing = false })
 }
 
 func (f *follower) removeStaged() error {

@@ -17,7 +17,6 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/retry"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/time/rate"
@@ -194,10 +193,7 @@ type snapshotStream = grpc.ServerStreamingServer[atollpb.SnapshotFrame]
 // Snapshot streams a checkpoint to a follower for a full sync. It sends the header, this node's view if the follower's
 // is older, the parts of the files that the follower lacks, and finally the checksum of each complete file.
 func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) error {
-	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
-		return status.Error(codes.FailedPrecondition, err.Error())
-	}
-	s, demoted, err := m.source.serving(r.GetClusterId(), r.GetToNodeId())
+	s, demoted, err := m.source.serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return err
 	}

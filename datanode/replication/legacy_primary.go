@@ -53,13 +53,9 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is another incarnation of this node")
 		return nil
 	}
-	s := m.current.Load()
-	if s == nil {
-		created, err := m.createFirst(g)
-		if err != nil {
-			return err
-		}
-		s = created
+	s, err := m.storeToLead(g)
+	if err != nil {
+		return err
 	}
 	applied := s.Applied()
 	ahead := applied.Epoch > g.GetEpoch()
@@ -243,16 +239,14 @@ func (m *Member) writeLegacyNote(epoch uint64, v *tenant.View) error {
 	if err != nil {
 		return err
 	}
-	if had == n {
-		m.legacyNoted = n
-		return nil
-	}
-	b, err := n.seal()
-	if err != nil {
-		return err
-	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err != nil {
-		return localError(err)
+	if had != n {
+		b, err := n.seal()
+		if err != nil {
+			return err
+		}
+		if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err != nil {
+			return localError(err)
+		}
 	}
 	m.legacyNoted = n
 	return nil

@@ -6,6 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"google.golang.org/protobuf/proto"
@@ -249,7 +250,7 @@ func TestPromiseP5OtherIncarnation(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
 		c.change(func() { c.group.PrimaryIncarnation = "another" }, a)
 		eventually(t, "the node to step down", func() bool { return a.member.Store().Role() == store.Replica })
-		eventually(t, "the node to refuse followers", func() bool { _, _, err := a.member.source.serving("c", "a"); return err != nil })
+		eventually(t, "the node to refuse followers", func() bool { _, _, err := a.member.source.serving("c", "a", rpc.WireVersion); return err != nil })
 	})
 }
 

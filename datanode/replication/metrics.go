@@ -17,13 +17,11 @@ type syncCounts struct {
 
 // metricSample is the member's state at one scrape.
 type metricSample struct {
+	m         *Member
 	status    Status
 	log       replog.State
 	applied   store.Applied
 	primary   bool
-	syncs     *syncCounts
-	diverged  int64
-	lost      uint64
 	compared  uint64
 	differing int
 	now       time.Time
@@ -59,9 +57,8 @@ func saveMetrics(member func() *Member) prometheus.Collector {
 
 // Metrics returns the replication and log collectors. They call member at each scrape.
 func Metrics(member func() *Member) []prometheus.Collector {
-	type row = metric.Row[*metricSample]
 	of := metric.Of[*metricSample]
-	rows := []row{
+	rows := []metric.Row[*metricSample]{
 		of("atoll_replication_primary", "1 if this node is the group's primary.", func(r *metricSample) float64 { return metric.Bool(r.primary) }),
 		of("atoll_replication_epoch", "Epoch of the last written entry.", func(r *metricSample) float64 { return float64(r.log.LastEpoch) }),
 		of("atoll_replication_written_index", "Index of the last entry in the log.", func(r *metricSample) float64 { return float64(r.log.Last) }),
@@ -71,11 +68,11 @@ func Metrics(member func() *Member) []prometheus.Collector {
 		of("atoll_replication_source_up", "1 if this node is a replica that is following the primary.", func(r *metricSample) float64 { return metric.Bool(r.status.SourceUp) }),
 		of("atoll_replication_source_silence_seconds", "Time since this replica last heard from the primary. 0 on the primary.", (*metricSample).silence),
 		of("atoll_replication_syncing", "1 while this node is receiving a full sync.", func(r *metricSample) float64 { return metric.Bool(r.status.Syncing) }),
-		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has started as the receiver.", func(r *metricSample) float64 { return float64(r.syncs.started.Load()) }),
-		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has completed as the receiver.", func(r *metricSample) float64 { return float64(r.syncs.ended.Load()) }),
-		of("atoll_replication_full_syncs_failed_total", "Full sync transfers that were interrupted. The next transfer resumes where the last one stopped.", func(r *metricSample) float64 { return float64(r.syncs.failed.Load()) }),
-		of("atoll_replication_diverged_saves", "Saves of data that only this node had before the primary's data replaced it. They remain until an operator removes them.", func(r *metricSample) float64 { return float64(r.diverged) }),
-		of("atoll_replication_lost_keys", "Keys whose writes the cluster lost, which this node has preserved and which have not been written back.", func(r *metricSample) float64 { return float64(r.lost) }),
+		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has started as the receiver.", func(r *metricSample) float64 { return float64(r.m.fullSyncs.started.Load()) }),
+		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has completed as the receiver.", func(r *metricSample) float64 { return float64(r.m.fullSyncs.ended.Load()) }),
+		of("atoll_replication_full_syncs_failed_total", "Full sync transfers that were interrupted. The next transfer resumes where the last one stopped.", func(r *metricSample) float64 { return float64(r.m.fullSyncs.failed.Load()) }),
+		of("atoll_replication_diverged_saves", "Saves of data that only this node had before the primary's data replaced it. They remain until an operator removes them.", func(r *metricSample) float64 { return float64(r.m.DivergedSaves()) }),
+		of("atoll_replication_lost_keys", "Keys whose writes the cluster lost, which this node has preserved and which have not been written back.", func(r *metricSample) float64 { return float64(r.m.LostKeys()) }),
 		of("atoll_replication_compared_ranges_total", "Row ranges that this replica has compared with the primary.", func(r *metricSample) float64 { return float64(r.compared) }),
 		of("atoll_replication_differing_ranges", "Row ranges that differed from the primary in the current or previous round of comparisons.", func(r *metricSample) float64 { return float64(r.differing) }),
 		of("atoll_log_first_index", "Index of the oldest retained log entry.", func(r *metricSample) float64 { return float64(r.log.First) }),
@@ -100,8 +97,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 			if s == nil {
 				return
 			}
-			r := &metricSample{status: m.Status(), log: s.Log().State(), applied: s.Applied(), primary: s.Role() == store.Primary, syncs: &m.fullSyncs, now: m.cfg.Now()}
-			r.diverged, r.lost = m.DivergedSaves(), m.LostKeys()
+			r := &metricSample{m: m, status: m.Status(), log: s.Log().State(), applied: s.Applied(), primary: s.Role() == store.Primary, now: m.cfg.Now()}
 			r.compared, r.differing = m.differences.counts()
 			emit(r)
 		}, rows...),

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -108,20 +110,20 @@ func (o *source) close() {
 	o.demote()
 	o.mu.Lock()
 	o.closed = true
-	list := make([]*checkpoint, 0, len(o.checkpoints))
-	for id, c := range o.checkpoints {
-		list = append(list, c)
-		delete(o.checkpoints, id)
-	}
+	list := slices.Collect(maps.Values(o.checkpoints))
+	clear(o.checkpoints)
 	o.mu.Unlock()
 	for _, c := range list {
 		c.drop(o.m)
 	}
 }
 
-// serving returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call is
-// meant for another cluster or node, or this node is not the primary.
-func (o *source) serving(clusterID, nodeID string) (*store.Store, <-chan struct{}, error) {
+// serving returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call has
+// another wire version or is meant for another cluster or node, or this node is not the primary.
+func (o *source) serving(clusterID, nodeID string, wireVersion uint32) (*store.Store, <-chan struct{}, error) {
+	if err := rpc.CheckWire(wireVersion); err != nil {
+		return nil, nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	switch {
@@ -138,10 +140,7 @@ func (o *source) serving(clusterID, nodeID string) (*store.Store, <-chan struct{
 // Serving returns the primary's store for a call from another node. It returns a gRPC status error if the wire version,
 // cluster id or node id doesn't match, or this node is not the primary.
 func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
-	if err := rpc.CheckWire(wireVersion); err != nil {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
-	}
-	s, _, err := m.source.serving(clusterID, toNodeID)
+	s, _, err := m.source.serving(clusterID, toNodeID, wireVersion)
 	return s, err
 }
 
@@ -171,10 +170,7 @@ func (m *Member) Follow(stream followStream) error {
 	if hello == nil {
 		return status.Error(codes.InvalidArgument, "the first message must be a hello")
 	}
-	if err := rpc.CheckWire(hello.GetWireVersion()); err != nil {
-		return status.Error(codes.FailedPrecondition, err.Error())
-	}
-	s, demoted, err := m.source.serving(hello.GetClusterId(), hello.GetToNodeId())
+	s, demoted, err := m.source.serving(hello.GetClusterId(), hello.GetToNodeId(), hello.GetWireVersion())
 	if err != nil {
 		return err
 	}
@@ -192,12 +188,8 @@ func (m *Member) Follow(stream followStream) error {
 	if err := stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Decision{Decision: d}}); err != nil {
 		return err
 	}
-	next := hello.GetWritten().GetIndex() + 1
-	switch d.GetAction() {
-	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
-		next = d.GetCutIndex() + 1
-	case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
-	default:
+	after, ok := streamsAfter(hello, d)
+	if !ok {
 		return nil
 	}
 	k := &followerState{nodeID: hello.GetNodeId(), disk: diskOf(hello), member: group.MemberOf(hello.GetMember()), demoted: demoted, heard: m.cfg.Now()}
@@ -212,7 +204,7 @@ func (m *Member) Follow(stream followStream) error {
 		defer cancel()
 		k.receive(m, stream)
 	}()
-	return m.stream(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: next, demoted: demoted})
+	return m.stream(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: after + 1})
 }
 
 // logFollower logs that a follower has connected, with a rate limit per follower.
@@ -254,20 +246,25 @@ func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.S
 			state.applied = lost.EntryChecksum(ctx, s, hello.GetAppliedIndex())
 		}
 		d := decide(state, hello)
-		from := hello.GetWritten().GetIndex()
-		switch d.GetAction() {
-		case atollpb.FollowAction_FOLLOW_ACTION_CUT:
-			from = d.GetCutIndex()
-		case atollpb.FollowAction_FOLLOW_ACTION_CONTINUE:
-		default:
+		after, ok := streamsAfter(hello, d)
+		if !ok {
 			return nil, d, nil
 		}
-		pin, err := s.Log().Pin(from)
+		pin, err := s.Log().Pin(after)
 		if errors.Is(err, replog.ErrGone) {
 			continue // Retention removed the entries meanwhile, so decide again.
 		}
 		return pin, d, err
 	}
+}
+
+// streamsAfter returns the index after which a follower's log stream begins. ok is false if the follower is refused or
+// needs a full sync.
+func streamsAfter(hello *atollpb.SinkHello, d *atollpb.FollowDecision) (index uint64, ok bool) {
+	if d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT {
+		return d.GetCutIndex(), true
+	}
+	return hello.GetWritten().GetIndex(), d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CONTINUE
 }
 
 func (o *source) add(k *followerState) {
@@ -334,7 +331,6 @@ type sender struct {
 	pin        *replog.Pin
 	next       uint64
 	view       uint64 // The revision of the last view that was sent.
-	demoted    <-chan struct{}
 	buf        []byte
 	comparison *comparison // The last comparison whose request was sent.
 	sentCommit uint64      // The last commit index that was sent.
@@ -363,7 +359,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-f.demoted:
+		case <-f.follower.demoted:
 			return errDemoted
 		case <-grown:
 		case <-committed:
@@ -386,7 +382,7 @@ func (m *Member) stream(ctx context.Context, f *sender) error {
 func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 	for {
 		select {
-		case <-f.demoted:
+		case <-f.follower.demoted:
 			return errDemoted
 		default:
 		}

@@ -65,13 +65,9 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	} else {
 		m.stepDown()
 	}
-	s := m.current.Load()
-	if s == nil {
-		created, err := m.createFirst(g)
-		if err != nil {
-			return err
-		}
-		s = created
+	s, err := m.storeToLead(g)
+	if err != nil {
+		return err
 	}
 	note, err := m.readLeaderNote()
 	if err != nil {
@@ -244,8 +240,11 @@ func (m *Member) stepDown() bool {
 	return true
 }
 
-// createFirst creates the empty store of a group's first primary.
-func (m *Member) createFirst(g *atollpb.Group) (*store.Store, error) {
+// storeToLead returns the node's store. If there is none, it creates the empty store of a group's first primary.
+func (m *Member) storeToLead(g *atollpb.Group) (*store.Store, error) {
+	if s := m.current.Load(); s != nil {
+		return s, nil
+	}
 	start := epochStart(g)
 	if start == 0 {
 		return nil, fmt.Errorf("%w: the group's epoch %d has no start", errLocal, g.GetEpoch())

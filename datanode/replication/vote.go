@@ -30,6 +30,7 @@ type voteStore struct {
 	self    group.Member
 	vote    group.Vote
 	granted group.Given
+	machine string // The machine's boot id, which is self.Boot without the count of losses.
 	losses  int
 	changed broadcast // Wakes the waiters when the vote changes.
 }
@@ -106,7 +107,7 @@ func (b *voteStore) open(c *Config, lost bool) error {
 	if lost {
 		n.Losses++
 	}
-	b.losses = n.Losses
+	b.machine, b.losses = machine, n.Losses
 	b.self = group.Member{Node: c.NodeID, Incarnation: c.Incarnation, Boot: machine}
 	if n.Losses > 0 {
 		b.self.Boot = fmt.Sprintf("%s+%d", machine, n.Losses)
@@ -120,12 +121,8 @@ func (b *voteStore) open(c *Config, lost bool) error {
 
 // write persists a vote, and then makes it the current vote. The caller must hold b.mu, except during startup.
 func (b *voteStore) write(v group.Vote) error {
-	machine := b.self.Boot
-	if b.losses > 0 {
-		machine = machine[:len(machine)-len(fmt.Sprintf("+%d", b.losses))]
-	}
 	raw, err := voteNote{
-		Format: voteFormat, Machine: machine, Losses: b.losses, Promised: v.Promised, Followed: v.Followed,
+		Format: voteFormat, Machine: b.machine, Losses: b.losses, Promised: v.Promised, Followed: v.Followed,
 		Node: v.Source.Node, Disk: v.Source.Incarnation, Boot: v.Source.Boot,
 	}.seal()
 	if err != nil {
