@@ -58,18 +58,16 @@ func (d disk) pruneSaves(retain int, made string) error {
 		return err
 	}
 	names = slices.DeleteFunc(names, func(n string) bool { return n == made })
-	for len(names) > max(retain-1, 0) {
-		if err := d.removeSave(names[0]); err != nil {
+	for ; len(names) > max(retain-1, 0); names = names[1:] {
+		if err := d.removeFrom(d.Path(RequestedDir), names[0]); err != nil {
 			return err
 		}
-		names = names[1:]
 	}
 	return nil
 }
 
-// removeSave removes a save. It renames the directory first, so that a crash leaves no partial save under a valid name.
-func (d disk) removeSave(name string) error { return d.removeFrom(d.Path(RequestedDir), name) }
-
+// removeFrom removes a save from dir. It renames the save first, so that a crash leaves no partial save under a valid
+// name.
 func (d disk) removeFrom(dir, name string) error {
 	gone := d.FS.PathJoin(dir, removedDir)
 	if err := d.FS.RemoveAll(gone); err != nil {
@@ -126,4 +124,6 @@ func (m *Manager) Names(prefix string) []string {
 }
 
 // Remove atomically removes a subdirectory of saves/. The caller must have called Claim.
-func (m *Manager) Remove(name string) error { return m.disk.removeSave(name) }
+func (m *Manager) Remove(name string) error {
+	return m.disk.removeFrom(m.disk.Path(RequestedDir), name)
+}

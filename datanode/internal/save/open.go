@@ -241,23 +241,8 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 	if _, err := s.fs.Stat(d.Path(generation.StoresDir)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("install the save: %s holds a store already, %w", dir, oserror.ErrExist)
 	}
-	for _, sub := range saveDirs() {
-		if err := s.fs.MkdirAll(s.fs.PathJoin(d.Generation(first), sub), 0o700); err != nil {
-			return fmt.Errorf("install the save: %w", err)
-		}
-	}
-	for _, f := range s.man.Files {
-		if f.Dir == "" {
-			continue
-		}
-		from, to := f.path(s.fs, s.dir), f.path(s.fs, d.Generation(first))
-		copied := vfs.Copy // vfs.Copy fsyncs the copy.
-		if isTable(f.Name) {
-			copied = linkOrCopy
-		}
-		if err := errors.Join(ctx.Err(), copied(s.fs, from, to)); err != nil {
-			return fmt.Errorf("install the save: %s: %w", from, err)
-		}
+	if err := s.copyStore(ctx, d.Generation(first), linkOrCopy); err != nil {
+		return fmt.Errorf("install the save: %w", err)
 	}
 	for _, made := range [...]string{
 		d.Path(generation.StoresDir, "1", "log"), d.Path(generation.StoresDir, "1", "pebble"), d.Generation(first), d.Path(generation.StoresDir), dir,
@@ -267,4 +252,31 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 		}
 	}
 	return d.SetCurrent(first)
+}
+
+// copyStore puts the files of the save's store into dir. It passes the sstables to link, and copies and fsyncs the other
+// files. It doesn't fsync the directories.
+func (s *Saved) copyStore(ctx context.Context, dir string, link func(fs vfs.FS, from, to string) error) error {
+	for _, sub := range saveDirs() {
+		if err := s.fs.MkdirAll(s.fs.PathJoin(dir, sub), 0o700); err != nil {
+			return err
+		}
+	}
+	for _, f := range s.man.Files {
+		if f.Dir == "" {
+			continue
+		}
+		from, put := f.path(s.fs, s.dir), vfs.Copy
+		if isTable(f.Name) {
+			put = link
+		}
+		err := ctx.Err()
+		if err == nil {
+			err = put(s.fs, from, f.path(s.fs, dir))
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", from, err)
+		}
+	}
+	return nil
 }

@@ -253,20 +253,19 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	var err error
-	if p.save != nil {
-		err = p.save.linkInto(ctx, dir)
-	} else {
-		err = p.m.copyCurrent(ctx, dir)
-	}
-	if err != nil {
-		return nil, err
+	if p.save == nil {
+		if err := p.m.copyCurrent(ctx, dir); err != nil {
+			return nil, err
+		}
+	} else if err := p.save.copyStore(ctx, dir, vfs.LinkOrCopy); err != nil { // The links need not survive a crash.
+		return nil, fmt.Errorf("link the save: %w", err)
 	}
 	o := p.m.cfg.Options(dir)
 	o.WriteBufferBytes = min(max(o.WriteBufferBytes/restoreBufferShare, restoreBufferMin), restoreBufferMax)
 	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = restoreRowCache, restoreSegment, restoreSegment, restoreSyncEvery
 	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
 	o.Fatal = func(err error) { cancel(err) }
+	var err error
 	if p.store, err = store.Open(o); err != nil {
 		return nil, fmt.Errorf("open the store for a point-in-time restore: %w", err)
 	}
@@ -309,41 +308,13 @@ func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
 	return s.CopyLog(ctx, dir, c.From, at.At.Index)
 }
 
-// linkInto links or copies the save's store files into dir. The result need not survive a crash.
-func (s *Saved) linkInto(ctx context.Context, dir string) error {
-	for _, sub := range saveDirs() {
-		if err := s.fs.MkdirAll(s.fs.PathJoin(dir, sub), 0o700); err != nil {
-			return err
-		}
-	}
-	for _, f := range s.man.Files {
-		if f.Dir == "" {
-			continue
-		}
-		from, to := f.path(s.fs, s.dir), f.path(s.fs, dir)
-		err := ctx.Err()
-		if err == nil && isTable(f.Name) {
-			err = vfs.LinkOrCopy(s.fs, from, to)
-		} else if err == nil {
-			err = vfs.Copy(s.fs, from, to)
-		}
-		if err != nil {
-			return fmt.Errorf("link the save: %s: %w", from, err)
-		}
-	}
-	return nil
-}
-
 // advance applies the entries between the save and the target time to p.store.
 func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
 		return fmt.Errorf("%s: %w: it ends at entry %d, but its manifest says %d", p.save.dir, ErrDamage, at.Index, from)
 	}
-	if err := p.store.Log().Follow(); err != nil {
-		return err
-	}
-	shown, err := p.store.Log().NewReader(from + 1)
+	a, err := newApplier(p.store, from, namespace)
 	if err != nil {
 		return err
 	}
@@ -354,7 +325,6 @@ func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress fu
 		}
 		p.end = logEndOf(s)
 	}
-	a := &applier{store: p.store, reader: shown, namespace: namespace, last: from}
 	epoch := p.save.man.Epoch
 	p.reachedMS = p.save.man.MadeMs
 	err = p.read.replay(ctx, p.save.man, p.targetMS, func(e *replog.Entry) error {
@@ -370,7 +340,7 @@ func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress fu
 	if err := ignoreAfterTarget(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
-	return p.store.ApplyTo(ctx, shown, a.last)
+	return p.store.ApplyTo(ctx, a.reader, a.last)
 }
 
 // applier appends the entries of another log to a store and applies them in batches, as a replica does.
@@ -381,6 +351,15 @@ type applier struct {
 	last      uint64         // The index of the last appended entry.
 	rec       []byte
 	size      int // Bytes of entries that are appended but not applied yet.
+}
+
+// newApplier returns an applier for a store whose log ends at the entry last.
+func newApplier(s *store.Store, last, namespace uint64) (*applier, error) {
+	if err := s.Log().Follow(); err != nil {
+		return nil, err
+	}
+	r, err := s.Log().NewReader(last + 1)
+	return &applier{store: s, reader: r, namespace: namespace, last: last}, err
 }
 
 func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {

@@ -183,14 +183,10 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, m
 	if at := rows.Applied(); at.Index != man.To {
 		return fmt.Errorf("%w: it ends at entry %d, but its manifest says %d", ErrDamage, at.Index, man.To)
 	}
-	if err := rows.Log().Follow(); err != nil {
-		return err
-	}
-	shown, err := rows.Log().NewReader(man.To + 1)
+	a, err := newApplier(rows, man.To, 0)
 	if err != nil {
 		return err
 	}
-	a := &applier{store: rows, reader: shown, last: man.To}
 	err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
 		r.Last = time.UnixMilli(e.TimeMS)
 		return a.apply(ctx, e)
@@ -198,7 +194,7 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, m
 	if r.Beyond = errors.Is(err, errAfterTarget); err != nil && !r.Beyond {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
-	if err := rows.ApplyTo(ctx, shown, a.last); err != nil {
+	if err := rows.ApplyTo(ctx, a.reader, a.last); err != nil {
 		return err
 	}
 	r.Applied, r.Namespaces = rows.Applied(), rows.NamespacesWithData()

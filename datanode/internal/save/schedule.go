@@ -266,8 +266,8 @@ func (a *scheduler) link() error {
 // freeSpace removes the oldest saves, with the log that only they need, until the disk is no longer low on space.
 func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	had := countSaves(list)
-	if len(list) == 0 {
-		return nil
+	if had == 0 {
+		return a.prune(0) // A linked log may be left without a save.
 	}
 	left := had
 	for a.m.LowOnSpace() && left > 0 {
@@ -275,9 +275,6 @@ func (a *scheduler) freeSpace(list []ScheduledSet) error {
 		if err := a.prune(left); err != nil {
 			return err
 		}
-	}
-	if had == 0 {
-		return a.prune(0)
 	}
 	a.m.cfg.Logger.Warn("removed automatic saves: disk space is low", "removed", had-left, "left", left)
 	return nil
