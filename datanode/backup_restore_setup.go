@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/restore"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -41,8 +40,6 @@ func (n *Node) newRestoreJobs() *restore.Jobs {
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
 		},
-		Copy: func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) string {
-			return n.executor.CopyIn(ctx, namespace, from, key)
-		},
+		Copy: n.executor.CopyIn,
 	})
 }

@@ -47,14 +47,13 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 		reply, err = m.Namespaces(ctx, r)
 		return err
 	})
+	switch {
 	// Unauthenticated refers to the client's token, because the node itself authenticates by certificate.
-	if err != nil && !maybe && status.Code(err) == codes.Unauthenticated {
+	case !maybe && status.Code(err) == codes.Unauthenticated:
 		return command.NamespaceResult{}, fmt.Errorf("%w: %w", command.ErrRevoked, err)
-	}
-	if err != nil && !maybe {
+	case err != nil && !maybe:
 		return command.NamespaceResult{}, fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
-	}
-	if err != nil {
+	case err != nil:
 		return command.NamespaceResult{}, err
 	}
 	result := command.NamespaceResult{

@@ -207,11 +207,7 @@ func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(saved)); about.Save != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if err := m.cfg.Saves.Claim(); err != nil {
-		return err
-	}
-	defer m.cfg.Saves.Release()
-	return m.cfg.Saves.Remove(saved)
+	return m.dropSave(saved)
 }
 
 // formatCounts formats a list's number of keys per namespace, such as "acme=200 shop=54".

@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -104,7 +104,7 @@ const positionBytes = 8 + 4
 func (l *List) Save() error {
 	b := binary.LittleEndian.AppendUint64(make([]byte, 0, positionBytes+len(l.states)+4), l.Seen.Index)
 	b = append(binary.LittleEndian.AppendUint32(b, l.Seen.Sum), l.states...)
-	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
+	b = binary.LittleEndian.AppendUint32(b, replog.Checksum(b))
 	return diskfile.Write(l.fs, l.fs.PathJoin(l.dir, stateFile), b)
 }
 
@@ -162,7 +162,7 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 	if err := l.readAt(b, at+recordHeader); err != nil {
 		return k, err
 	}
-	if crc32.Checksum(b, castagnoli) != binary.LittleEndian.Uint32(h[12:]) {
+	if replog.Checksum(b) != binary.LittleEndian.Uint32(h[12:]) {
 		return k, l.damaged(at)
 	}
 	f := func(i int) uint64 { return binary.LittleEndian.Uint64(b[3+8*i:]) }
@@ -174,7 +174,7 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 	if err := l.readAt(k.Value, at+recordHeader+int64(head)); err != nil {
 		return k, err
 	}
-	if crc32.Checksum(k.Value, castagnoli) != binary.LittleEndian.Uint32(h[16:]) {
+	if replog.Checksum(k.Value) != binary.LittleEndian.Uint32(h[16:]) {
 		return k, l.damaged(at)
 	}
 	return k, nil
@@ -207,7 +207,7 @@ func readChecked(fs vfs.FS, path string) ([]byte, error) {
 		return nil, err
 	}
 	end := len(b) - 4
-	if end < 0 || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
+	if end < 0 || replog.Checksum(b[:end]) != binary.LittleEndian.Uint32(b[end:]) {
 		return nil, fmt.Errorf("%w: %s", ErrDamage, path)
 	}
 	return b[:end], nil

@@ -6,10 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -84,8 +84,6 @@ type Namespace struct {
 	Keys uint64 `json:"keys"`
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Writer builds a list in a new directory. The caller must call Close or Abort.
 type Writer struct {
 	fs     vfs.FS
@@ -116,8 +114,8 @@ func (w *Writer) Add(k *Key, hash uint64) error {
 	var b [recordHeader]byte
 	binary.LittleEndian.PutUint32(b[:], uint32(len(w.head)))
 	binary.LittleEndian.PutUint64(b[4:], uint64(len(k.Value)))
-	binary.LittleEndian.PutUint32(b[12:], crc32.Checksum(w.head, castagnoli))
-	binary.LittleEndian.PutUint32(b[16:], crc32.Checksum(k.Value, castagnoli))
+	binary.LittleEndian.PutUint32(b[12:], replog.Checksum(w.head))
+	binary.LittleEndian.PutUint32(b[16:], replog.Checksum(k.Value))
 	for _, part := range [...][]byte{b[:], w.head, k.Value} {
 		if _, err := w.out.Write(part); err != nil {
 			return fmt.Errorf("list lost writes: %w", err)
@@ -162,12 +160,11 @@ func (w *Writer) Close(about Summary) (Summary, error) {
 	if err != nil {
 		return about, err
 	}
-	sealed := binary.LittleEndian.AppendUint32(w.index, crc32.Checksum(w.index, castagnoli))
-	err = diskfile.Write(w.fs, w.fs.PathJoin(w.dir, indexFile), sealed)
-	if err == nil {
-		err = diskfile.Write(w.fs, w.fs.PathJoin(w.dir, listFile), b)
+	sealed := binary.LittleEndian.AppendUint32(w.index, replog.Checksum(w.index))
+	if err := diskfile.Write(w.fs, w.fs.PathJoin(w.dir, indexFile), sealed); err != nil {
+		return about, err
 	}
-	return about, err
+	return about, diskfile.Write(w.fs, w.fs.PathJoin(w.dir, listFile), b)
 }
 
 // Abort closes the Writer and removes the unfinished list.

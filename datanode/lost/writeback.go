@@ -51,10 +51,8 @@ func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker 
 
 // editsOf returns the two kinds of change that affect v: a change of its key, and a change of its whole database.
 func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
-	at := store.Edit{Namespace: v.GetNamespaceId(), DB: int(v.GetDb())}
-	key, db = at, at
-	key.Key, db.Whole = v.GetKey(), true
-	return key, db
+	key = store.Edit{Namespace: v.GetNamespaceId(), DB: int(v.GetDb()), Key: v.GetKey()}
+	return key, store.Edit{Namespace: key.Namespace, DB: key.DB, Whole: true}
 }
 
 // changed reports whether v's key has been changed. It first reads the log entries that were appended since the last

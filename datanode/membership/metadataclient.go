@@ -57,10 +57,7 @@ func (c *Client) skipAddress(addr, next string) {
 
 func (c *Client) addresses() []string {
 	c.mu.Lock()
-	list := []string{}
-	if c.last != "" {
-		list = append(list, c.last)
-	}
+	list := []string{c.last} // It is empty before the first call, and then removed below.
 	c.mu.Unlock()
 	if v := c.views.Current(); v != nil {
 		for _, n := range v.Cluster().GetMetadataNodes() {
