@@ -56,12 +56,12 @@ type tail struct {
 // tailOf reads the log of s after fork, the last entry shared with the primary, and finds the last change of each key.
 func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
-	shown := s.Applied().Index
+	applied := s.Applied().Index
 	err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 		if edit.Namespace == 0 {
 			return true
 		}
-		if edit.Whole && e.Index > shown {
+		if edit.Whole && e.Index > applied {
 			t.truncated = true // Later keys may get the wrong database number, because the mapping reflects only applied entries.
 		}
 		k := keyIDOf(edit)

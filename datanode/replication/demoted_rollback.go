@@ -25,7 +25,7 @@ func (f *follower) reopens(s *store.Store, d *atollpb.FollowDecision) bool {
 // reopen closes the store without a flush and opens it again, which drops the uncommitted writes in the write buffers.
 // The node answers LOADING meanwhile.
 func (f *follower) reopen(s *store.Store) error {
-	m, shown := f.m, s.Applied().Index
+	m, applied := f.m, s.Applied().Index
 	why := "this former primary is rolling back its uncommitted writes"
 	m.blocked.Store(&why)
 	if err := s.CloseUnflushed(); err != nil {
@@ -39,6 +39,6 @@ func (f *follower) reopen(s *store.Store) error {
 	f.reopened = now
 	m.current.Store(now)
 	m.blocked.CompareAndSwap(&why, nil)
-	m.cfg.Logger.Info("reopened the store of a former primary", "applied_before", shown, "applied", now.Applied().Index)
+	m.cfg.Logger.Info("reopened the store of a former primary", "applied_before", applied, "applied", now.Applied().Index)
 	return errAgain
 }

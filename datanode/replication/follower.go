@@ -149,8 +149,8 @@ func (f *follower) checkHistory() {
 		return
 	}
 	applied := s.Applied()
-	shown := group.Log{History: applied.History, Epochs: []group.EpochStart{{Epoch: applied.Epoch, Index: applied.Index}}, Last: applied.Index}
-	end, known := group.Fork(shown, group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index})
+	appliedLog := group.Log{History: applied.History, Epochs: []group.EpochStart{{Epoch: applied.Epoch, Index: applied.Index}}, Last: applied.Index}
+	end, known := group.Fork(appliedLog, group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index})
 	switch {
 	case applied.History != g.GetHistoryId() && applied.Epoch > g.GetEpoch():
 		why := reasonNewerData
