@@ -133,19 +133,19 @@ type candidate struct {
 // several logs, because each full sync begins a new generation of the store. A scheduled save is paired with its own
 // generation's log. A save from SAVE or BGSAVE doesn't record its generation, so it is paired with every log.
 func (m *Manager) candidates(current uint64) ([]candidate, error) {
-	auto, err := m.disk.scheduledSaves()
+	scheduled, err := m.disk.scheduledSaves()
 	if err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(auto, func(a ScheduledSet) bool { return a.Generation == current }) {
-		auto = append(auto, ScheduledSet{Generation: current})
+	if !slices.ContainsFunc(scheduled, func(a ScheduledSet) bool { return a.Generation == current }) {
+		scheduled = append(scheduled, ScheduledSet{Generation: current})
 	}
 	names, err := m.disk.saves()
 	if err != nil {
 		return nil, err
 	}
 	var list []candidate
-	for _, g := range auto {
+	for _, g := range scheduled {
 		for _, s := range g.Saves {
 			list = append(list, candidate{s.Dir, s.Made, g.Generation, g.Generation == current})
 		}
