@@ -41,20 +41,20 @@ type Reporter struct {
 func (r *Reporter) Run(ctx context.Context) {
 	tick := time.NewTicker(reportCheck)
 	defer tick.Stop()
-	var told *atollpb.NodeReport
+	var sent *atollpb.NodeReport
 	var at, summed time.Time
 	// begin tells the leader that this process is new, so the usage figures that the leader has are outdated.
 	failing, begin := false, true
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
-		if r.urgent(told, report) || time.Since(at) >= reportEvery {
+		if r.urgent(sent, report) || time.Since(at) >= reportEvery {
 			// The totals require a pass over all namespaces, so compute them at most once per reportEvery.
-			if told == nil || time.Since(summed) >= reportEvery {
+			if sent == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
 				summed = time.Now()
 			} else {
-				report.Keys, report.Bytes = told.GetKeys(), told.GetBytes()
+				report.Keys, report.Bytes = sent.GetKeys(), sent.GetBytes()
 			}
 			r.Subject.AddUses(report, failing)
 			report.UsesBegin, report.TimeMs = begin, time.Now().UnixMilli()
@@ -62,7 +62,7 @@ func (r *Reporter) Run(ctx context.Context) {
 				_, err := m.Report(ctx, &atollpb.ReportRequest{ClusterId: r.ClusterID(), Report: report})
 				return err
 			})
-			at, told = time.Now(), report // After an error, the next periodic report is the retry.
+			at, sent = time.Now(), report // After an error, the next periodic report is the retry.
 			begin = begin && err != nil
 			if err != nil && ctx.Err() == nil && !failing {
 				r.Log.Warn("can't report to the metadata service", "err", err)
@@ -79,10 +79,10 @@ func (r *Reporter) Run(ctx context.Context) {
 
 // urgent reports whether the new report differs from the last one sent in a field that the metadata leader may be
 // waiting for.
-func (r *Reporter) urgent(told, now *atollpb.NodeReport) bool {
-	return told == nil || told.GetViewRevision() != now.GetViewRevision() || told.GetState() != now.GetState() ||
-		told.GetQuiescedRevision() != now.GetQuiescedRevision() || told.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||
-		told.GetNote() != now.GetNote() || !slices.Equal(told.GetPurgedNamespaces(), now.GetPurgedNamespaces()) ||
-		!slices.Equal(told.GetImportingNamespaces(), now.GetImportingNamespaces()) ||
-		((told.GetAppliedIndex() != now.GetAppliedIndex() || told.GetSyncedIndex() != now.GetSyncedIndex()) && r.Subject.Awaited())
+func (r *Reporter) urgent(sent, now *atollpb.NodeReport) bool {
+	return sent == nil || sent.GetViewRevision() != now.GetViewRevision() || sent.GetState() != now.GetState() ||
+		sent.GetQuiescedRevision() != now.GetQuiescedRevision() || sent.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||
+		sent.GetNote() != now.GetNote() || !slices.Equal(sent.GetPurgedNamespaces(), now.GetPurgedNamespaces()) ||
+		!slices.Equal(sent.GetImportingNamespaces(), now.GetImportingNamespaces()) ||
+		((sent.GetAppliedIndex() != now.GetAppliedIndex() || sent.GetSyncedIndex() != now.GetSyncedIndex()) && r.Subject.Awaited())
 }

@@ -16,8 +16,8 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 	m.source.mu.Lock()
 	defer m.source.mu.Unlock()
 	if m.source.store == nil {
-		if told := m.roster.Load(); told != nil {
-			return *told
+		if received := m.roster.Load(); received != nil {
+			return *received
 		}
 		return nil
 	}

@@ -292,9 +292,9 @@ func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 			continue
 		}
 		in.mu.Lock()
-		told := in.sourceCommit
+		committed := in.sourceCommit
 		in.mu.Unlock()
-		if err := in.f.installStaged(ctx, told); err != nil {
+		if err := in.f.installStaged(ctx, committed); err != nil {
 			return err
 		}
 		if wait == 0 {
