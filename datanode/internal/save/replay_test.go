@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -131,11 +132,15 @@ func TestPointInTimeDuringRetention(t *testing.T) {
 		must(t, a.stepUntilIdle())
 		names, err := mem.List(linked)
 		must(t, err)
-		must(t, mem.Remove(linked+names[0]))
-		retire.Store(&names[0])
+		newest := slices.Max(names) // It has the save's last entry, so the restore can't do without it.
+		must(t, mem.Remove(linked+newest))
+		retire.Store(&newest)
 		p, err := k.m.At(t.Context(), k.m.cfg.Now())
 		must(t, err)
 		must(t, p.Close())
+		if retire.Load() != nil {
+			t.Fatal("the segment was not moved")
+		}
 	})
 }
 
@@ -149,9 +154,13 @@ func TestPointInTimeAtSegmentBoundary(t *testing.T) {
 		k.tx.End()
 		must(t, a.stepUntilIdle())
 		k.Fill(0, 1)
-		must(t, errors.Join(a.link(), a.prune(1)))
-		if list := k.scheduledSaves(k.FS); list[0].Log[0].First != list[0].Saves[0].Index+1 {
-			t.Fatalf("the save doesn't end at the boundary: %+v", list)
+		last := k.scheduledSaves(k.FS)[0].Saves[0].Index
+		// The restore also reads the store's own log, so the full segment must be gone from both directories.
+		log := k.Store.Log()
+		log.SetFree(0, true)
+		must(t, errors.Join(log.Sync(), log.Retire(last), a.link(), a.prune(1)))
+		if list := k.scheduledSaves(k.FS); list[0].Log[0].First != last+1 || log.State().First != last+1 {
+			t.Fatalf("the save doesn't end at the boundary: %+v, and the store's log begins at %d", list, log.State().First)
 		}
 		p, err := k.m.At(t.Context(), k.m.cfg.Now())
 		must(t, err)
