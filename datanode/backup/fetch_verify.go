@@ -1,14 +1,14 @@
 package backup
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"hash"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -38,7 +38,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 		return nil, err
 	}
 	p.begin(m)
-	var last *File // saveFile marks the directory as complete, so it is written last.
+	var last *File
 	for i := range m.Files {
 		if m.Files[i].Name == saveFile {
 			last = &m.Files[i]
@@ -67,7 +67,6 @@ const saveFile = "save.json"
 func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) error {
 	path := filepath.Join(dir, filepath.FromSlash(f.Name))
 	defer p.FilesDone.Add(1)
-	done := p.meter()
 	if info, err := os.Stat(path); err == nil && info.Size() == f.Size {
 		if sum, err := sumOf(ctx, fileContent(path)); err == nil && sum == f.SHA256 {
 			p.Total.Add(-f.Size)
@@ -77,7 +76,7 @@ func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) erro
 	if err := makeDirs(dir, 0o700, filepath.Dir(path)); err != nil {
 		return err
 	}
-	if err := r.check(ctx, f, done.writing(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
+	if err := r.check(ctx, f, p.meter().writing(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
 		return errors.Join(err, os.RemoveAll(path+".tmp"))
 	}
 	p.Bytes.Add(f.Size)
@@ -116,22 +115,18 @@ func (r *Repo) check(ctx context.Context, f *File, open func() (io.WriteCloser, 
 		if err = errors.Join(err, out.Close()); err != nil {
 			return err
 		}
-		return compare(f, n, h)
+		if n != f.Size {
+			return &Damaged{f.Object, fmt.Sprintf("has %d bytes, and had %d", n, f.Size)}
+		}
+		if hex.EncodeToString(h.Sum(nil)) != f.SHA256 {
+			return &Damaged{f.Object, "has another checksum"}
+		}
+		return nil
 	})
 	if errors.Is(err, ErrNotFound) {
 		return &Damaged{f.Object, "is missing"}
 	}
 	return err
-}
-
-func compare(f *File, n int64, h hash.Hash) error {
-	if n != f.Size {
-		return &Damaged{f.Object, fmt.Sprintf("has %d bytes, and had %d", n, f.Size)}
-	}
-	if hex.EncodeToString(h.Sum(nil)) != f.SHA256 {
-		return &Damaged{f.Object, "has another checksum"}
-	}
-	return nil
 }
 
 type nowhere struct{ io.Writer }
@@ -196,6 +191,49 @@ func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error)
 	return damaged, err
 }
 
+// verifyLog downloads and checks the stored log and metadata history from the backup m up to untilMS (Unix
+// milliseconds). An untilMS of 0 means up to the end.
+func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damaged []*Damaged, err error) {
+	note := func(err error) error {
+		if d, ok := errors.AsType[*Damaged](err); ok {
+			damaged = append(damaged, d)
+			return nil
+		}
+		if errors.Is(err, ErrNotFound) { // pruned since it was listed
+			return nil
+		}
+		return err
+	}
+	untilMS = cmp.Or(untilMS, math.MaxInt64)
+	parts, err := r.parts(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range authoritativeParts(parts) {
+		if p.last <= m.Index || p.from > untilMS {
+			continue
+		}
+		err := r.get(ctx, p.object, func(in io.Reader) error { return readPart(in, p.object, func([]byte) error { return nil }) })
+		if err := note(err); err != nil {
+			return damaged, err
+		}
+	}
+	list, err := r.Metadata(ctx, m.MadeMs)
+	for _, s := range list {
+		if s.StartMS > untilMS {
+			break
+		}
+		for _, object := range s.Objects {
+			_, err := r.ReadMetadata(ctx, object)
+			if err := note(err); err != nil {
+				return damaged, err
+			}
+		}
+		err = errors.Join(err, note(s.Missing))
+	}
+	return damaged, err
+}
+
 // mark stores a marker object for each damaged sstable. The sstable itself is retained, because most of its rows may
 // still be readable and may exist nowhere else.
 func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
@@ -209,14 +247,3 @@ func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 	}
 	return nil
 }
-
-// readFull is like io.ReadFull, but returns errCut if the input ends early.
-func readFull(in *bufio.Reader, b []byte) error {
-	_, err := io.ReadFull(in, b)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		return errCut
-	}
-	return err
-}
-
-var errCut = errors.New("is cut short")

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	mathrand "math/rand/v2"
 	"regexp"
 	"strings"
@@ -48,11 +47,7 @@ var (
 
 // owner returns the ID of the cluster that has claimed the backup location, or "".
 func (r *Repo) owner(ctx context.Context) (string, error) {
-	var id []byte
-	err := r.get(ctx, ownerObject, func(in io.Reader) (err error) {
-		id, err = io.ReadAll(io.LimitReader(in, 1<<10))
-		return err
-	})
+	id, err := r.readAll(ctx, ownerObject, 1<<10)
 	if errors.Is(err, ErrNotFound) {
 		return "", nil
 	}

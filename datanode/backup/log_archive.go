@@ -65,16 +65,11 @@ func parsePart(name string) (p part, ok bool) {
 }
 
 // parts lists the stored parts, ordered by the epoch and index of their last entry.
-func (r *Repo) parts(ctx context.Context) (list []part, err error) {
-	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
-		list = nil
-		return r.Storage.List(ctx, entriesDir, func(o Object) {
-			progressed()
-			if p, ok := parsePart(o.Name); ok {
-				p.archived = o.Archived()
-				list = append(list, p)
-			}
-		})
+func (r *Repo) parts(ctx context.Context) ([]part, error) {
+	list, err := listObjects(ctx, r, entriesDir, func(o Object) (part, bool) {
+		p, ok := parsePart(o.Name)
+		p.archived = o.Archived()
+		return p, ok
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the log's parts: %w", err)
@@ -181,10 +176,15 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	le := binary.LittleEndian
 	damaged := func(what string) error { return &Damaged{object, what} }
+	readFull := func(b []byte) error {
+		_, err := io.ReadFull(in, b)
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			return damaged("is cut short")
+		}
+		return err
+	}
 	head := make([]byte, partHeader)
-	if err := readFull(in, head); errors.Is(err, errCut) {
-		return damaged(err.Error())
-	} else if err != nil {
+	if err := readFull(head); err != nil {
 		return err
 	}
 	if string(head[:8]) != partMagic {
@@ -199,21 +199,18 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 	var body []byte
 	for next, last := le.Uint64(head[12:]), le.Uint64(head[20:]); next <= last; next++ {
 		var frame [8]byte
-		err := readFull(in, frame[:])
+		if err := readFull(frame[:]); err != nil {
+			return err
+		}
 		n := le.Uint32(frame[:])
-		if err == nil && n > replog.MaxBody {
+		if n > replog.MaxBody {
 			return damaged(fmt.Sprintf("has an entry of %d bytes", n))
 		}
-		if err == nil {
-			body = slices.Grow(body[:0], int(n))[:n]
-			err = readFull(in, body)
-		}
-		switch {
-		case errors.Is(err, errCut):
-			return damaged(err.Error())
-		case err != nil:
+		body = slices.Grow(body[:0], int(n))[:n]
+		if err := readFull(body); err != nil {
 			return err
-		case replog.Checksum(body) != le.Uint32(frame[4:]) || !replog.BodyWhole(body) || replog.BodyIndex(body) != next:
+		}
+		if replog.Checksum(body) != le.Uint32(frame[4:]) || !replog.BodyWhole(body) || replog.BodyIndex(body) != next {
 			return damaged(fmt.Sprintf("has another entry %d than was stored", next))
 		}
 		if err := take(body); err != nil {
@@ -267,10 +264,8 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 		s.began = true
 	}
 	for limit := s.limit(); s.next.first <= limit; { // read once, or steady writes would never let the step end
-		if err := s.store(ctx, limit); errors.Is(err, replog.ErrGone) { // Retention or a truncation has removed the entries.
-			s.began = false
-			return gap, err
-		} else if err != nil {
+		if err := s.store(ctx, limit); err != nil {
+			s.began = !errors.Is(err, replog.ErrGone) // Begin again if retention or a truncation has removed the entries.
 			return gap, err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"regexp"
 	"slices"
 	"strconv"
@@ -92,29 +91,26 @@ func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
 }
 
 // list is like List, but doesn't check which cluster owns the backup location.
-func (r *Repo) list(ctx context.Context) (list []Backup, err error) {
-	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
-		list = nil
-		return r.Storage.List(ctx, manifestsDir, func(o Object) {
-			progressed()
-			base, id := cutSuffix(strings.TrimPrefix(o.Name, manifestsDir)) // a name in a subfolder doesn't match
-			name, ok := strings.CutSuffix(base, ".json")
-			parts := backupName.FindStringSubmatch(name)
-			if !ok || parts == nil {
-				return
-			}
-			made, err := time.Parse(nameTime, parts[1])
-			index, wrong := strconv.ParseUint(parts[2], 10, 64)
-			if err == nil && wrong == nil {
-				list = append(list, Backup{name, made, index, id, o.Name})
-			}
-		})
-	})
-	slices.SortFunc(list, func(a, b Backup) int { return cmp.Or(a.Made.Compare(b.Made), strings.Compare(a.Name, b.Name)) })
+func (r *Repo) list(ctx context.Context) ([]Backup, error) {
+	list, err := listObjects(ctx, r, manifestsDir, parseBackup)
 	if err != nil {
 		return nil, fmt.Errorf("list backups: %w", err)
 	}
+	slices.SortFunc(list, func(a, b Backup) int { return cmp.Or(a.Made.Compare(b.Made), strings.Compare(a.Name, b.Name)) })
 	return list, nil
+}
+
+// parseBackup parses the name of a manifest. A name in a subfolder doesn't match.
+func parseBackup(o Object) (Backup, bool) {
+	base, id := cutSuffix(strings.TrimPrefix(o.Name, manifestsDir))
+	name, ok := strings.CutSuffix(base, ".json")
+	parts := backupName.FindStringSubmatch(name)
+	if !ok || parts == nil {
+		return Backup{}, false
+	}
+	made, timeErr := time.Parse(nameTime, parts[1])
+	index, indexErr := strconv.ParseUint(parts[2], 10, 64)
+	return Backup{name, made, index, id, o.Name}, timeErr == nil && indexErr == nil
 }
 
 // Find returns the backup with the given name, or the newest backup if name is empty. It returns ErrNotFound or a
@@ -138,11 +134,7 @@ func (r *Repo) Find(ctx context.Context, name string) (Backup, error) {
 
 // Manifest reads a backup's manifest. It returns ErrKey, *Damaged or a storage error.
 func (r *Repo) Manifest(ctx context.Context, b Backup) (*Manifest, error) {
-	var data []byte
-	err := r.get(ctx, b.object, func(in io.Reader) (err error) {
-		data, err = io.ReadAll(io.LimitReader(in, manifestMax))
-		return err
-	})
+	data, err := r.readAll(ctx, b.object, manifestMax)
 	if err != nil {
 		return nil, err
 	}

@@ -7,8 +7,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -105,16 +103,7 @@ func (s *Series) add(m metadataName) {
 // Metadata lists the series of stored metadata that end at or after fromMS, ordered by their start. Backups made by
 // earlier releases have no stored metadata.
 func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
-	var names []metadataName
-	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
-		names = nil
-		return r.Storage.List(ctx, metadataDir, func(o Object) {
-			progressed()
-			if m, ok := parseMetadata(o.Name); ok {
-				names = append(names, m)
-			}
-		})
-	})
+	names, err := listObjects(ctx, r, metadataDir, func(o Object) (metadataName, bool) { return parseMetadata(o.Name) })
 	if err != nil {
 		return nil, fmt.Errorf("list the stored metadata: %w", err)
 	}
@@ -137,11 +126,8 @@ func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err e
 }
 
 // ReadMetadata returns the content of one of Series.Objects. It returns *Damaged, ErrKey or a storage error.
-func (r *Repo) ReadMetadata(ctx context.Context, object string) (data []byte, err error) {
-	err = r.get(ctx, object, func(in io.Reader) (err error) {
-		data, err = io.ReadAll(io.LimitReader(in, metadataMax))
-		return err
-	})
+func (r *Repo) ReadMetadata(ctx context.Context, object string) ([]byte, error) {
+	data, err := r.readAll(ctx, object, metadataMax)
 	if errors.Is(err, ErrNotFound) {
 		return nil, &Damaged{object, "is missing"}
 	}
@@ -210,47 +196,4 @@ func (r *Repo) tidyMetadata(ctx context.Context, oldest Backup) error {
 		}
 	}
 	return err
-}
-
-// verifyLog downloads and checks the stored log and metadata history from the backup m up to untilMS (Unix
-// milliseconds). An untilMS of 0 means up to the end.
-func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damaged []*Damaged, err error) {
-	note := func(err error) error {
-		if d, ok := errors.AsType[*Damaged](err); ok {
-			damaged = append(damaged, d)
-			return nil
-		}
-		if errors.Is(err, ErrNotFound) { // pruned since it was listed
-			return nil
-		}
-		return err
-	}
-	untilMS = cmp.Or(untilMS, math.MaxInt64)
-	parts, err := r.parts(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range authoritativeParts(parts) {
-		if p.last <= m.Index || p.from > untilMS {
-			continue
-		}
-		err := r.get(ctx, p.object, func(in io.Reader) error { return readPart(in, p.object, func([]byte) error { return nil }) })
-		if err := note(err); err != nil {
-			return damaged, err
-		}
-	}
-	list, err := r.Metadata(ctx, m.MadeMs)
-	for _, s := range list {
-		if s.StartMS > untilMS {
-			break
-		}
-		for _, object := range s.Objects {
-			_, err := r.ReadMetadata(ctx, object)
-			if err := note(err); err != nil {
-				return damaged, err
-			}
-		}
-		err = errors.Join(err, note(s.Missing))
-	}
-	return damaged, err
 }

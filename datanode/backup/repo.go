@@ -189,6 +189,20 @@ func fileContent(path string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return os.Open(path) }
 }
 
+// listObjects lists the objects below a prefix, and returns those that parse accepts.
+func listObjects[T any](ctx context.Context, r *Repo, prefix string, parse func(Object) (T, bool)) (list []T, err error) {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
+		list = nil
+		return r.Storage.List(ctx, prefix, func(o Object) {
+			progressed()
+			if v, ok := parse(o); ok {
+				list = append(list, v)
+			}
+		})
+	})
+	return list, err
+}
+
 // objects returns the objects below a prefix, by name.
 func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Object, err error) {
 	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
@@ -229,6 +243,15 @@ func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error)
 		}
 		return err
 	})
+}
+
+// readAll returns an object's decrypted content, up to limit bytes.
+func (r *Repo) readAll(ctx context.Context, name string, limit int64) (data []byte, err error) {
+	err = r.get(ctx, name, func(in io.Reader) (err error) {
+		data, err = io.ReadAll(io.LimitReader(in, limit))
+		return err
+	})
+	return data, err
 }
 
 // errorRecorder records a reader's error, which the consumer may wrap or drop.

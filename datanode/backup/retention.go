@@ -26,8 +26,8 @@ const sweepEvery = 24 * time.Hour
 func (k Keep) retained(list []Backup) map[string]bool {
 	stay := map[string]bool{}
 	days, weeks := map[string]bool{}, map[string]bool{}
-	for i := len(list) - 1; i >= 0; i-- {
-		b, made := list[i], list[i].Made.UTC()
+	for i, b := range slices.Backward(list) {
+		made := b.Made.UTC()
 		year, week := made.ISOWeek()
 		day, inWeek := made.Format(time.DateOnly), fmt.Sprint(year, week)
 		daily := !days[day] && len(days) < k.Daily

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"strings"
 	"time"
@@ -36,7 +35,7 @@ func openS3(p place.Place, c Credentials) (Storage, error) {
 	client, err := minio.New(p.Host, &minio.Options{
 		// Use only static credentials. A provider chain would query the cloud's instance metadata service.
 		Creds:  credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
-		Secure: p.TLS, Region: regionOf(p), Transport: http.RoundTripper(transport), MaxRetries: 1, // Repo does the retries.
+		Secure: p.TLS, Region: regionOf(p), Transport: transport, MaxRetries: 1, // Repo does the retries.
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", place.ErrInvalid, err)
@@ -70,7 +69,6 @@ func (u uploadProgress) Read(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Get begins to read the object.
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
 	switch minio.ToErrorResponse(err).Code {
@@ -93,7 +91,6 @@ func (b *bucket) List(ctx context.Context, prefix string, each func(Object)) err
 	return ctx.Err()
 }
 
-// Delete removes the object.
 func (b *bucket) Delete(ctx context.Context, name string) error {
 	return b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 }

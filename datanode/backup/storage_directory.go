@@ -115,7 +115,6 @@ func makeDirs(root string, mode fs.FileMode, dirs ...string) error {
 	return nil
 }
 
-// Get opens the file.
 func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
 	if parent, err := os.Open(filepath.Dir(d.path(name))); err == nil { // makes an NFS client revalidate a cached "no such file"
 		_ = parent.Close()
@@ -162,7 +161,6 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 	}))
 }
 
-// Delete removes the file.
 func (d *directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return d.explain(err)
