@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,15 +177,19 @@ func (o *restoreJob) checkLimits(rows *store.Store) error {
 	if !o.request.GetCopy() {
 		had.Bytes -= from.FunctionBytes()
 	}
-	if l := o.target.Limits; l != nil {
-		if most := l.Keys.Hard; most != 0 && uint64(had.Keys) > most {
-			return limitError("keys", uint64(had.Keys), most)
-		}
-		if most := l.Bytes.Hard; most != 0 && uint64(had.Bytes) > most {
-			return limitError("bytes", uint64(had.Bytes), most)
-		}
+	l := o.target.Limits
+	if l == nil {
+		return nil
 	}
-	return nil
+	return cmp.Or(checkLimit("keys", uint64(had.Keys), l.Keys.Hard), checkLimit("bytes", uint64(had.Bytes), l.Bytes.Hard))
+}
+
+// checkLimit fails if an amount exceeds its limit. A limit of 0 means no limit.
+func checkLimit(unit string, amount, limit uint64) error {
+	if limit == 0 || amount <= limit {
+		return nil
+	}
+	return fmt.Errorf("there were %d %s, and the namespace's limit is %d: raise it first", amount, unit, limit)
 }
 
 // copyRows copies the source's rows into staged keyspaces, which are key ranges of the target that clients can't see

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 // Config holds the dependencies of Jobs. Every field except Fetch must be set.
@@ -133,11 +134,7 @@ func (j *Jobs) updateStatus(f func(r *atollpb.RestoreResponse)) {
 }
 
 func (j *Jobs) updateStatusLocked(f func(r *atollpb.RestoreResponse)) {
-	was := j.last
-	j.last = &atollpb.RestoreResponse{
-		Id: was.GetId(), State: was.GetState(), Source: was.GetSource(), TargetId: was.GetTargetId(), AtMs: was.GetAtMs(), Only: was.GetOnly(), Step: was.GetStep(),
-		Done: was.GetDone(), Most: was.GetMost(), Keys: was.GetKeys(), Refused: was.GetRefused(), Why: was.GetWhy(), BeganMs: was.GetBeganMs(),
-	}
+	j.last = proto.CloneOf(j.last)
 	f(j.last)
 }
 
@@ -175,9 +172,4 @@ func refusal(err error) error {
 		code = codes.ResourceExhausted
 	}
 	return status.Error(code, err.Error())
-}
-
-// limitError reports that the restored data exceeds a limit of the target.
-func limitError(what string, has, most uint64) error {
-	return fmt.Errorf("there were %d %s, and the namespace's limit is %d: raise it first", has, what, most)
 }
