@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/tidwall/redcon"
 )
 
 // batchKind is what a batch holds, and how it is to be executed.
@@ -50,9 +51,11 @@ func (b *batch) add(words int, write func(body []byte) []byte) {
 func (b *batch) addValue(v *Value) {
 	b.add(4, func(body []byte) []byte {
 		body = appendNumber(body, int64(v.DB))
-		body = appendBulk(body, v.Key)
+		body = redcon.AppendBulk(body, v.Key)
 		body = appendNumber(body, v.ExpireMS)
-		body = append(appendHead(body, '$', 1+len(v.Body)), v.Form)
+		// The form and the body make up one bulk string.
+		body = strconv.AppendInt(append(body, '$'), int64(1+len(v.Body)), 10)
+		body = append(body, '\r', '\n', v.Form)
 		return append(append(body, v.Body...), '\r', '\n')
 	})
 }
@@ -62,7 +65,7 @@ func (b *batch) addCommand(c *Command) {
 		body = appendNumber(body, int64(c.DB))
 		body = appendNumber(body, int64(len(c.Args)))
 		for _, a := range c.Args {
-			body = appendBulk(body, a)
+			body = redcon.AppendBulk(body, a)
 		}
 		return body
 	})
@@ -70,7 +73,7 @@ func (b *batch) addCommand(c *Command) {
 
 func appendNumber(b []byte, n int64) []byte {
 	var digits [20]byte
-	return appendBulk(b, strconv.AppendInt(digits[:0], n, 10))
+	return redcon.AppendBulk(b, strconv.AppendInt(digits[:0], n, 10))
 }
 
 // head returns the start of the IMPORT command, which precedes the body.
@@ -90,7 +93,7 @@ func (b *batch) head(name string, replace bool) []byte {
 			args = append(args, "NEW")
 		}
 	}
-	return appendWords(appendHead(nil, '*', len(args)+b.words), args...)
+	return appendWords(redcon.AppendArray(nil, len(args)+b.words), args...)
 }
 
 // word returns the bulk string at an offset of the body, and the offset after it.
@@ -225,10 +228,10 @@ func (t *Target) answer(ctx context.Context) error {
 func (t *Target) done() {
 	b := t.sent[0]
 	t.retry.Reset()
-	if b.kind != loadRedis && b.kind != loadValkey {
-		t.Done.Commands += int64(len(b.items) - b.uncounted)
-	} else {
+	if b.kind == loadRedis || b.kind == loadValkey {
 		t.Done.Keys += int64(len(b.items) - b.uncounted)
+	} else {
+		t.Done.Commands += int64(len(b.items) - b.uncounted)
 	}
 	t.Done.Bytes += int64(len(b.body))
 	t.stored = b.to.String()
@@ -286,7 +289,7 @@ func (t *Target) reconnect(ctx context.Context, cause error) error {
 			return err
 		}
 		cause = nil
-	case strings.HasPrefix(string(reply), codeMoved), strings.HasPrefix(string(reply), codeMemory):
+	case isReply(reply, codeMoved, codeMemory):
 		// Retry after a position mismatch or a lack of memory. One of our own batches may have moved the position,
 		// which resume detects. Other clients may free their memory.
 		cause = errors.New(string(reply))
@@ -322,17 +325,10 @@ func (t *Target) connect(ctx context.Context) error {
 		return err
 	}
 	t.conn = c
-	list, _ := v.([]any)
 	t.begun, t.stored = false, ""
-	for _, one := range list {
-		row, _ := one.([]any)
-		if len(row) < 3 {
-			continue
-		}
-		name, _ := row[0].([]byte)
-		position, _ := row[1].([]byte)
-		if string(name) == t.Name {
-			t.begun, t.stored = true, string(position)
+	for _, one := range listOf(v) {
+		if row := listOf(one); len(row) >= 3 && string(textOf(row[0])) == t.Name {
+			t.begun, t.stored = true, string(textOf(row[1]))
 		}
 	}
 	return nil
@@ -340,10 +336,7 @@ func (t *Target) connect(ctx context.Context) error {
 
 // resume removes the batches that the node has already applied.
 func (t *Target) resume() error {
-	if len(t.sent) == 0 {
-		return nil
-	}
-	if t.begun && t.stored == t.sent[0].from {
+	if len(t.sent) == 0 || t.begun && t.stored == t.sent[0].from {
 		return nil
 	}
 	for i, b := range t.sent {

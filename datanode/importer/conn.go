@@ -7,17 +7,25 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/tidwall/redcon"
 )
 
 // ReplyError is the text of a RESP error reply, starting with the error code.
 type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
+
+// isReply reports whether err is an error reply that starts with one of the prefixes.
+func isReply(err error, prefixes ...string) bool {
+	reply, ok := errors.AsType[ReplyError](err)
+	return ok && slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(string(reply), prefix) })
+}
 
 // Conn is a RESP2 client connection. One goroutine may write while another reads.
 type Conn struct {
@@ -39,22 +47,14 @@ func NewConn(c net.Conn) *Conn {
 
 // appendCommand appends a command in RESP encoding.
 func appendCommand(b []byte, args ...string) []byte {
-	return appendWords(appendHead(b, '*', len(args)), args...)
+	return appendWords(redcon.AppendArray(b, len(args)), args...)
 }
 
 func appendWords(b []byte, args ...string) []byte {
 	for _, a := range args {
-		b = append(append(appendHead(b, '$', len(a)), a...), '\r', '\n')
+		b = redcon.AppendBulkString(b, a)
 	}
 	return b
-}
-
-func appendHead(b []byte, kind byte, n int) []byte {
-	return append(strconv.AppendInt(append(b, kind), int64(n), 10), '\r', '\n')
-}
-
-func appendBulk(b, word []byte) []byte {
-	return append(append(appendHead(b, '$', len(word)), word...), '\r', '\n')
 }
 
 // Send writes a command, which goes out with the next Flush or Do.
@@ -73,9 +73,8 @@ func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
 }
 
 // bound makes the connection's reads and writes fail when ctx ends, until stop is called.
-func (c *Conn) bound(ctx context.Context) (stop func()) {
-	end := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
-	return func() { end() }
+func (c *Conn) bound(ctx context.Context) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 }
 
 // replyLimits bound a reply, because a source's announced lengths can't be trusted.
@@ -112,6 +111,18 @@ func replyValue(kind byte, text []byte, items []any) (any, error) {
 		return items, nil
 	}
 	return nil, fmt.Errorf("%w: %c%.100q", respclient.ErrProtocol, kind, text)
+}
+
+// textOf returns the content of a bulk string, or nil for any other reply.
+func textOf(v any) []byte {
+	b, _ := v.([]byte)
+	return b
+}
+
+// listOf returns the elements of an array, or nil for any other reply.
+func listOf(v any) []any {
+	list, _ := v.([]any)
+	return list
 }
 
 // Line reads a line and returns it without its LF or CRLF.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -82,15 +81,13 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 	t.splitting = true
 	err := t.split(ctx, kind, v, &d)
 	t.splitting = false
-	var last []Command
+	partial := false // The node has some pieces of a key that is skipped.
 	if r, refused := errors.AsType[*Refusal](err); refused {
 		if r = (&Refusal{Key: string(v.Key), Text: r.Text}); t.Refused == nil || !t.Refused(r) {
 			return r
 		}
 		t.open, t.sent = nil, nil
-		if parsePosition(t.stored).pieces > 0 {
-			last = []Command{{v.DB, [][]byte{[]byte("DEL"), v.Key}}}
-		}
+		partial = parsePosition(t.stored).pieces > 0
 		t.noteRefusal(r)
 		err = t.reconnect(ctx, nil)
 	} else if err == nil {
@@ -103,8 +100,8 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 	if err != nil {
 		return err
 	}
-	for i := range last {
-		b.addCommand(&last[i])
+	if partial {
+		b.addCommand(&Command{v.DB, [][]byte{[]byte("DEL"), v.Key}})
 		b.uncounted++
 	}
 	return t.endUnit(ctx, b)
@@ -141,8 +138,8 @@ const memoryRetriesMax = 5
 // oversized returns the largest item of the oldest batch, if the reply means that the batch was too large for the node
 // to read.
 func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
-	noMemory := strings.HasPrefix(string(reply), codeMemory)
-	if len(t.sent) == 0 || !noMemory && !strings.HasPrefix(string(reply), "ERR Protocol error") {
+	noMemory := isReply(reply, codeMemory)
+	if len(t.sent) == 0 || !noMemory && !isReply(reply, "ERR Protocol error") {
 		return 0, false
 	}
 	b := t.sent[0]

@@ -58,9 +58,8 @@ func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, _ := v.([]byte)
 	host, _, _ := net.SplitHostPort(a.Host)
-	return parseShards(string(text), host)
+	return parseShards(string(textOf(v)), host)
 }
 
 // Primaries returns the addresses of all primaries in this server's Redis Cluster, sorted by their first slot.

@@ -60,7 +60,7 @@ func (e ReplyError) temporary() bool {
 // may never return.
 func busy(err error) bool {
 	reply, ok := errors.AsType[ReplyError](err)
-	return ok && reply.temporary() && !strings.HasPrefix(string(reply), "NOMASTERLINK") && !strings.HasPrefix(string(reply), "MASTERDOWN")
+	return ok && reply.temporary() && !isReply(err, "NOMASTERLINK", "MASTERDOWN")
 }
 
 // Retry spaces the attempts to reach one server at a fixed interval, and decides when to give up.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 )
 
@@ -124,7 +123,7 @@ func (t *Target) takeOver(ctx context.Context) error {
 	at.fence = rand.Text()[:fenceLength]
 	if t.begun {
 		fenced := at.String()
-		if _, err := t.ask(ctx, []string{"IMPORT", "APPLY", t.Name, t.stored, fenced, "STRICT"}, func() bool { return t.stored == fenced }); err != nil {
+		if err := t.ask(ctx, []string{"IMPORT", "APPLY", t.Name, t.stored, fenced, "STRICT"}, func() bool { return t.stored == fenced }); err != nil {
 			return err
 		}
 		t.stored = fenced
@@ -195,7 +194,7 @@ func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	if t.Replace {
 		args = append(args, "REPLACE")
 	}
-	if _, err := t.ask(ctx, args, func() bool { return t.begun && t.stored == position }); err != nil {
+	if err := t.ask(ctx, args, func() bool { return t.begun && t.stored == position }); err != nil {
 		return err
 	}
 	t.begun, t.stored, t.given, t.skip, t.skipNotes, t.open, t.sent = true, position, to, 0, 0, nil, nil
@@ -222,7 +221,7 @@ func endAll(ctx context.Context, targets []*Target) error {
 		}
 	}
 	for _, t := range targets {
-		if _, err := t.ask(ctx, []string{"IMPORT", "END", t.Name, t.stored}, func() bool { return !t.begun }); err != nil {
+		if err := t.ask(ctx, []string{"IMPORT", "END", t.Name, t.stored}, func() bool { return !t.begun }); err != nil {
 			return err
 		}
 	}
@@ -241,21 +240,18 @@ func (t *Target) confirm(ctx context.Context) error {
 
 // ask sends a command, and retries until the node replies. If it is unknown whether the command ran, the callback done
 // decides that from the import's state.
-func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any, error) {
+func (t *Target) ask(ctx context.Context, args []string, done func() bool) error {
 	for {
-		v, err := t.conn.Do(ctx, args...)
-		if err != nil && strings.HasPrefix(err.Error(), codeMoved) {
-			return nil, ErrElsewhere
-		}
+		_, err := t.conn.Do(ctx, args...)
 		if err == nil {
 			t.retry.Reset()
-			return v, nil
+			return nil
 		}
-		if err := t.reconnect(ctx, err); err != nil {
-			return nil, err
+		if isReply(err, codeMoved) {
+			return ErrElsewhere
 		}
-		if done() {
-			return nil, nil
+		if err := t.reconnect(ctx, err); err != nil || done() {
+			return err
 		}
 	}
 }

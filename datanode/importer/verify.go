@@ -114,7 +114,7 @@ const (
 
 func (c *comparison) compareLibraries() error {
 	want, err := c.source.libraries(c.ctx)
-	if reply, _ := errors.AsType[ReplyError](err); strings.HasPrefix(string(reply), "NOPERM") {
+	if isReply(err, "NOPERM") {
 		c.sum.LibrariesSkipped = true
 		return nil
 	}

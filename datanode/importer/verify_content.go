@@ -7,7 +7,6 @@ import (
 	"hash/maphash"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 )
 
@@ -41,11 +40,10 @@ func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, 
 	in := &inspector{conn: c, seed: seed}
 	for has, args := range map[*bool][]string{&in.expireTime: {"PEXPIRETIME", ""}, &in.fieldTimes: {"HPEXPIRETIME", "", "FIELDS", "1", ""}} {
 		_, err := c.Do(ctx, args...)
-		reply, answered := errors.AsType[ReplyError](err)
-		if err != nil && !answered {
+		if _, answered := errors.AsType[ReplyError](err); err != nil && !answered {
 			return nil, err
 		}
-		*has = !strings.HasPrefix(string(reply), "ERR") && !strings.HasPrefix(string(reply), "NOPERM")
+		*has = !isReply(err, "ERR", "NOPERM")
 	}
 	return in, nil
 }
@@ -75,19 +73,14 @@ func (in *inspector) run(ctx context.Context) error {
 		}
 		for _, r := range sent {
 			v, err := in.conn.Reply()
-			if err != nil && !keyChanged(err) {
+			// These errors mean that the key changed while it was read. The key then differs, and is compared again.
+			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key") {
 				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
 			}
 			r.take(v)
 		}
 	}
 	return nil
-}
-
-// keyChanged reports whether an error says that a key was changed while it was read. Then the key differs, and is compared again.
-func keyChanged(err error) bool {
-	reply, _ := errors.AsType[ReplyError](err)
-	return strings.HasPrefix(string(reply), "WRONGTYPE") || strings.HasPrefix(string(reply), "NOGROUP") || strings.HasPrefix(string(reply), "ERR no such key")
 }
 
 func (in *inspector) read(ctx context.Context, keys []string) ([]content, error) {
@@ -141,16 +134,6 @@ func replyBytes(v any) int {
 		n += replyBytes(part)
 	}
 	return n
-}
-
-func textOf(v any) []byte {
-	b, _ := v.([]byte)
-	return b
-}
-
-func listOf(v any) []any {
-	list, _ := v.([]any)
-	return list
 }
 
 // fieldsOf reads a reply of names and values.
@@ -301,7 +284,7 @@ func (in *inspector) pending(c *content, key, group, from string) {
 // libraries returns the code of each function library by its name. A server without functions has none.
 func (in *inspector) libraries(ctx context.Context) (map[string]string, error) {
 	v, err := in.conn.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-	if reply, _ := errors.AsType[ReplyError](err); strings.HasPrefix(string(reply), "ERR unknown command") {
+	if isReply(err, "ERR unknown command") {
 		err = nil
 	}
 	all := make(map[string]string)
