@@ -52,8 +52,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 	case db != "" && db != "0" || u.RawQuery != "" || u.Fragment != "":
 		return a, fmt.Errorf("the source's address ends in %q: all databases are imported; --map says where to", u.RequestURI())
 	}
-	port := u.Port()
-	port = cmp.Or(port, "6379")
+	port := cmp.Or(u.Port(), "6379")
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
 		return a, fmt.Errorf("the source's port %s is invalid: want 1 to 65535", port)
 	}
@@ -63,9 +62,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 			private = &tls.Config{MinVersion: tls.VersionTLS12}
 		}
 		a.TLS = private.Clone()
-		if a.TLS.ServerName == "" {
-			a.TLS.ServerName = u.Hostname()
-		}
+		a.TLS.ServerName = cmp.Or(a.TLS.ServerName, u.Hostname())
 	}
 	return a, nil
 }

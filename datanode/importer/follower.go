@@ -28,7 +28,7 @@ type follower struct {
 	copying bool
 	inMulti bool
 	old     bool // The source is older than Redis 7, so its transactions may include commands that failed.
-	looked  int
+	records int  // The number of RDB records and commands read so far.
 }
 
 // fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.
@@ -53,7 +53,7 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f.looked++; f.looked%1024 == 0 || len(rec.Value) > batchBytes {
+		if f.records++; f.records%1024 == 0 || len(rec.Value) > batchBytes {
 			f.progress.copied.Store(in.Offset())
 			f.progress.count(f.Routes.Targets)
 		}
@@ -69,7 +69,7 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 		return nil, fmt.Errorf("%w: the source's data ends elsewhere than it says", errStream)
 	}
 	f.copying = false
-	if err := f.reached(ctx, true); err != nil {
+	if err := f.reached(ctx); err != nil {
 		return nil, err
 	}
 	f.progress.follows(f.copied)
@@ -165,26 +165,21 @@ func (f *follower) skipped(rec *rdb.Record) error {
 	return nil
 }
 
-// reached records the stream's current offset in all targets. With flush, it also waits until the node has applied
-// everything.
-func (f *follower) reached(ctx context.Context, flush bool) error {
+// reached records the stream's current offset in all targets, and waits until the node has applied everything.
+func (f *follower) reached(ctx context.Context) error {
 	for _, t := range f.Routes.Targets {
 		if t.behind(f.stream.at) {
 			if err := t.Reached(ctx, t.markAt(f.stream.at)); err != nil {
 				return err
 			}
 		}
-		if flush {
-			if err := t.Flush(ctx); err != nil {
-				return err
-			}
+		if err := t.Flush(ctx); err != nil {
+			return err
 		}
 	}
 	f.progress.count(f.Routes.Targets)
-	if flush {
-		f.replica.acked.Store(f.stream.at.offset)
-		f.progress.applied.Store(f.stream.at.offset)
-	}
+	f.replica.acked.Store(f.stream.at.offset)
+	f.progress.applied.Store(f.stream.at.offset)
 	return nil
 }
 
@@ -210,7 +205,7 @@ func (f *follower) execute(ctx context.Context) error {
 	noted := time.Now()
 	for {
 		if f.stream.in.Buffered() == 0 && !f.inMulti {
-			if err := f.reached(ctx, true); err != nil {
+			if err := f.reached(ctx); err != nil {
 				return err
 			}
 			noted = time.Now()
@@ -228,8 +223,8 @@ func (f *follower) execute(ctx context.Context) error {
 		if f.inMulti {
 			continue
 		}
-		if f.looked++; f.looked%64 == 0 && time.Since(noted) > noteEvery {
-			if err := f.reached(ctx, true); err != nil {
+		if f.records++; f.records%64 == 0 && time.Since(noted) > noteEvery {
+			if err := f.reached(ctx); err != nil {
 				return err
 			}
 			noted = time.Now()
@@ -250,7 +245,7 @@ func (f *follower) replicated(ctx context.Context, words [][]byte) error {
 		return nil
 	case name == "REPLCONF":
 		if len(words) > 1 && named(words[1], "GETACK") && !f.inMulti {
-			if err := f.reached(ctx, true); err != nil {
+			if err := f.reached(ctx); err != nil {
 				return err
 			}
 			f.replica.ack()

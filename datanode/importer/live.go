@@ -33,7 +33,7 @@ type Live struct {
 	// Finish makes the import end once it has caught up and the source has stopped writing.
 	Finish bool
 
-	source      sourceInfo
+	oldSource   bool // The source is older than Redis 7, or its version is unknown.
 	progress    progress
 	scripts     scripts
 	retry       Retry
@@ -248,12 +248,12 @@ func (l *Live) session(ctx context.Context) (err error) {
 	defer r.close()
 	l.retry.Reset()
 	defer context.AfterFunc(ctx, func() { s.drop(context.Cause(ctx)) })()
-	l.progress.begin(r, s)
+	l.progress.begin(r)
 	defer l.progress.end()
 	r.run()
 	defer l.watch(ctx, s)()
 	in := &stream{at: r.at}
-	f := follower{Live: l, replica: r, stream: in, began: r.at.offset, queued: make([][]Command, len(l.Routes.Targets)), old: l.source.old}
+	f := follower{Live: l, replica: r, stream: in, began: r.at.offset, queued: make([][]Command, len(l.Routes.Targets)), old: l.oldSource}
 	if r.full {
 		if from.id != "" {
 			l.Log.Warn("the source has no longer what it has written since the last connection, everything is copied again: a larger repl-backlog-size there avoids that")

@@ -197,7 +197,7 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var runs, watches sync.WaitGroup
-	all := &shardBarrier{left: len(l.shards)}
+	all := &shardBarrier{shards: len(l.shards), quiet: map[*Live]bool{}}
 	for _, s := range l.shards {
 		s.all = all
 		runs.Go(func() {
@@ -222,23 +222,20 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 
 // shardBarrier detects the moment at which all shards are caught up.
 type shardBarrier struct {
-	mu    sync.Mutex
-	left  int
-	quiet map[*Live]bool
-	over  bool
+	mu     sync.Mutex
+	shards int
+	quiet  map[*Live]bool
+	over   bool
 }
 
 // ready records whether a shard is caught up, and reports whether all shards have been caught up at the same moment.
 func (t *shardBarrier) ready(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.quiet == nil {
-		t.quiet = make(map[*Live]bool)
-	}
 	delete(t.quiet, l)
 	if quiet {
 		t.quiet[l] = true
 	}
-	t.over = t.over || len(t.quiet) == t.left
+	t.over = t.over || len(t.quiet) == t.shards
 	return t.over
 }

@@ -103,10 +103,9 @@ func (r *replica) handshake(ctx context.Context) error {
 	switch {
 	case len(words) == 3 && words[0] == "+FULLRESYNC":
 		r.full, r.at = true, streamPosition{id: words[1]}
-		if r.at.offset, err = strconv.ParseInt(words[2], 10, 64); err != nil || r.at.offset < 0 {
-			return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
+		if r.at.offset, err = strconv.ParseInt(words[2], 10, 64); err == nil && r.at.offset >= 0 {
+			return r.readSnapshotHeader()
 		}
-		return r.readSnapshotHeader()
 	case strings.HasPrefix(line, "+CONTINUE") && r.at.id != "":
 		if len(words) > 1 {
 			r.at.id = words[1]
@@ -184,7 +183,6 @@ func (r *replica) ack() {
 	}
 }
 
-// close ends the connection.
 func (r *replica) close() {
 	close(r.done)
 	_ = r.conn.Close()

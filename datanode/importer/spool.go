@@ -1,9 +1,11 @@
 package importer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"time"
 )
@@ -59,21 +61,20 @@ func newSpool(dir string, most int64) *spool {
 func (s *spool) Write(b []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	defer s.changed.Broadcast()
 	now := time.Now()
 	if s.err != nil {
 		return 0, s.err
 	}
 	if s.received-s.consumed+int64(len(b)) > s.max {
 		s.err = fmt.Errorf("%w: %d bytes", errSpoolFull, s.max)
-		s.changed.Broadcast()
 		return 0, s.err
 	}
 	if len(s.files) == 0 && s.held < spoolMemory {
-		s.memory = append(s.memory, append([]byte(nil), b...))
+		s.memory = append(s.memory, slices.Clone(b))
 		s.held += int64(len(b))
 	} else if err := s.toFile(b); err != nil {
 		s.err = fmt.Errorf("%w: %w", errSpool, err)
-		s.changed.Broadcast()
 		return 0, s.err
 	}
 	s.received += int64(len(b))
@@ -82,7 +83,6 @@ func (s *spool) Write(b []byte) (int, error) {
 	} else {
 		s.marks[n-1].received = s.received
 	}
-	s.changed.Broadcast()
 	return len(b), nil
 }
 
@@ -142,9 +142,7 @@ func (s *spool) Read(b []byte) (n int, err error) {
 func (s *spool) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err == nil {
-		s.err = err
-	}
+	s.err = cmp.Or(s.err, err)
 	s.changed.Broadcast()
 }
 
@@ -156,9 +154,7 @@ func (s *spool) drop(err error) {
 		_ = f.Close()
 	}
 	s.memory, s.files = nil, nil
-	if s.err == nil {
-		s.err = err
-	}
+	s.err = cmp.Or(s.err, err)
 	s.changed.Broadcast()
 }
 

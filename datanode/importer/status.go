@@ -32,7 +32,6 @@ type progress struct {
 	written         atomic.Int64 // the stream's offset after the last command for a namespace
 	mu              sync.Mutex
 	replica         *replica
-	spool           *spool
 	began           int64
 	following       bool
 	bytes           int64 // The size of the RDB snapshot. The command stream follows it in the spool.
@@ -40,10 +39,10 @@ type progress struct {
 	keys            atomic.Int64
 }
 
-func (p *progress) begin(r *replica, s *spool) {
+func (p *progress) begin(r *replica) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.replica, p.spool, p.began, p.following, p.bytes = r, s, r.at.offset, !r.full, 0
+	p.replica, p.began, p.following, p.bytes = r, r.at.offset, !r.full, 0
 	p.copied.Store(0)
 	p.written.Store(0)
 	p.applied.Store(r.at.offset)
@@ -52,7 +51,7 @@ func (p *progress) begin(r *replica, s *spool) {
 func (p *progress) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.replica, p.spool = nil, nil
+	p.replica = nil
 }
 
 // follows records that the full sync is complete, and that the import now follows the command stream. bytes is the size
@@ -97,7 +96,7 @@ func (l *Live) Status() Status {
 	}
 	s.Phase = "following"
 	place := p.bytes + p.applied.Load() - p.began
-	at, came := p.spool.since(place)
+	at, came := p.replica.spool.since(place)
 	if s.LagBytes = came - place; s.LagBytes > 0 {
 		s.Lag = time.Since(at)
 	}
@@ -126,11 +125,6 @@ func sumOf(shards []*Live) (sum Status) {
 // errCluster means that the source is a node of a Redis Cluster.
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
-// sourceInfo is what the source reports about itself.
-type sourceInfo struct {
-	old bool // Redis before 7, or unknown
-}
-
 // ask reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
 func (l *Live) ask(ctx context.Context) error {
 	c, err := l.Source.Dial(ctx)
@@ -143,13 +137,13 @@ func (l *Live) ask(ctx context.Context) error {
 		if l.Finish {
 			return fmt.Errorf("--finish needs the source's INFO, and its user the right +info: %w", err)
 		}
-		l.source.old = true
+		l.oldSource = true
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	l.source.old = beforeRedis7(info["redis_version"])
+	l.oldSource = beforeRedis7(info["redis_version"])
 	l.countKeys(info)
 	switch {
 	case info["kvrocks_version"] != "":
@@ -196,9 +190,8 @@ func infoOf(ctx context.Context, c *Conn) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, _ := v.([]byte)
 	info := make(map[string]string)
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(textOf(v))) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
 			info[name] = value
 		}
