@@ -41,15 +41,13 @@ type changes struct {
 	all  bool // a range of keys was deleted
 }
 
-func newChanges() *changes { return &changes{keys: map[string]struct{}{}} }
-
 // take returns and clears a namespace's collected changes, with the sequence number up to which they are complete. The
 // first call for a namespace starts the collection.
 func (f *feed) take(namespace string) (*changes, uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	c := f.changes[namespace]
-	f.changes[namespace] = newChanges()
+	f.changes[namespace] = &changes{keys: map[string]struct{}{}}
 	return c, f.seen
 }
 
@@ -134,9 +132,7 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 		if err := f.collect(u); err != nil {
 			return false, err
 		}
-		if end == 0 {
-			end = u.latest
-		}
+		end = cmp.Or(end, u.latest)
 		if u.next >= end || len(u.batches) == 0 {
 			return f.waiting() > 0 || u.next < end, nil
 		}

@@ -196,8 +196,5 @@ func each(ctx context.Context, tenants []*tenant, fn func(*tenant, context.Conte
 	}
 	close(next)
 	work.Wait()
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return nil
+	return context.Cause(ctx)
 }

@@ -118,7 +118,7 @@ func (e *events) hear() error {
 			close(e.pong)
 			e.pong = nil
 		case words[0] == "pmessage" && len(words) == 4:
-			if at, ok := placeOf(words[2], words[3]); ok {
+			if at, ok := parseEvent(words[2], words[3]); ok {
 				e.changed[at] = struct{}{}
 			}
 		}
@@ -126,9 +126,9 @@ func (e *events) hear() error {
 	}
 }
 
-// placeOf extracts the database and key from a message on a channel such as __keyevent@0__:set or __keyspace@0__:key.
+// parseEvent extracts the database and key from a message on a channel such as __keyevent@0__:set or __keyspace@0__:key.
 // It ignores "expired" events, because the key expires in the target too.
-func placeOf(channel, text string) (p dbKey, ok bool) {
+func parseEvent(channel, text string) (p dbKey, ok bool) {
 	head, rest, ok := strings.Cut(channel, "__:")
 	_, number, named := strings.Cut(head, "@")
 	db, err := strconv.Atoi(number)

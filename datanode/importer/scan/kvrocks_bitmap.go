@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -64,9 +65,7 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	if err := r.orderBits(ctx, key, b); err != nil {
 		return nil, err
 	}
-	for len(b) > 0 && b[len(b)-1] == 0 {
-		b = b[:len(b)-1]
-	}
+	b = bytes.TrimRight(b, "\x00")
 	if left > 0 || len(b) == 0 {
 		return nil, errChanged
 	}

@@ -56,7 +56,7 @@ func (r *Reader) absent(ctx context.Context, keys []string) (absent []string, er
 // PruneTarget flushes the pending writes to the target, and then runs Prune on a new connection to it.
 func (r *Reader) PruneTarget(ctx context.Context, t *importer.Target) error {
 	if err := t.Flush(ctx); err != nil {
-		return ours(err)
+		return targetError(err)
 	}
 	there, err := t.Dial(ctx)
 	if err != nil {

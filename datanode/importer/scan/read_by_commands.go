@@ -194,15 +194,6 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	return r.load(ctx, k, as, v, expiry)
 }
 
-// list sends a command whose reply is an array of strings.
-func (r *Reader) list(ctx context.Context, words ...string) ([]string, error) {
-	v, err := r.ask(ctx, words...)
-	if err != nil {
-		return nil, err
-	}
-	return texts(v)
-}
-
 func texts(v any) ([]string, error) {
 	list, ok := v.([]any)
 	if !ok {
@@ -226,7 +217,11 @@ const pageSize = 1000
 func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, error) {
 	var items []string
 	for from := "-inf"; ; from = "(" + items[len(items)-1] {
-		page, err := r.list(ctx, "SIRANGEBYVALUE", key, from, "+inf", "LIMIT", "0", strconv.Itoa(pageSize))
+		reply, err := r.ask(ctx, "SIRANGEBYVALUE", key, from, "+inf", "LIMIT", "0", strconv.Itoa(pageSize))
+		if err != nil {
+			return importer.Value{}, err
+		}
+		page, err := texts(reply)
 		if err != nil {
 			return importer.Value{}, err
 		}

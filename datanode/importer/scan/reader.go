@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // Target receives the values and deletions that a Reader produces.
@@ -23,8 +25,8 @@ type TargetError struct{ Err error }
 func (e *TargetError) Error() string { return e.Err.Error() }
 func (e *TargetError) Unwrap() error { return e.Err }
 
-// ours wraps a non-nil error in a TargetError.
-func ours(err error) error {
+// targetError wraps a non-nil error in a TargetError.
+func targetError(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -155,6 +157,24 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	return r.byType(ctx, refused)
 }
 
+// footer is the size of the version and checksum at the end of a DUMP payload.
+const footer = 2 + 8
+
+var errDump = errors.New("the source's DUMP is damaged")
+
+// openDump checks and parses a DUMP payload.
+func openDump(key string, b []byte) (importer.Value, error) {
+	end := len(b) - footer
+	if end < 1 {
+		return importer.Value{}, errDump
+	}
+	if sum := binary.LittleEndian.Uint64(b[end+2:]); sum != 0 && sum != rdb.Sum(0, b[:end+2]) {
+		return importer.Value{}, errDump
+	}
+	flavour, _ := rdb.DumpFlavour(int(binary.LittleEndian.Uint16(b[end:])))
+	return importer.Value{Key: []byte(key), Valkey: flavour == rdb.Valkey, Form: b[0], Body: b[1:end]}, nil
+}
+
 // load sends a value to the target. expiry is the reply to expiryCommand, which was sent after the value was read. If
 // the value was converted, the argument as names its new type.
 func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
@@ -176,14 +196,14 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 	}
 	r.bytes += len(v.Body)
 	v.DB, v.Key, v.ExpireMS = r.DB, []byte(k.key), at
-	return ours(r.Target.Load(ctx, &v))
+	return targetError(r.Target.Load(ctx, &v))
 }
 
 func (r *Reader) left(k typed, as string) error {
 	if r.Left == nil {
 		return nil
 	}
-	return ours(r.Left(Left{r.DB, k.key, k.kind, as}))
+	return targetError(r.Left(Left{r.DB, k.key, k.kind, as}))
 }
 
 func (r *Reader) expiryCommand() string {
@@ -218,13 +238,14 @@ func unexpected(v any) error {
 }
 
 func (r *Reader) gone(ctx context.Context, key string) error {
-	return ours(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
+	return targetError(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
 
 // elsewhere reports whether an error says that another node of a cluster serves the key.
 func elsewhere(err error) bool {
-	e, ok := errors.AsType[importer.ReplyError](err)
-	return ok && hasCode(e, "MOVED", "ASK")
+	e, _ := errors.AsType[importer.ReplyError](err)
+	code, _, _ := strings.Cut(string(e), " ")
+	return code == "MOVED" || code == "ASK"
 }
 
 // wrongType reports whether an error means that a key is gone or has another type. It searches the whole message,
@@ -244,4 +265,14 @@ func (r *Reader) ask(ctx context.Context, words ...string) (any, error) {
 		return nil, fmt.Errorf("%s: %w", words[0], err)
 	}
 	return v, nil
+}
+
+// array is like ask, for a command whose reply must be an array.
+func (r *Reader) array(ctx context.Context, words ...string) ([]any, error) {
+	v, err := r.ask(ctx, words...)
+	list, ok := v.([]any)
+	if err == nil && !ok {
+		err = unexpected(v)
+	}
+	return list, err
 }

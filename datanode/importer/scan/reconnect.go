@@ -6,7 +6,6 @@ import (
 	"io"
 	"log/slog"
 	"net"
-	"slices"
 	"strings"
 	"time"
 
@@ -67,21 +66,16 @@ func (l *Link) Close() {
 // fromConnection reports whether an error is an error reply of the source or a connection failure. Only such errors are
 // worth retrying.
 func fromConnection(err error) bool {
-	_, ours := errors.AsType[*TargetError](err)
+	_, fromTarget := errors.AsType[*TargetError](err)
 	_, replied := errors.AsType[importer.ReplyError](err)
 	_, network := errors.AsType[net.Error](err)
-	return !ours && (replied || network || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, importer.ErrSilent))
+	return !fromTarget && (replied || network || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, importer.ErrSilent))
 }
 
 // forbidden reports whether an error is the server's permanent refusal of a command.
 func forbidden(err error) bool {
 	_, refused := errors.AsType[importer.ReplyError](err)
 	return refused && importer.Permanent(err)
-}
-
-func hasCode(e importer.ReplyError, codes ...string) bool {
-	code, _, _ := strings.Cut(string(e), " ")
-	return slices.Contains(codes, code)
 }
 
 // noCommand reports whether the server doesn't know a command.

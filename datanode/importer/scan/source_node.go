@@ -200,19 +200,13 @@ func (n *node) all(ctx context.Context, prune bool) error {
 			}
 		}
 		if prune {
-			if err := n.prune(ctx, db); err != nil {
+			i, _, _ := n.Route(db)
+			if err := n.with(ctx, db, func(r *Reader) error { return r.PruneTarget(ctx, n.Targets[i]) }); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-func (n *node) prune(ctx context.Context, db int) error {
-	return n.with(ctx, db, func(r *Reader) error {
-		i, _, _ := n.Route(db)
-		return r.PruneTarget(ctx, n.Targets[i])
-	})
 }
 
 // changes copies the keys that keyspace events have reported as changed, and returns their number.

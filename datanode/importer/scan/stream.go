@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -49,7 +50,11 @@ func parseID(v any) (id streamID, err error) {
 
 // stream reads a stream with its consumer groups, and encodes it as DUMP would.
 func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err error) {
-	info, err := r.table(ctx, "XINFO", "STREAM", key)
+	reply, err := r.ask(ctx, "XINFO", "STREAM", key)
+	if err != nil {
+		return v, err
+	}
+	info, err := tableOf(reply)
 	if err != nil {
 		return v, err
 	}
@@ -102,23 +107,11 @@ func nameOf(t map[string]any) string {
 	return string(b)
 }
 
-// table sends a command whose reply alternates names and values, and returns them as a map.
-func (r *Reader) table(ctx context.Context, words ...string) (map[string]any, error) {
-	v, err := r.ask(ctx, words...)
-	if err != nil {
-		return nil, err
-	}
-	return tableOf(v)
-}
-
+// tables sends a command whose reply is an array of tables, each of which alternates names and values.
 func (r *Reader) tables(ctx context.Context, words ...string) ([]map[string]any, error) {
-	v, err := r.ask(ctx, words...)
+	list, err := r.array(ctx, words...)
 	if err != nil {
 		return nil, err
-	}
-	list, ok := v.([]any)
-	if !ok {
-		return nil, unexpected(v)
 	}
 	all := make([]map[string]any, len(list))
 	for i, one := range list {
@@ -149,13 +142,9 @@ func tableOf(v any) (map[string]any, error) {
 func (r *Reader) entries(ctx context.Context, key string) (body []byte, count uint64, first, last streamID, err error) {
 	pages, from := uint64(0), "-"
 	for {
-		v, err := r.ask(ctx, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(streamPage))
+		list, err := r.array(ctx, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(streamPage))
 		if err != nil {
 			return nil, 0, first, last, err
-		}
-		list, ok := v.([]any)
-		if !ok {
-			return nil, 0, first, last, unexpected(v)
 		}
 		if len(list) == 0 {
 			break
@@ -203,10 +192,7 @@ func (p *pack) text(s string) {
 	}
 	p.b = append(p.b, s...)
 	size := len(p.b) - start
-	groups := 1
-	for rest := size >> 7; rest > 0; rest >>= 7 {
-		groups++
-	}
+	groups := (bits.Len(uint(size)) + 6) / 7 // Each byte holds seven bits of the size.
 	for i := groups - 1; i >= 0; i-- {
 		part := byte(size>>(7*i)) & 0x7f
 		if i < groups-1 {

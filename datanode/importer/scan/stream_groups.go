@@ -3,6 +3,7 @@ package scan
 import (
 	"context"
 	"encoding/binary"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -71,13 +72,8 @@ func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]a
 			idle[p.consumer] = 0
 		}
 	}
-	names := make([]string, 0, len(idle))
-	for name := range idle {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	b = rdb.AppendLength(b, uint64(len(names)))
-	for _, name := range names {
+	b = rdb.AppendLength(b, uint64(len(idle)))
+	for _, name := range slices.Sorted(maps.Keys(idle)) {
 		seen := r.stamp(r.Now().UnixMilli() - idle[name])
 		b = binary.LittleEndian.AppendUint64(appendText(b, name), seen)
 		b = binary.LittleEndian.AppendUint64(b, seen)
@@ -113,16 +109,12 @@ const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
 
 func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {
 	for from := "-"; !r.noPending; {
-		v, err := r.ask(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
+		list, err := r.array(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
 		if r.noPending = noCommand(err); r.noPending { // Kvrocks before 2.10
 			break
 		}
 		if err != nil {
 			return nil, err
-		}
-		list, ok := v.([]any)
-		if !ok {
-			return nil, unexpected(v)
 		}
 		for _, one := range list {
 			row, ok := one.([]any)
