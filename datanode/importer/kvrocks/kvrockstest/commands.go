@@ -114,10 +114,6 @@ func (s *Server) selectDB(c *client, args []string) {
 }
 
 func (s *Server) info(c *client, _ []string) {
-	version := s.Version
-	if version == "" {
-		version = "2.15.0"
-	}
 	keys := 0
 	for _, n := range s.namespaces {
 		keys += len(n.keys)
@@ -126,7 +122,7 @@ func (s *Server) info(c *client, _ []string) {
 		"# Persistence\r\nloading:0\r\nis_compacting:no\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
 		"# CommandStats\r\ncmdstat_publish:calls=%d,usec=0,usec_per_call=0\r\n\r\n# Cluster\r\ncluster_enabled:0\r\n\r\n"+
 		"# Keyspace\r\nlast_dbsize_scan_timestamp:0\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n\r\n# RocksDB\r\nestimate_keys[metadata]:%d\r\n",
-		version, s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence, keys))
+		s.versionText(), s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence, keys))
 }
 
 // setting returns a value of the configuration, or "" if Kvrocks has no such key.
@@ -181,7 +177,7 @@ func (s *Server) namespaceCommand(c *client, args []string) {
 // scan implements SCAN. It returns keys in order. As in Kvrocks, a cursor refers to an entry in a ring buffer that all
 // clients share.
 func (s *Server) scan(c *client, args []string) {
-	most, after := 20, ""
+	most := 20
 	for i := 2; i+1 < len(args); i += 2 {
 		if strings.EqualFold(args[i], "count") {
 			most, _ = strconv.Atoi(args[i+1])
@@ -190,8 +186,7 @@ func (s *Server) scan(c *client, args []string) {
 	from := 0
 	if number, err := strconv.ParseUint(args[1], 10, 64); err == nil && number != 0 {
 		if at := s.cursors[number%cursorsMax]; at.number == number {
-			after = at.key
-			i, _ := slices.BinarySearch(c.in.keys, after)
+			i, _ := slices.BinarySearch(c.in.keys, at.key)
 			from = min(i+1, len(c.in.keys)) // Kvrocks steps over one row, even if the cursor's key has been deleted
 		}
 	}

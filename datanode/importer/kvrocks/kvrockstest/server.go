@@ -6,6 +6,8 @@ package kvrockstest
 
 import (
 	"bufio"
+	"cmp"
+	"fmt"
 	"net"
 	"slices"
 	"strconv"
@@ -263,20 +265,13 @@ func (s *Server) serve(conn net.Conn) {
 	}
 }
 
-func (s *Server) version() int { // 2.15.0 is 215
-	v := s.Version
-	if v == "" {
-		v = "2.15.0"
-	}
-	parts := [2]int{}
-	for i, at := 0, 0; i < len(v) && at < 2; i++ {
-		if v[i] == '.' {
-			at++
-			continue
-		}
-		parts[at] = parts[at]*10 + int(v[i]-'0')
-	}
-	return parts[0]*100 + parts[1]
+func (s *Server) versionText() string { return cmp.Or(s.Version, "2.15.0") }
+
+// version returns the version as a number, such as 215 for 2.15.0.
+func (s *Server) version() int {
+	var major, minor int
+	_, _ = fmt.Sscanf(s.versionText(), "%d.%d", &major, &minor)
+	return major*100 + minor
 }
 
 // row returns a key that has not expired.

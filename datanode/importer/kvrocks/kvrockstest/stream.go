@@ -151,7 +151,7 @@ func (s *Stream) group(name string) *Group {
 // consumers answers XINFO CONSUMERS. Kvrocks also lists the consumers of all later groups.
 func (s *Stream) consumers(w *writer, group string) {
 	n := 0
-	groups := slices.DeleteFunc(slices.Clone(s.Groups), func(g Group) bool { return compareNames(g.Name, group) < 0 })
+	groups := slices.DeleteFunc(slices.Clone(s.Groups), func(g Group) bool { return compareShortlex(g.Name, group) < 0 })
 	for _, g := range groups {
 		n += len(g.Consumers)
 	}

@@ -45,9 +45,11 @@ func streamAck(c *client, v *Value, args []string) {
 	c.integer(int64(before - len(g.Pending)))
 }
 
-// compareNames orders groups and consumers as Kvrocks does: by length first, because their RocksDB keys begin with the
-// name's length.
-func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
+// compareShortlex orders by length first. That is the order of decimal numbers, and Kvrocks' order of groups and
+// consumers, whose RocksDB keys begin with the name's length.
+func compareShortlex(a, b string) int {
+	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
+}
 
 // streamGroup implements "XGROUP CREATE key group id" and "XGROUP CREATECONSUMER key group consumer". The keyAt adapter
 // has inserted the key as args[1].
@@ -63,12 +65,12 @@ func streamGroup(c *client, v *Value, args []string) {
 		last = s.Last
 	}
 	s.Groups = append(s.Groups, Group{Name: args[4], Last: last, Read: -1})
-	slices.SortFunc(s.Groups, func(a, b Group) int { return compareNames(a.Name, b.Name) })
+	slices.SortFunc(s.Groups, func(a, b Group) int { return compareShortlex(a.Name, b.Name) })
 	c.simple("OK")
 }
 
 func (g *Group) join(consumer string) {
-	if i, found := slices.BinarySearchFunc(g.Consumers, consumer, func(c Consumer, name string) int { return compareNames(c.Name, name) }); !found {
+	if i, found := slices.BinarySearchFunc(g.Consumers, consumer, func(c Consumer, name string) int { return compareShortlex(c.Name, name) }); !found {
 		g.Consumers = slices.Insert(g.Consumers, i, Consumer{Name: consumer})
 	}
 }

@@ -80,12 +80,9 @@ func (v *Value) dump(version int) (b []byte, ok bool) {
 	case v.kind == "string", v.kind == "bitmap" && version >= 210:
 		b = appendText([]byte{0}, v.text)
 	case v.kind == "set", v.kind == "sortedint" && version >= 216:
-		b = v.appendItems([]byte{2})
+		b = v.appendItems([]byte{2}, len(v.items))
 	case v.kind == "hash":
-		b = appendLength([]byte{4}, len(v.items)/2)
-		for _, item := range v.items {
-			b = appendText(b, item)
-		}
+		b = v.appendItems([]byte{4}, len(v.items)/2)
 	case v.kind == "zset":
 		b = appendLength([]byte{5}, len(v.items))
 		for i, item := range slices.Backward(v.items) {
@@ -103,8 +100,8 @@ func (v *Value) dump(version int) (b []byte, ok bool) {
 	return binary.LittleEndian.AppendUint64(b, rdb.Sum(0, b)), true
 }
 
-func (v *Value) appendItems(b []byte) []byte {
-	b = appendLength(b, len(v.items))
+func (v *Value) appendItems(b []byte, count int) []byte {
+	b = appendLength(b, count)
 	for _, item := range v.items {
 		b = appendText(b, item)
 	}
@@ -139,15 +136,7 @@ func appendText(b []byte, s string) []byte {
 // ziplist encodes a ziplist with a single element: total size, offset of the last entry, entry count, the entry, and
 // the end marker.
 func ziplist(element string) string {
-	part := []byte{0} // the previous entry's length
-	switch n := len(element); {
-	case n < 1<<6:
-		part = append(part, byte(n))
-	case n < 1<<14:
-		part = append(part, byte(n>>8)|0x40, byte(n))
-	default:
-		part = binary.BigEndian.AppendUint32(append(part, 0x80), uint32(n))
-	}
+	part := appendLength([]byte{0}, len(element)) // The previous entry's length, and this entry's, encoded as in RDB.
 	b := binary.LittleEndian.AppendUint32(nil, uint32(10+len(part)+len(element)+1))
 	b = binary.LittleEndian.AppendUint32(b, 10)
 	b = append(append(append(b, 1, 0), part...), element...)

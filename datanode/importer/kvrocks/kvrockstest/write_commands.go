@@ -1,7 +1,6 @@
 package kvrockstest
 
 import (
-	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,7 +9,6 @@ import (
 
 // writeCommands returns the table of write commands. They support only the forms that tests use, and don't validate
 // their arguments.
-
 func writeCommands() map[string]command {
 	return map[string]command{
 		"set":            {3, false, 0, (*Server).set},
@@ -23,7 +21,7 @@ func writeCommands() map[string]command {
 		"rpush":          {3, false, 0, update("list", push)},
 		"lpop":           {2, false, 0, update("list", pop)},
 		"sadd":           {3, false, 0, update("set", addSorted(strings.Compare))},
-		"siadd":          {3, false, 0, update("sortedint", addSorted(compareNumbers))},
+		"siadd":          {3, false, 0, update("sortedint", addSorted(compareShortlex))},
 		"zadd":           {4, false, 0, update("zset", addScored)},
 		"setbit":         {4, false, 0, update("bitmap", setBit)},
 		"json.set":       {4, false, 207, update("ReJSON-RL", func(c *client, v *Value, args []string) { v.text = args[3]; c.simple("OK") })},
@@ -167,10 +165,6 @@ func pop(c *client, v *Value, _ []string) {
 	}
 	c.bulk(v.items[0])
 	v.items = v.items[1:]
-}
-
-func compareNumbers(a, b string) int {
-	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
 }
 
 func addSorted(compare func(a, b string) int) func(*client, *Value, []string) {

@@ -3,8 +3,10 @@ package kvrockstest
 import (
 	"bufio"
 	"fmt"
-	"io"
+	"slices"
 	"strconv"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // writer writes RESP2 replies. Write errors are reported by the next Flush.
@@ -28,32 +30,14 @@ func (w *writer) bulks(list ...string) {
 
 // readCommand reads an array of bulk strings.
 func readCommand(r *bufio.Reader) ([]string, error) {
-	n, err := readNumber(r, '*')
-	if err != nil {
-		return nil, err
-	}
-	args := make([]string, n)
-	for i := range args {
-		size, err := readNumber(r, '$')
-		if err != nil {
-			return nil, err
+	limits := respclient.Limits{BulkBytes: 1 << 30, Items: 1 << 24, Depth: 1}
+	return respclient.Read(r, limits, func(kind byte, text []byte, items [][]string) ([]string, error) {
+		switch kind {
+		case '$':
+			return []string{string(text)}, nil
+		case '*':
+			return slices.Concat(items...), nil
 		}
-		b := make([]byte, size+2)
-		if _, err := io.ReadFull(r, b); err != nil {
-			return nil, err
-		}
-		args[i] = string(b[:size])
-	}
-	return args, nil
-}
-
-func readNumber(r *bufio.Reader, kind byte) (int, error) {
-	line, err := r.ReadString('\n')
-	if err != nil {
-		return 0, err
-	}
-	if len(line) < 4 || line[0] != kind {
-		return 0, fmt.Errorf("%q is no request", line)
-	}
-	return strconv.Atoi(line[1 : len(line)-2])
+		return nil, fmt.Errorf("%c%s is no request", kind, text)
+	})
 }
