@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -22,11 +21,7 @@ func (c *conn) control(f func(fd int)) {
 		f(c.fd)
 		return
 	}
-	sc, ok := c.raw.(syscall.Conn)
-	if !ok || c.ended {
-		return
-	}
-	if raw, err := sc.SyscallConn(); err == nil {
+	if raw := rawConn(c.raw); raw != nil && !c.ended {
 		_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // An error means that the connection is closed.
 	}
 }
@@ -62,12 +57,8 @@ func hungUp(fd uintptr) bool {
 func (c *conn) watchPeer() (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	sc, ok := c.raw.(syscall.Conn)
-	if !ok || c.ended || c.fd > 0 {
-		return func() {}
-	}
-	raw, err := sc.SyscallConn()
-	if err != nil {
+	raw := rawConn(c.raw)
+	if raw == nil || c.ended || c.fd > 0 {
 		return func() {}
 	}
 	nc, done := c.raw, make(chan struct{})

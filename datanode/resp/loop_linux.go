@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/tidwall/redcon"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -129,25 +130,17 @@ func newLoop(s *Server) (*loop, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create epoll: %w", err)
 	}
-	l := &loop{server: s, ep: ep, wakeFD: -1, tenants: make(map[uint64]*loopTenant)}
-	if err := l.openWakeFD(); err != nil {
+	wakeFD, err := unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK)
+	if err != nil {
+		_ = syscall.Close(ep)
+		return nil, fmt.Errorf("create eventfd: %w", err)
+	}
+	l := &loop{server: s, ep: ep, wakeFD: wakeFD, tenants: make(map[uint64]*loopTenant)}
+	if err := l.add(wakeFD); err != nil {
 		l.close()
-		return nil, err
+		return nil, fmt.Errorf("poll eventfd: %w", err)
 	}
 	return l, nil
-}
-
-// openWakeFD creates the eventfd and adds it to the epoll set.
-func (l *loop) openWakeFD() error {
-	r, _, errno := syscall.Syscall(syscall.SYS_EVENTFD2, 0, syscall.O_CLOEXEC|syscall.O_NONBLOCK, 0)
-	if errno != 0 {
-		return fmt.Errorf("create eventfd: %w", errno)
-	}
-	l.wakeFD = int(r)
-	if err := l.add(l.wakeFD); err != nil {
-		return fmt.Errorf("poll eventfd: %w", err)
-	}
-	return nil
 }
 
 func (l *loop) add(fd int) error {
@@ -160,9 +153,7 @@ func (l *loop) close() {
 	l.reads.close()
 	l.writes.close()
 	_ = syscall.Close(l.ep)
-	if l.wakeFD >= 0 {
-		_ = syscall.Close(l.wakeFD)
-	}
+	_ = syscall.Close(l.wakeFD)
 }
 
 // closeLoops stops the loops. All their connections must be closed.
@@ -214,21 +205,18 @@ func (c *conn) park() bool {
 		return false
 	}
 	c.parkDelay = parkAfter
-	sc, ok := c.raw.(syscall.Conn)
-	if !ok || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
+	raw := rawConn(c.raw)
+	if raw == nil || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
 		return false
 	}
 	s.startLoops.Do(func() { s.loops.Store(new(newLoops(s))) })
 	loops := *s.loops.Load()
-	if len(loops) == 0 {
+	if len(loops) == 0 || !c.stopPushes() {
 		return false
 	}
-	raw, err := sc.SyscallConn()
-	if err != nil || !c.stopPushes() {
-		return false
-	}
-	fd := -1
-	if err := raw.Control(func(own uintptr) { fd, err = dup(own) }); err != nil || fd < 0 {
+	var fd int
+	var dupErr error
+	if err := raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); err != nil || dupErr != nil {
 		return false
 	}
 	c.session.Slim()
@@ -251,14 +239,6 @@ func (c *conn) park() bool {
 	c.state.Store(stateIdle)
 	l.post(c) // Input that arrived in the meantime, or is already buffered, causes no event.
 	return true
-}
-
-func dup(fd uintptr) (int, error) {
-	r, _, errno := syscall.Syscall(syscall.SYS_FCNTL, fd, syscall.F_DUPFD_CLOEXEC, 0)
-	if errno != 0 {
-		return -1, errno
-	}
-	return int(r), nil
 }
 
 // detach removes the connection from its event loop, and returns its descriptor. Only the worker that is serving the

@@ -265,10 +265,10 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	if b.closed || b.clean > before { // Another scan, which started after this call, found no SUBSCRIBE.
 		return nil
 	}
-	look, found := b.scans.Add(1), false
+	number, found := b.scans.Add(1), false
 	defer func() {
 		if !found {
-			b.clean = look
+			b.clean = number
 		}
 	}()
 	add := func(c *conn) {

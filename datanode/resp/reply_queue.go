@@ -76,10 +76,7 @@ type nonblockingWriter struct {
 
 // init points the writer at a connection.
 func (w *nonblockingWriter) init(nc net.Conn) {
-	w.raw = nil
-	if sc, ok := nc.(syscall.Conn); ok {
-		w.raw, _ = sc.SyscallConn()
-	}
+	w.raw = rawConn(nc)
 	if w.do == nil {
 		w.do = w.write
 	}
@@ -193,9 +190,9 @@ func (c *conn) enqueue(out *command.Reply) {
 		if last >= 0 { // The client is slow, so leave space for further replies.
 			size = max(size, pieceBytes)
 		}
-		kept := append(make([]byte, 0, size), b...)
-		o.pieces = append(o.pieces, piece{kept, cap(kept)})
-		c.server.addUnsent(c, cap(kept))
+		copied := append(make([]byte, 0, size), b...)
+		o.pieces = append(o.pieces, piece{copied, size})
+		c.server.addUnsent(c, size)
 	}
 	if !o.running {
 		o.running = true

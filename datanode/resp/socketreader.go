@@ -19,12 +19,17 @@ type socketReader struct {
 	err     error
 }
 
+// rawConn returns the socket of nc, or nil if nc is not a socket.
+func rawConn(nc net.Conn) (raw syscall.RawConn) {
+	if sc, ok := nc.(syscall.Conn); ok {
+		raw, _ = sc.SyscallConn()
+	}
+	return raw
+}
+
 // init points the reader at a connection.
 func (r *socketReader) init(nc net.Conn, barrier *barrierMember) {
-	r.barrier, r.raw = barrier, nil
-	if sc, ok := nc.(syscall.Conn); ok {
-		r.raw, _ = sc.SyscallConn()
-	}
+	r.barrier, r.raw = barrier, rawConn(nc)
 	if r.do == nil {
 		r.do = r.tryRead
 	}
