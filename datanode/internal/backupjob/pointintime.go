@@ -64,9 +64,9 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress
 	_, err = repo.Fetch(ctx, found, dir, p)
 	stopReports()
 	if err == nil {
-		var past *save.PointInTime
-		if past, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
-			return past, nil
+		var pointInTime *save.PointInTime
+		if pointInTime, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
+			return pointInTime, nil
 		}
 	}
 	return nil, errors.Join(err, os.RemoveAll(dir))
