@@ -66,7 +66,7 @@ func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 		return nil, err
 	}
 	if f.copied = in.Offset() + int64(len(end)); string(end) != f.replica.mark || f.replica.mark == "" && f.copied != f.replica.size {
-		return nil, fmt.Errorf("%w: the source's data ends elsewhere than it says", errStream)
+		return nil, fmt.Errorf("%w: the source's snapshot doesn't end at the announced size or delimiter", errStream)
 	}
 	f.copying = false
 	if err := f.reached(ctx); err != nil {

@@ -192,7 +192,7 @@ const failedSyncsMax = 5
 // wait pauses after a session that has failed, or returns the error that ends the import.
 func (l *Live) wait(ctx context.Context, err error) error {
 	if l.failedSyncs >= failedSyncsMax && ctx.Err() == nil && !Permanent(err) {
-		return fmt.Errorf("%w: the source has cut its copy %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.failedSyncs, err)
+		return fmt.Errorf("%w: the source has interrupted the full sync %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.failedSyncs, err)
 	}
 	if errors.Is(err, ErrSilent) && l.answers(ctx) { // only this connection is dead, or the source is idle and rarely pings its replicas
 		err = errors.New("the connection was idle for too long")
@@ -256,7 +256,7 @@ func (l *Live) session(ctx context.Context) (err error) {
 	f := follower{Live: l, replica: r, stream: in, began: r.at.offset, queued: make([][]Command, len(l.Routes.Targets)), old: l.oldSource}
 	if r.full {
 		if from.id != "" {
-			l.Log.Warn("the source has no longer what it has written since the last connection, everything is copied again: a larger repl-backlog-size there avoids that")
+			l.Log.Warn("the source's backlog no longer has the writes since the last connection, everything is copied again: a larger repl-backlog-size there avoids that")
 		}
 		l.failedSyncs++
 		if in.in, err = f.fullSync(ctx); err != nil {

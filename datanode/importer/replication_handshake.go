@@ -142,7 +142,7 @@ func (r *replica) readSnapshotHeader() (err error) {
 		return nil
 	}
 	if r.size, err = strconv.ParseInt(strings.TrimPrefix(line, "$"), 10, 64); err != nil || line[0] != '$' || r.size < 0 {
-		return fmt.Errorf("%w: it begins its data with %.100q", errStream, line)
+		return fmt.Errorf("%w: its snapshot begins with %.100q", errStream, line)
 	}
 	return nil
 }

@@ -68,7 +68,7 @@ func (s *stream) head(kind byte, most int) (int, error) {
 				return n, nil
 			}
 		}
-		return 0, fmt.Errorf("%w: at offset %d stands %.100q", errStream, s.at.offset, line)
+		return 0, fmt.Errorf("%w: at offset %d: %.100q", errStream, s.at.offset, line)
 	}
 }
 

@@ -156,5 +156,5 @@ func TestCutWithinTLSRecord(t *testing.T) {
 	cuts.Store(1)
 	newMove(t, address(t, "rediss://"+host+"/0", trust)).finishes(1)
 	cuts.Store(1000)
-	newMove(t, address(t, "rediss://"+host, trust)).stops("cut its copy")
+	newMove(t, address(t, "rediss://"+host, trust)).stops("interrupted the full sync")
 }

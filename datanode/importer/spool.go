@@ -45,11 +45,11 @@ const (
 )
 
 // errSpool means that the spool's disk refused a write. A new full sync would fail in the same way.
-var errSpool = errors.New("keep what the source has sent")
+var errSpool = errors.New("buffer the replication stream on disk")
 
 // errSpoolFull means that the buffer for the replication stream is full, because the source writes faster than the
 // import can follow.
-var errSpoolFull = errors.New("what the source has sent meanwhile exceeds --spool-max")
+var errSpoolFull = errors.New("the buffered replication stream exceeds --spool-max")
 
 func newSpool(dir string, most int64) *spool {
 	s := &spool{dir: dir, max: most}
@@ -121,7 +121,7 @@ func (s *spool) Read(b []byte) (n int, err error) {
 			f := s.files[0]
 			n, err = f.ReadAt(b[:min(int64(len(b)), f.wrote-f.read)], f.read)
 			if f.read += int64(n); n == 0 {
-				return 0, fmt.Errorf("read what the source has sent: %w", err)
+				return 0, fmt.Errorf("read the buffered replication stream: %w", err)
 			}
 			if f.read == f.wrote {
 				_ = f.Close()

@@ -262,7 +262,7 @@ func (t *Target) Reached(ctx context.Context, mark string) error {
 		return nil
 	}
 	if t.skip > 0 {
-		return fmt.Errorf("the source gives %d units fewer than before behind its mark %q", t.skip, t.given.mark)
+		return fmt.Errorf("the source has %d fewer values or transactions after the resume point %q than in the earlier run", t.skip, t.given.mark)
 	}
 	if t.moveTo(mark); t.open != nil {
 		t.open.to = t.given

@@ -112,7 +112,7 @@ func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 			e.conn.session.Close()
 		}
 		if suppressed, ok := s.evictionLog.allow(time.Now()); ok {
-			s.Log.Warn("connection cut: the clients' buffers hold too much", "session", e.conn.session.ID, "remote_addr", e.conn.session.Peer.Remote,
+			s.Log.Warn("connection cut: the clients' buffers exceed the memory limit", "session", e.conn.session.ID, "remote_addr", e.conn.session.Peer.Remote,
 				"bytes", e.freed, "limit", s.Executor.Edge().MemoryBytes.Load(), "suppressed", suppressed)
 		}
 	}

@@ -48,7 +48,7 @@ func (c *conn) endSending() {
 	c.server.Executor.BeginClose(c.session)
 	if p := c.session.Pushes(); p != nil && p.Close() {
 		if suppressed, ok := c.server.pushOverflowLog.allow(time.Now()); ok {
-			c.server.Log.Warn("connection cut: too much waited to be sent to it", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
+			c.server.Log.Warn("connection cut: its queue of push messages overflowed", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
 		}
 	}
 	c.out.routines.Wait()

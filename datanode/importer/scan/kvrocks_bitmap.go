@@ -27,7 +27,7 @@ const (
 const mirrored = "bitmap whose bytes BITFIELD sees mirrored"
 
 // errUnreadable means that the source has no command that can read a value.
-var errUnreadable = errors.New("the source can't show the value")
+var errUnreadable = errors.New("the source has no command that reads the value")
 
 func bitmapTooLarge(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "max-bitmap-to-string-mb")
