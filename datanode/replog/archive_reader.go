@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -22,7 +23,8 @@ type Files struct {
 
 type segmentFile struct {
 	segmentHeader
-	path string
+	path       string
+	superseded []string // The paths of the earlier segments that this one hides, such as those left by a truncation.
 }
 
 // Span is a contiguous range of entries.
@@ -55,6 +57,8 @@ func OpenFiles(f vfs.FS, dir string) (*Files, error) {
 			return nil, fmt.Errorf("%s: %w", s.path, err)
 		}
 		for n := len(l.segs); n > 0 && l.segs[n-1].firstIndex >= s.firstIndex; n-- {
+			old := l.segs[n-1]
+			s.superseded = append(append(s.superseded, old.superseded...), old.path)
 			l.segs = l.segs[:n-1]
 		}
 		l.segs = append(l.segs, s)
@@ -223,13 +227,33 @@ func ignoreEOF(err error) error {
 	return fmt.Errorf("read log segment: %w", err)
 }
 
-// Prune removes the segments whose entries are all at or below an index, oldest first.
+// Prune removes the segments whose entries are all at or below an index, oldest first. Before it removes a segment, it
+// durably removes the segments that this one supersedes. Otherwise the next OpenFiles would serve their truncated
+// entries.
 func (l *Files) Prune(index uint64) error {
 	for len(l.segs) > 1 && l.segs[1].firstIndex <= index+1 {
-		if err := l.fs.Remove(l.segs[0].path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("remove log segment: %w", err)
+		s := l.segs[0]
+		if len(s.superseded) > 0 {
+			if err := l.remove(s.superseded...); err != nil {
+				return err
+			}
+			if err := diskfile.SyncDir(l.fs, l.fs.PathDir(s.path)); err != nil {
+				return err
+			}
+		}
+		if err := l.remove(s.path); err != nil {
+			return err
 		}
 		l.segs = l.segs[1:]
+	}
+	return nil
+}
+
+func (l *Files) remove(paths ...string) error {
+	for _, path := range paths {
+		if err := l.fs.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("remove log segment: %w", err)
+		}
 	}
 	return nil
 }

@@ -86,6 +86,40 @@ func TestLinks(t *testing.T) {
 	}
 }
 
+// The links keep the segments that a truncation has removed from the log. Their entries must not reappear when Prune
+// removes the segment that superseded them.
+func TestPruneAfterTruncation(t *testing.T) {
+	fs := vfs.NewMem()
+	l := newTestLog(t, fs)
+	must(t, fs.MkdirAll("links", 0o755))
+	appendN(t, l, 300, 100)
+	must(t, l.Link("links"))
+	const cut, last = 100, 600
+	must(t, l.Cut(cut))
+	for i := uint64(cut + 1); i <= last; i++ { // These entries are smaller, so their segments span more indexes.
+		must(t, l.Append(record(i, 2, "", []byte("new"))))
+	}
+	must(t, l.Link("links"))
+	must(t, l.Close())
+	want := func(i uint64) []byte {
+		if i > cut {
+			return []byte("new")
+		}
+		return payloadOf(i, 100)
+	}
+	files, err := OpenFiles(fs, "links")
+	must(t, err)
+	must(t, files.Prune(last-1))
+	reopened, err := OpenFiles(fs, "links")
+	must(t, err)
+	if first, end := readFiles(t, fs, reopened.segs[0].firstIndex-1, want); first <= cut+1 || end != last {
+		t.Errorf("entries %d to %d are left", first, end)
+	}
+	if names, err := fs.List("links"); err != nil || len(names) != len(files.segs) {
+		t.Errorf("%d segments are in use, and the files are %q, %v", len(files.segs), names, err)
+	}
+}
+
 // A file that is missing or broken in the middle is a gap, which is said, and never read over.
 func TestFilesWithAGap(t *testing.T) {
 	for _, kind := range []string{"missing", "cut", "flipped"} {
