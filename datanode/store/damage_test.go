@@ -23,49 +23,82 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Each harm is a copy of a disk with one file that a bit flips in, that is cut, that loses a sector, or that is
-// gone. Many of them:
+// harms is the number of disks with random damage. For a long run:
 //
 //	go test ./datanode/store -run TestDamage$ -harms 20000 -timeout 1h
-var harms = flag.Int("harms", 0, "damaged disks in TestDamage (0: the default of the test tier)")
+var harms = flag.Int("harms", 0, "randomly damaged disks in TestDamage (0: the default of the test tier)")
 
-// TestDamage opens every damaged disk and reads every key: what is read is what some one state said that the
-// runs went through, no older than what was fsynced, or an error. What an open or a read has found, the check
-// finds too.
+// harm is a way to damage a file.
+type harm string
+
+const (
+	lostFile   harm = "the loss"
+	cutFile    harm = "a cut"
+	zeroSector harm = "zeros"
+	flippedBit harm = "a flip"
+)
+
+// TestDamage damages one file in each of many copies of a disk, opens the store, and reads every key. The reads must
+// fail, or agree with one state of the workload that is no older than the last fsync. If the open or a read fails,
+// Verify must report damage too.
+//
+// Much random damage is harmless, because it hits an obsolete file or one of two copies. So every harm is first applied
+// to every kind of file that holds data, until it is detected.
 //
 // Seen to fail with Pebble's excise over a table that isn't looked at first, without the check of the MANIFEST,
 // with records of the log that are not checked when they are
 // read, with a row that is decoded although its read failed, and with a check that skips sstables.
 func TestDamage(t *testing.T) {
-	tally := make(map[string]*struct{ harms, found int })
-	for seed, left := seedtest.Seed(t), cmp.Or(*harms, sizetest.Pick(t, 15, 200)); left > 0; seed++ {
+	const disksMin, harmsPerDiskMax = 2, 100 // The log's last fsync is recorded on every other disk.
+	total := cmp.Or(*harms, sizetest.Pick(t, 20, 200))
+	perDisk := min(harmsPerDiskMax, (total+disksMin-1)/disksMin)
+	tried, found := make(map[string]int), make(map[string]int)
+	for seed, left := seedtest.Seed(t), total; left > 0 && !t.Failed(); seed, left = seed+1, left-perDisk {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			disk, o, w, noted := crashedWorkload(t, seed, 300)
 			h := newCorruptor(t, seed, w, noted)
-			for range min(left, 100) {
-				left--
-				kind, found := h.try(o, clone(t, disk))
-				if tally[kind] == nil {
-					tally[kind] = new(struct{ harms, found int })
+			files := filesByKind(content(t, disk))
+			try := func(kind string, how harm) bool {
+				tried[kind]++
+				detected := h.try(o, clone(t, disk), kind, pick(h.rng, files[kind]), how)
+				if detected {
+					found[kind]++
 				}
-				tally[kind].harms++
-				if found {
-					tally[kind].found++
+				return detected
+			}
+			for _, kind := range []string{"sstable", "log", "MANIFEST"} {
+				for _, how := range []harm{lostFile, cutFile, zeroSector, flippedBit} {
+					for tries := 1; !try(kind, how); tries++ {
+						if tries == 300 {
+							t.Fatalf("%s of a %s is never detected", how, kind)
+						}
+					}
 				}
 			}
+			// Every byte of a log segment is checksummed. If it is known to be fsynced, no flip may go unnoticed.
+			segment := files["log"][(len(files["log"])-1)/2]
+			for i := 0; noted && i < 5; i++ {
+				if !h.try(o, clone(t, disk), "log", segment, flippedBit) {
+					t.Fatalf("a flip in %s isn't detected", segment)
+				}
+			}
+			// Choose the kind first, so that kinds with few files are damaged as often as the others.
+			kinds := slices.Sorted(maps.Keys(files))
+			for range min(left, perDisk) {
+				try(pick(h.rng, kinds), pick(h.rng, []harm{lostFile, cutFile, cutFile, zeroSector, flippedBit, flippedBit, flippedBit, flippedBit, flippedBit, flippedBit}))
+			}
 		})
-		if t.Failed() {
-			return
-		}
 	}
-	for _, kind := range slices.Sorted(maps.Keys(tally)) {
-		t.Logf("%-8s %4d damaged, %4d found", kind, tally[kind].harms, tally[kind].found)
+	for _, kind := range slices.Sorted(maps.Keys(tried)) {
+		t.Logf("%-8s %4d damaged, %4d found", kind, tried[kind], found[kind])
 		// Nothing is read of OPTIONS, and of two notes one is enough.
-		if tally[kind].found == 0 && tally[kind].harms > 10 && kind != "OPTIONS" && !strings.HasSuffix(kind, "synced") {
+		if found[kind] == 0 && tried[kind] > 10 && kind != "OPTIONS" && !strings.HasSuffix(kind, "synced") {
 			t.Errorf("no damage of a %s was found", kind)
 		}
 	}
 }
+
+func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
 
 // corruptor damages disks that a workload has left.
 type corruptor struct {
@@ -101,16 +134,14 @@ func newCorruptor(t *testing.T, seed uint64, w *workload, noted bool) *corruptor
 	}
 }
 
-// try damages one file, and says of which kind it is and whether that was found.
-func (h *corruptor) try(o store.Options, disk *vfs.MemFS) (kind string, found bool) {
+// try damages the file at path, checks the store's behaviour, and reports whether Verify has detected the damage.
+func (h *corruptor) try(o store.Options, disk *vfs.MemFS, kind, path string, with harm) (found bool) {
 	h.t.Helper()
-	files := content(h.t, disk)
-	path, kind := h.choose(files)
 	must := h.must
 	if kind == "log" && !h.noted {
 		must = 0 // nothing behind the place may know that it was fsynced: it looks like a torn tail then
 	}
-	how := h.corrupt(disk, path, []byte(files[path]))
+	how := h.corrupt(disk, path, []byte(content(h.t, disk)[path]), with)
 	o.FS, o.Fatal = disk, func(error) {}
 	before := content(h.t, disk)
 	_, findings := verify(h.t, o, h.spaces...)
@@ -126,13 +157,14 @@ func (h *corruptor) try(o store.Options, disk *vfs.MemFS) (kind string, found bo
 			h.t.Fatalf("%s of %s: finding %+v", how, path, f)
 		}
 	}
-	return kind, len(findings) > 0
+	return len(findings) > 0
 }
 
-// choose takes a kind first, so that the few files of some are damaged as often as the many of others.
-func (h *corruptor) choose(files map[string]string) (path, kind string) {
+// filesByKind returns the sorted paths of each kind of file that a store needs.
+func filesByKind(files map[string]string) map[string][]string {
 	kinds := map[string][]string{}
-	for path := range files {
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		var kind string
 		name := path[strings.LastIndex(path, "/")+1:]
 		switch {
 		case strings.HasSuffix(name, ".sst"):
@@ -149,13 +181,10 @@ func (h *corruptor) choose(files map[string]string) (path, kind string) {
 		}
 		kinds[kind] = append(kinds[kind], path)
 	}
-	names := slices.Sorted(maps.Keys(kinds))
-	kind = names[h.rng.IntN(len(names))]
-	slices.Sort(kinds[kind])
-	return kinds[kind][h.rng.IntN(len(kinds[kind]))], kind
+	return kinds
 }
 
-func (h *corruptor) corrupt(disk *vfs.MemFS, path string, b []byte) (how string) {
+func (h *corruptor) corrupt(disk *vfs.MemFS, path string, b []byte, with harm) (how string) {
 	at := 0
 	if len(b) > 0 {
 		at = h.rng.IntN(len(b))
@@ -165,24 +194,22 @@ func (h *corruptor) corrupt(disk *vfs.MemFS, path string, b []byte) (how string)
 			at = len(b) - 1 - h.rng.IntN(min(len(b), 160))
 		}
 	}
-	switch n := h.rng.IntN(10); {
-	case n < 1 || len(b) == 0:
+	switch {
+	case with == lostFile || len(b) == 0:
 		if err := disk.Remove(path); err != nil {
 			h.t.Fatal(err)
 		}
-		return "the loss"
-	case n < 3:
-		b, how = b[:at], fmt.Sprintf("a cut at byte %d", at)
-	case n < 4:
-		from := at &^ 511
-		clear(b[from:min(from+512, len(b))])
-		how = fmt.Sprintf("zeros at byte %d", from)
+		return string(lostFile)
+	case with == cutFile:
+		b = b[:at]
+	case with == zeroSector:
+		at &^= 511
+		clear(b[at:min(at+512, len(b))])
 	default:
 		b[at] ^= 1 << h.rng.IntN(8)
-		how = fmt.Sprintf("a flip at byte %d", at)
 	}
 	writeFile(h.t, disk, path, b)
-	return how
+	return fmt.Sprintf("%s at byte %d", with, at)
 }
 
 func writeFile(t *testing.T, disk *vfs.MemFS, path string, b []byte) {
