@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -191,28 +194,35 @@ func TestTxSeesSpilledRows(t *testing.T) {
 	}
 }
 
-// While a change of role waits for a large run, everybody waits behind it: the run waits for nothing then.
+// While a role change waits for a large transaction, all clients are blocked. The transaction must then not wait for
+// admission.
 func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
-	s := spillStore(t, vfs.NewMem())
-	defer s.BlockAdmission()()
-	// A run that waited for admission would take at least AdmissionWaitMax every time, so one faster stop is proof.
-	eventually(t, "a stop that takes less than AdmissionWaitMax", func() bool {
-		var stopped chan time.Duration
-		err := putLarge(s, "large", 200, func() { // few steps, which take no time
-			if stopped == nil {
-				stopped = make(chan time.Duration, 1)
-				go func() {
-					began := time.Now()
-					s.Stop(store.Quiesced)
-					stopped <- time.Since(began)
-				}()
+	// Stop runs outside the bubble. It blocks on a mutex, which inside the bubble would keep the fake clock from advancing.
+	stop, stopped := make(chan *store.Store), make(chan struct{})
+	defer close(stop)
+	go func() {
+		defer close(stopped)
+		if s := <-stop; s != nil {
+			s.Stop(store.Quiesced)
+		}
+	}()
+	bubbletest.Run(t, func(t *testing.T) {
+		s := spillStore(t, vfs.NewMem())
+		defer s.BlockAdmission()()
+		beginStop := sync.OnceFunc(func() {
+			stop <- s
+			for !s.Awaited() {
+				runtime.Gosched()
 			}
 		})
-		if err != nil {
+		began := time.Now()
+		if err := putLarge(s, "large", 200, beginStop); err != nil {
 			t.Fatal(err)
 		}
-		defer s.Resume()
-		return <-stopped < store.AdmissionWaitMax
+		if waited := time.Since(began); waited >= store.AdmissionWaitMax {
+			t.Errorf("the transaction has waited for %v of the fake clock", waited)
+		}
+		<-stopped
 	})
 }
 
