@@ -45,7 +45,7 @@ func OpenFiles(f vfs.FS, dir string) (*Files, error) {
 	slices.Sort(names)
 	l := &Files{fs: f}
 	for _, name := range names {
-		if name != segmentName(segmentSeq(name)) {
+		if !IsSegment(name) {
 			continue
 		}
 		s := segmentFile{path: f.PathJoin(dir, name)}
@@ -163,7 +163,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 			return err
 		}
 		err = s.read(ctx, l.fs, l.end(i), func(body []byte) error {
-			if bodyIndex(body) < next {
+			if BodyIndex(body) < next {
 				return nil
 			}
 			next++
@@ -209,7 +209,7 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 		if _, err := io.ReadFull(in, rec[RecordHeader:]); err != nil {
 			return ignoreEOF(err)
 		}
-		if _, _, ok := recordAt(rec, s.salt); !ok || bodyIndex(rec[RecordHeader:]) != next {
+		if _, _, ok := recordAt(rec, s.salt); !ok || BodyIndex(rec[RecordHeader:]) != next {
 			return nil
 		}
 		if err := take(rec[RecordHeader:]); err != nil {

@@ -159,8 +159,8 @@ func TestFilesWithAGap(t *testing.T) {
 			last := uint64(0)
 			err = files.Read(context.Background(), 0, func(body []byte) error {
 				last++
-				if bodyIndex(body) != last {
-					t.Fatalf("entry %d after %d", bodyIndex(body), last-1)
+				if BodyIndex(body) != last {
+					t.Fatalf("entry %d after %d", BodyIndex(body), last-1)
 				}
 				return nil
 			})

@@ -32,8 +32,7 @@ func (l *Log) Sum(index uint64) (*uint32, error) {
 	if err != nil {
 		return nil, unlessGone(err)
 	}
-	sum := Checksum(body)
-	return &sum, nil
+	return new(Checksum(body)), nil
 }
 
 // unlessGone returns nil if err only says that the entry was removed meanwhile, by retention or a truncation. Otherwise

@@ -161,11 +161,6 @@ func epochHistory(body []byte) (history string, ok bool, err error) {
 	return string(e.Note), true, nil
 }
 
-// These read one field of a body without decoding the rest.
-func bodyEpoch(body []byte) uint64       { return binary.LittleEndian.Uint64(body[1:]) }
-func bodyIndex(body []byte) uint64       { return binary.LittleEndian.Uint64(body[9:]) }
-func bodyCommitIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[25:]) }
-
 // decoder reads varints, and records whether any was malformed.
 type decoder struct {
 	b   []byte
@@ -196,10 +191,12 @@ func (d *decoder) varint() int64 {
 func BodyMinRevision(body []byte) uint64 { return binary.LittleEndian.Uint64(body[17:]) }
 
 // BodyIndex reads the index of a body without decoding the rest.
-func BodyIndex(body []byte) uint64 { return bodyIndex(body) }
+func BodyIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[9:]) }
 
 // BodyEpoch reads the epoch of a body without decoding the rest.
-func BodyEpoch(body []byte) uint64 { return bodyEpoch(body) }
+func BodyEpoch(body []byte) uint64 { return binary.LittleEndian.Uint64(body[1:]) }
+
+func bodyCommitIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[25:]) }
 
 // BodyWhole reports whether a body is long enough for its fixed fields, and within MaxBody.
 func BodyWhole(body []byte) bool { return len(body) >= bodyFixed && len(body) <= MaxBody }

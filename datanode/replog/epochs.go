@@ -69,7 +69,7 @@ func (l *Log) readEpochs(s *segment) error {
 		var body []byte
 		if body, err = r.Next(); err == nil {
 			l.mu.Lock()
-			l.recordEpochLocked(bodyEpoch(body), bodyIndex(body))
+			l.recordEpochLocked(BodyEpoch(body), BodyIndex(body))
 			l.mu.Unlock()
 		}
 	}
@@ -101,7 +101,7 @@ func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
 			continue
 		}
 		err := s.read(ctx, l.fs, l.end(i), func(body []byte) error {
-			if bodyEpoch(body) == list[len(list)-1].Epoch {
+			if BodyEpoch(body) == list[len(list)-1].Epoch {
 				return nil
 			}
 			if err := e.Decode(body); err != nil {

@@ -106,11 +106,7 @@ func (l *Log) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.state
-	s.History, s.Committed = l.history, l.CommittedOf(s.Last)
-	s.First = s.Last + 1
-	if len(l.segs) > 0 {
-		s.First = l.segs[0].firstIndex
-	}
+	s.First, s.History, s.Committed = l.firstLocked(), l.history, l.CommittedOf(s.Last)
 	return s
 }
 
@@ -126,7 +122,7 @@ func (l *Log) Append(rec []byte) error {
 	if err != nil {
 		return err
 	}
-	index, epoch := bodyIndex(body), bodyEpoch(body)
+	index, epoch := BodyIndex(body), BodyEpoch(body)
 	l.writeMu.Lock()
 	defer l.writeMu.Unlock()
 	l.mu.Lock()
@@ -155,8 +151,7 @@ func (l *Log) Append(rec []byte) error {
 	}
 	l.publish(seg, index, epoch, len(rec))
 	if l.full(seg) { // The next segment's header needs the checksum. Computing it now avoids reading a large entry back.
-		sum := Checksum(body)
-		seg.lastSum = &sum
+		seg.lastSum = new(Checksum(body))
 	}
 	return nil
 }

@@ -84,7 +84,7 @@ func readAllEntries(tb testing.TB, l *Log, from uint64) (list []uint64) {
 			return list
 		}
 		must(tb, err)
-		list = append(list, bodyIndex(body))
+		list = append(list, BodyIndex(body))
 	}
 }
 
@@ -414,8 +414,8 @@ func TestReaderThatACutOvertook(t *testing.T) {
 	for want := uint64(3); want <= 14; want++ {
 		body, err := behind.Next()
 		must(t, err)
-		if bodyIndex(body) != want {
-			t.Fatalf("entry %d, want %d", bodyIndex(body), want)
+		if BodyIndex(body) != want {
+			t.Fatalf("entry %d, want %d", BodyIndex(body), want)
 		}
 	}
 	must(t, l.Close())

@@ -42,13 +42,9 @@ func (r *Reader) Next() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	head, err := r.bytes(RecordHeader, end)
+	size, err := r.recordSize(end)
 	if err != nil {
 		return nil, err
-	}
-	size := uint64(binary.LittleEndian.Uint32(head[4:])) + RecordHeader
-	if binary.LittleEndian.Uint32(head) != r.log.salt.magic() || size > end-r.off {
-		return nil, r.damage("its header is broken")
 	}
 	rec, err := r.bytes(size, end)
 	if err != nil {
@@ -57,12 +53,25 @@ func (r *Reader) Next() ([]byte, error) {
 	if _, _, ok := recordAt(rec, r.log.salt); !ok {
 		return nil, r.damage("its checksum doesn't match")
 	}
-	if got := bodyIndex(rec[RecordHeader:]); got != r.next {
+	if got := BodyIndex(rec[RecordHeader:]); got != r.next {
 		return nil, r.damage(fmt.Sprintf("it says that it is entry %d", got))
 	}
 	r.next++
 	r.off += size
 	return rec[RecordHeader:], nil
+}
+
+// recordSize returns the size of the record at r.off, including its header. end is the end offset of the segment.
+func (r *Reader) recordSize(end uint64) (uint64, error) {
+	head, err := r.bytes(RecordHeader, end)
+	if err != nil {
+		return 0, err
+	}
+	size := uint64(binary.LittleEndian.Uint32(head[4:])) + RecordHeader
+	if binary.LittleEndian.Uint32(head) != r.log.salt.magic() || size > end-r.off {
+		return 0, r.damage("its header is broken")
+	}
+	return size, nil
 }
 
 func (r *Reader) damage(what string) error {
@@ -73,11 +82,7 @@ func (r *Reader) damage(what string) error {
 func (r *Reader) locate() (end uint64, err error) {
 	l := r.log
 	l.mu.Lock()
-	if l.closed {
-		l.mu.Unlock()
-		return 0, ErrClosed
-	}
-	if err := r.overtakenLocked(); err != nil {
+	if err := r.checkLocked(); err != nil {
 		l.mu.Unlock()
 		return 0, err
 	}
@@ -85,17 +90,11 @@ func (r *Reader) locate() (end uint64, err error) {
 		l.mu.Unlock()
 		return 0, io.EOF
 	}
-	var seg *segment
-	for i := len(l.segs) - 1; i >= 0; i-- {
-		if l.segs[i].firstIndex <= r.next {
-			seg = l.segs[i]
-			break
-		}
+	i := len(l.segs) - 1
+	for l.segs[i].firstIndex > r.next { // checkLocked has made sure that the first segment ends the search.
+		i--
 	}
-	if seg == nil {
-		l.mu.Unlock()
-		return 0, fmt.Errorf("%w: entry %d", ErrGone, r.next)
-	}
+	seg := l.segs[i]
 	end = seg.end
 	if seg == r.seg {
 		l.mu.Unlock()
@@ -123,13 +122,9 @@ func (r *Reader) locate() (end uint64, err error) {
 // skip advances past one record without verifying its checksum. It also extends the segment's sparse index, which
 // starts out empty for the segments of earlier processes.
 func (r *Reader) skip(end uint64) error {
-	head, err := r.bytes(RecordHeader, end)
+	size, err := r.recordSize(end)
 	if err != nil {
 		return err
-	}
-	size := uint64(binary.LittleEndian.Uint32(head[4:])) + RecordHeader
-	if binary.LittleEndian.Uint32(head) != r.log.salt.magic() || size > end-r.off {
-		return r.damage("its header is broken")
 	}
 	r.log.mu.Lock()
 	if n := len(r.seg.marks); n == 0 || r.seg.marks[n-1].offset < r.off {
@@ -163,10 +158,14 @@ func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	return r.buf[at : at+n], nil
 }
 
-// overtakenLocked returns ErrGone if the reader has lost its position. That happens if retention has removed the next
-// entry to read, or if a truncation has removed the last entry that was read. The log's mutex must be held.
-func (r *Reader) overtakenLocked() error {
+// checkLocked returns ErrClosed if the log is closed, and ErrGone if the reader has lost its position. That happens if
+// retention has removed the next entry to read, or if a truncation has removed the last entry that was read. The log's
+// mutex must be held.
+func (r *Reader) checkLocked() error {
 	l := r.log
+	if l.closed {
+		return ErrClosed
+	}
 	for _, index := range l.cuts[r.cuts:] {
 		if r.next > index+1 {
 			return fmt.Errorf("%w: entry %d was cut off", ErrGone, r.next-1)
@@ -181,20 +180,16 @@ func (r *Reader) overtakenLocked() error {
 
 // readError classifies a short read: the segment was closed, or its file is damaged.
 func (r *Reader) readError(err error) error {
-	l := r.log
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.closed {
-		return ErrClosed
-	}
-	if err := r.overtakenLocked(); err != nil {
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	if err := r.checkLocked(); err != nil {
 		return err
 	}
 	if errors.Is(err, errSegmentClosed) {
 		return fmt.Errorf("%w: entry %d", ErrGone, r.next)
 	}
 	if err == nil || errors.Is(err, io.EOF) {
-		return &Damage{r.seg.path, r.seg.fileOffset(r.off), fmt.Sprintf("entry %d: the file is cut short", r.next)}
+		return r.damage("the file is cut short")
 	}
 	return fmt.Errorf("read log %s: %w", r.seg.path, err)
 }

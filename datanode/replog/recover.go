@@ -76,7 +76,7 @@ func listSegments(opts Options) ([]string, error) {
 	}
 	var segs []string
 	for _, n := range names {
-		if n == segmentName(segmentSeq(n)) {
+		if IsSegment(n) {
 			segs = append(segs, n)
 		} else if strings.HasSuffix(n, ".log.tmp") {
 			if err := opts.FS.Remove(opts.FS.PathJoin(opts.Dir, n)); err != nil {
@@ -279,7 +279,7 @@ func (r *recovery) walk(s, next *segment) error {
 		n, synced, ok := recordAt(b[pos:], r.log.salt)
 		if ok {
 			body := b[pos+RecordHeader : pos+n]
-			ok = bodyIndex(body) == s.last+1 && bodyEpoch(body) >= s.epoch
+			ok = BodyIndex(body) == s.last+1 && BodyEpoch(body) >= s.epoch
 		}
 		if !ok {
 			r.torn, r.stop = s, s.end
@@ -296,7 +296,7 @@ func (r *recovery) walk(s, next *segment) error {
 		}
 		r.synced, r.commitIndex = max(r.synced, synced), max(r.commitIndex, bodyCommitIndex(body))
 		s.addMark(s.last+1, s.end)
-		s.last, s.epoch, s.end = bodyIndex(body), bodyEpoch(body), s.end+uint64(n)
+		s.last, s.epoch, s.end = BodyIndex(body), BodyEpoch(body), s.end+uint64(n)
 		pos += n
 	}
 }

@@ -95,8 +95,7 @@ func decodeSegmentHeader(b []byte) (segmentHeader, error) {
 	h.seq, h.firstIndex, h.baseOffset, h.synced, h.prevEpoch, h.salt = f(0), f(1), f(2), f(3), f(4), salt(f(5))
 	h.history = string(b[61 : 61+int(b[60])])
 	if b[sumAt] == 1 {
-		sum := le.Uint32(b[sumAt+1:])
-		h.prevSum = &sum
+		h.prevSum = new(le.Uint32(b[sumAt+1:]))
 	}
 	return h, nil
 }

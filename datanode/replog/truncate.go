@@ -91,7 +91,7 @@ func (l *Log) cutPoint(index uint64) (truncationPoint, error) {
 			at.history = history
 		}
 		sum := Checksum(body)
-		at.prevEpoch, at.baseOffset, at.firstIndex, at.prevSum = bodyEpoch(body), r.off, at.firstIndex+1, &sum
+		at.prevEpoch, at.baseOffset, at.firstIndex, at.prevSum = BodyEpoch(body), r.off, at.firstIndex+1, &sum
 	}
 	at.synced = at.baseOffset
 	return at, nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -49,7 +50,7 @@ func FindingOf(file string, err error) Finding {
 // and that each entry decodes, and passes each problem to say. It returns the number of entries.
 func (l *Log) Verify(ctx context.Context, say func(Finding)) (entries uint64, err error) {
 	l.mu.Lock()
-	segs := append([]*segment(nil), l.segs...)
+	segs := slices.Clone(l.segs)
 	l.mu.Unlock()
 	for i, s := range segs {
 		if i > 0 && s.prevEpoch != segs[i-1].epoch && s.firstIndex == segs[i-1].last+1 {
