@@ -231,17 +231,15 @@ func (n *Namespace) expireOldestDetached(most int) {
 // detachedBytes returns the total size of the data that belongs to no database but is still retained, after a FLUSHDB
 // or FLUSHALL or during a restore.
 func (s *Store) detachedBytes() (bytes int64) {
-	s.namespaces.Range(func(_, v any) bool {
-		n := v.(*Namespace)
+	for n := range s.allNamespaces {
 		n.mu.Lock()
-		defer n.mu.Unlock()
 		for _, ks := range n.spaces {
 			if ks.detached.Load() != nil {
 				bytes += ks.bytes.Load()
 			}
 		}
-		return true
-	})
+		n.mu.Unlock()
+	}
 	return bytes
 }
 
@@ -268,10 +266,9 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 		s.disk.earlyExpiry.bytes.Store(0)
 	}
 	var list []*keyspace
-	s.namespaces.Range(func(_, v any) bool {
-		list = append(list, v.(*Namespace).detachedByFlush()...)
-		return true
-	})
+	for n := range s.allNamespaces {
+		list = append(list, n.detachedByFlush()...)
+	}
 	slices.SortFunc(list, byAge)
 	for _, ks := range list {
 		if s.disk.earlyExpiry.bytes.Load() >= lacking {

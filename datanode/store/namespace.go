@@ -132,6 +132,11 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	return got.(*Namespace)
 }
 
+// allNamespaces yields every namespace that the store has in memory, in no particular order.
+func (s *Store) allNamespaces(yield func(*Namespace) bool) {
+	s.namespaces.Range(func(_, n any) bool { return yield(n.(*Namespace)) })
+}
+
 // HashKey returns the hash that selects the lock of a Redis key. Callers pass it in TxOptions.Hashes for each key that
 // a command names.
 func HashKey(db int, key []byte) uint64 {
@@ -148,6 +153,14 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 		n.spaces[number] = ks
 	}
 	return ks
+}
+
+// findKeyspace returns the keyspace with the given number, or nil if there is none. Unlike keyspace, it never creates
+// one.
+func (n *Namespace) findKeyspace(number uint64) *keyspace {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.spaces[number]
 }
 
 // database returns the keyspace that holds the rows of database i. That is keyspace i, unless a command such as FLUSHDB
@@ -169,13 +182,10 @@ func (n *Namespace) DBCounters(i int) Counters {
 	if ks := n.dbs[i].Load(); ks != nil {
 		return ks.counters()
 	}
-	n.mu.Lock()
-	ks := n.spaces[uint64(i)]
-	n.mu.Unlock()
-	if ks == nil {
-		return Counters{}
+	if ks := n.findKeyspace(uint64(i)); ks != nil {
+		return ks.counters()
 	}
-	return ks.counters()
+	return Counters{}
 }
 
 // Counters returns the sum of the counters of the namespace's databases. Bytes also includes the size of its functions.
@@ -190,9 +200,7 @@ func (n *Namespace) Counters() Counters {
 
 // FunctionBytes returns the stored size of the namespace's Redis functions.
 func (n *Namespace) FunctionBytes() int64 {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if ks := n.spaces[functionsDB]; ks != nil {
+	if ks := n.findKeyspace(functionsDB); ks != nil {
 		return ks.bytes.Load()
 	}
 	return 0
@@ -200,12 +208,11 @@ func (n *Namespace) FunctionBytes() int64 {
 
 // NamespacesWithData returns the ids of the namespaces that have keys or functions, ascending.
 func (s *Store) NamespacesWithData() (ids []uint64) {
-	s.namespaces.Range(func(id, n any) bool {
-		if c := n.(*Namespace).Counters(); c.Keys > 0 || c.Bytes > 0 {
-			ids = append(ids, id.(uint64))
+	for n := range s.allNamespaces {
+		if c := n.Counters(); c.Keys > 0 || c.Bytes > 0 {
+			ids = append(ids, n.id)
 		}
-		return true
-	})
+	}
 	slices.Sort(ids)
 	return ids
 }

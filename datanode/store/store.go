@@ -375,10 +375,9 @@ func (s *Store) Log() *replog.Log { return s.log }
 // Total sums the counters of all namespaces.
 func (s *Store) Total() Counters {
 	var sum Counters
-	s.namespaces.Range(func(_, n any) bool {
-		sum.merge(n.(*Namespace).Counters())
-		return true
-	})
+	for n := range s.allNamespaces {
+		sum.merge(n.Counters())
+	}
 	return sum
 }
 

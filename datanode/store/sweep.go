@@ -63,11 +63,10 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	}
 	s.sweeper.due.Store(math.MaxInt64) // This pass and concurrent writes lower the due time again.
 	total := 0
-	s.namespaces.Range(func(_, v any) bool {
-		n := v.(*Namespace)
+	for n := range s.allNamespaces {
 		if due := n.due.Load(); due > now {
 			s.sweeper.due.lower(due)
-			return true
+			continue
 		}
 		n.due.Store(math.MaxInt64)
 		for _, ks := range n.keyspaces() {
@@ -75,11 +74,10 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 			total += done
 			if err != nil || ctx.Err() != nil {
 				ks.scheduleSweep(now)
-				return false
+				return total
 			}
 		}
-		return true
-	})
+	}
 	return total
 }
 

@@ -33,14 +33,13 @@ func (v *verifier) walk() error {
 	if !v.replayed {
 		return nil
 	}
-	v.store.namespaces.Range(func(_, n any) bool { // Also check the counters of keyspaces that have no rows.
-		for _, ks := range n.(*Namespace).keyspaces() {
+	for n := range v.store.allNamespaces { // Also check the counters of keyspaces that have no rows.
+		for _, ks := range n.keyspaces() {
 			if !v.audited[ks] && !v.damaged[ks.ns.id] {
 				(&keyspaceAudit{v: v, ks: ks}).finish()
 			}
 		}
-		return true
-	})
+	}
 	return nil
 }
 
@@ -83,14 +82,6 @@ func (v *verifier) systemRows() error {
 		v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("system rows can't be read: %v", err), All: true})
 	}
 	return nil
-}
-
-// findKeyspace returns the keyspace with the given number, or nil if there is none. Unlike keyspace, it never creates
-// one.
-func (n *Namespace) findKeyspace(number uint64) *keyspace {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.spaces[number]
 }
 
 // nextNamespace returns the lowest namespace ID, not less than id, that has rows. After a read error, it picks the next
