@@ -133,10 +133,7 @@ func (s *Store) Writable() error {
 	if !s.IsSettled(0, Async) {
 		return ErrPrimaryUnconfirmed
 	}
-	c := &s.committer
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.checkRole()
+	return s.committer.checkPrimary()
 }
 
 func (s *Store) commit(tx *Tx) error {

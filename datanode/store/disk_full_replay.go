@@ -2,10 +2,10 @@ package store
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
-	"syscall"
+
+	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
 // diskFullAttempts is the number of flush attempts that may fail on a full disk before the log replay gives up. The
@@ -37,7 +37,7 @@ func (r *replayCanceler) begin() (ctx context.Context, done func()) {
 func (r *replayCanceler) noteError(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.cancel == nil || !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	if r.cancel == nil || !diskfile.IsNoSpace(err) {
 		return
 	}
 	if r.full++; r.full == diskFullAttempts {

@@ -11,9 +11,7 @@ import (
 // rows are either retained for a grace period or deleted in the background. The transaction must lock the whole
 // namespace.
 func (tx *Tx) FlushDB(db DB) {
-	if !tx.opts.Exclusive {
-		panic("store: FlushDB outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("FlushDB")
 	tx.flushID = 0
 	tx.emptyDB(db)
 }
@@ -64,9 +62,7 @@ func (tx *Tx) setKeyspace(db int, ks *keyspace) {
 // SwapDB swaps the contents of two databases in constant time, by exchanging the key ranges that they point at. The
 // transaction must lock the whole namespace.
 func (tx *Tx) SwapDB(a, b DB) {
-	if !tx.opts.Exclusive {
-		panic("store: SwapDB outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("SwapDB")
 	if a.i == b.i {
 		return
 	}
@@ -80,9 +76,7 @@ func (tx *Tx) SwapDB(a, b DB) {
 
 // FlushAll empties every database of the namespace. The transaction must be exclusive.
 func (tx *Tx) FlushAll() {
-	if !tx.opts.Exclusive {
-		panic("store: FlushAll outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("FlushAll")
 	tx.flushID = 0
 	tx.notify(DB{}, nil, Everything)
 	for i := range Databases {

@@ -291,9 +291,7 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 // lock the whole namespace. If any data in list is no longer retained, Adopt changes nothing and returns
 // ErrNotDetached.
 func (tx *Tx) Adopt(list []DetachedDatabase) error {
-	if !tx.opts.Exclusive {
-		panic("store: Adopt outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("Adopt")
 	for _, d := range list {
 		taken := slices.ContainsFunc(tx.remap, func(r remap) bool { return r.ks == d.ks })
 		if d.ks.detached.Load() == nil || d.ks.dropped.Load() || taken || tx.ns.findKeyspace(d.ks.number) != d.ks {

@@ -22,14 +22,12 @@ func (s *Store) syncLoop(ctx context.Context) {
 			return
 		case <-space.C:
 			s.checkSpace()
+			continue
 		case <-s.syncWake:
-			if !s.syncLog() {
-				return
-			}
 		case <-tick.C:
-			if !s.syncLog() {
-				return
-			}
+		}
+		if !s.syncLog() {
+			return
 		}
 	}
 }

@@ -59,15 +59,12 @@ func (tx *Tx) Derive(v any) {
 // whole namespace, so the functions can't have changed again.
 func (tx *Tx) publishDerived() {
 	if tx.functions.derived != nil {
-		v := tx.functions.derived
-		tx.ns.derived.Store(&v)
+		tx.ns.derived.Store(new(tx.functions.derived))
 	}
 }
 
 // changesFunctions must be called before a row in the functions database is written or deleted.
 func (tx *Tx) changesFunctions() {
-	if !tx.opts.Exclusive {
-		panic("store: functions changed outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("functions changed")
 	tx.functions.changed, tx.functions.derived = true, nil
 }

@@ -82,9 +82,7 @@ func (s *Store) Importing() []uint64 {
 // If the parameter still is true, the transaction treats no key as expired. During an import only the source server can
 // decide that a key has expired, because a write that hasn't arrived yet may have extended the key's TTL.
 func (tx *Tx) Imports(still bool) {
-	if !tx.opts.Exclusive {
-		panic("store: an import outside an exclusive transaction")
-	}
+	tx.mustBeExclusive("an import")
 	tx.isImport, tx.now = true, tx.clock
 	if still {
 		tx.now = noExpiryMS

@@ -271,8 +271,6 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 	l.fatal(fmt.Errorf("pebble: "+format, args...))
 }
 
-var _ pebble.Logger = pebbleLogger{}
-
 // manifestFile is the MANIFEST that Pebble is writing. It records the file's size after each fsync. It needs no lock,
 // because Pebble serializes the writes and fsyncs of the MANIFEST.
 type manifestFile struct {

@@ -150,12 +150,9 @@ func DescribeRow(row []byte) (namespace uint64, text string) {
 		return 0, fmt.Sprintf("the node's row %x", row[:min(len(row), 32)])
 	}
 	key := k.rest
-	switch {
-	case isSub(k.kind):
-		if n, w := binary.Uvarint(key); w > 0 && n <= uint64(len(key)-w) {
-			key = key[w : w+int(n)]
-		}
-	case k.kind == kindExpiry && len(key) >= 8:
+	if name, _ := k.userKey(); name != nil {
+		key = name
+	} else if k.kind == kindExpiry && len(key) >= 8 {
 		key = key[8:]
 	}
 	return k.ns, fmt.Sprintf("keyspace %d, kind %d, %s", k.ks, k.kind, quote(key))

@@ -123,17 +123,15 @@ func (n *Namespace) keyspaces() []*keyspace {
 // the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	defer func() {
-		if r := recover(); r != nil {
-			if refused, ok := r.(Refusal); ok {
-				err = refused.Err
-				return
-			}
-			d, ok := r.(Damage)
-			if !ok {
-				panic(r)
-			}
-			err = d.Err
+		switch r := recover().(type) {
+		case nil:
+		case Refusal:
+			err = r.Err
+		case Damage:
+			err = r.Err
 			s.NoteDamage(err)
+		default:
+			panic(r)
 		}
 	}()
 	next = math.MaxInt64

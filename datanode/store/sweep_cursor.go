@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"sync"
@@ -53,10 +54,7 @@ func (r *dueRow) name() []byte {
 // It also describes the first index row that it doesn't return: next is that row's expiry time in Unix milliseconds,
 // and rest is its position.
 func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
-	most := sweepKeys
-	if ks.sweepBatch > 0 {
-		most = ks.sweepBatch
-	}
+	most := cmp.Or(ks.sweepBatch, sweepKeys)
 	lower := append(append([]byte(nil), ks.prefix...), kindExpiry)
 	n := len(lower)
 	for k := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {

@@ -17,9 +17,9 @@ import (
 // Then the range is scanned again, to find any key that was written before the proposal. If the span is still empty and
 // still listed, it becomes confirmed.
 type keyTombstoneCache struct {
-	list         atomic.Pointer[[]keySpan] // The spans, sorted and not overlapping. The slice is replaced, never modified.
-	mu           sync.Mutex                // Serializes replacements of list.
-	lastProposal uint64                    // The last proposal number that was assigned.
+	list         atomic.Pointer[keySpanList] // The spans, sorted and not overlapping. The slice is replaced, never modified.
+	mu           sync.Mutex                  // Serializes replacements of list.
+	lastProposal uint64                      // The last proposal number that was assigned.
 }
 
 type keySpan struct {
@@ -50,8 +50,7 @@ func (g *keyTombstoneCache) load() keySpanList {
 func (g *keyTombstoneCache) update(f func(l keySpanList) keySpanList) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l := []keySpan(f(slices.Clone(g.load())))
-	g.list.Store(&l)
+	g.list.Store(new(f(slices.Clone(g.load()))))
 }
 
 // rowAdded must be called for each written Redis key that may be new. If a confirmed span of tombstones contains the
@@ -162,9 +161,7 @@ func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 			}
 		}
 	}()
-	tx := &Tx{store: s}
-	defer tx.release()
-	for range tx.scan(new(writeCursor), []byte(found.from), []byte(found.to), false) {
+	for range s.scanRows([]byte(found.from), []byte(found.to)) {
 		return
 	}
 	empty = true

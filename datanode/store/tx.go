@@ -193,13 +193,7 @@ func (tx *Tx) release() {
 }
 
 // Locks reports whether the transaction holds the exclusive lock of the key with the given HashKey.
-func (tx *Tx) Locks(hash uint64) bool {
-	if tx.opts.Exclusive || !tx.opts.Write {
-		return tx.opts.Exclusive
-	}
-	_, held := slices.BinarySearch(tx.opts.Hashes, hash&uint64(len(tx.ns.stripes)-1))
-	return held
-}
+func (tx *Tx) Locks(hash uint64) bool { return tx.writes() && tx.Holds(hash) }
 
 // Holds reports whether the transaction holds the lock, shared or exclusive, of the key with the given HashKey.
 func (tx *Tx) Holds(hash uint64) bool {
@@ -222,6 +216,12 @@ func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting
 // Alone reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
 // holds its locks.
 func (tx *Tx) Alone() bool { return tx.opts.Exclusive }
+
+func (tx *Tx) mustBeExclusive(what string) {
+	if !tx.opts.Exclusive {
+		panic("store: " + what + " outside an exclusive transaction")
+	}
+}
 
 // Adds declares that the transaction may add data after all, although it began with TxOptions.Frees. It then can't
 // commit on a nearly full disk.

@@ -126,11 +126,10 @@ func (v *verifier) openAndWalk() (err error) {
 	}
 	if s.db == nil && s.log == nil { // The log is damaged, but the rows in Pebble can still be checked.
 		err := s.openPebble(s.newLogFirstFS())
-		if err != nil {
-			v.reportRecoveryError(err)
-			return nil
+		if err == nil {
+			err = s.loadSystemRows()
 		}
-		if err := s.loadSystemRows(); err != nil {
+		if err != nil {
 			v.reportRecoveryError(err)
 			return nil
 		}

@@ -294,10 +294,11 @@ func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 // many index rows as expiring keys. Together, these checks prove the index correct.
 func (a *keyspaceAudit) addExpiry(k rowKey) {
 	a.indexed++
-	if len(k.rest) < 8 || !a.complete() {
-		if len(k.rest) < 8 {
-			a.report("row %x of the expiry index can't be read", k.rest)
-		}
+	if len(k.rest) < 8 {
+		a.report("row %x of the expiry index can't be read", k.rest)
+		return
+	}
+	if !a.complete() {
 		return
 	}
 	ms, key := int64(binary.BigEndian.Uint64(k.rest)), k.rest[8:]

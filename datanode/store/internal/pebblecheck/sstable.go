@@ -30,6 +30,13 @@ func CheckTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path 
 	if err != nil {
 		return err
 	}
+	var data, filters []block.Handle
+	for _, d := range l.Data {
+		data = append(data, d.Handle)
+	}
+	for _, d := range l.Filter {
+		filters = append(filters, d.Handle)
+	}
 	kinds := []struct {
 		what string
 		list []block.Handle
@@ -38,13 +45,7 @@ func CheckTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path 
 		{"block of range deletes", []block.Handle{l.RangeDel}}, {"block of range keys", []block.Handle{l.RangeKey}},
 		{"value block", l.ValueBlock}, {"value index", []block.Handle{l.ValueIndex}},
 		{"properties", []block.Handle{l.Properties}}, {"meta index", []block.Handle{l.MetaIndex}},
-		{"blob references", []block.Handle{l.BlobReferenceIndex}}, {"data block", nil}, {"filter block", nil},
-	}
-	for _, d := range l.Data {
-		kinds[len(kinds)-2].list = append(kinds[len(kinds)-2].list, d.Handle)
-	}
-	for _, d := range l.Filter {
-		kinds[len(kinds)-1].list = append(kinds[len(kinds)-1].list, d.Handle)
+		{"blob references", []block.Handle{l.BlobReferenceIndex}}, {"data block", data}, {"filter block", filters},
 	}
 	var buf []byte
 	for _, k := range kinds {
@@ -59,9 +60,11 @@ func CheckTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path 
 				buf = make([]byte, size)
 			}
 			b := buf[:h.Length+blockTrailer]
-			if err := readable.ReadAt(ctx, b, int64(h.Offset)); err != nil {
-				report(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
-			} else if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, b, h); err != nil {
+			err := readable.ReadAt(ctx, b, int64(h.Offset))
+			if err == nil {
+				err = block.ValidateChecksum(block.ChecksumTypeCRC32c, b, h)
+			}
+			if err != nil {
 				report(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
 			}
 		}
@@ -95,8 +98,6 @@ func IsPebbleFile(name string) bool {
 		}
 	}
 	number, kind, _ := strings.Cut(name, ".")
-	if name == "LOCK" || strings.Trim(number, "0123456789") == "" && number != "" {
-		return name == "LOCK" || kind == "sst" || kind == "blob" || kind == "log" || kind == "dbtmp"
-	}
-	return false
+	numbered := number != "" && strings.Trim(number, "0123456789") == ""
+	return name == "LOCK" || numbered && (kind == "sst" || kind == "blob" || kind == "log" || kind == "dbtmp")
 }

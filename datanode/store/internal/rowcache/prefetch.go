@@ -1,10 +1,8 @@
 package rowcache
 
-const (
-	// prefetchRecordBytes is how many bytes of a cached row are prefetched. When a longer row is copied, the CPU's
-	// hardware prefetcher takes over.
-	prefetchRecordBytes = 192
-)
+// prefetchRecordBytes is how many bytes of a cached row are prefetched. When a longer row is copied, the CPU's hardware
+// prefetcher takes over.
+const prefetchRecordBytes = 192
 
 // PrefetchSlots prefetches the hash table slots of the given rows into the CPU cache. It takes no lock.
 func (c *Cache) PrefetchSlots(names []ID) {

@@ -382,9 +382,6 @@ func (s *shard) dropValue(e *slot) {
 	}
 }
 
-// prefetchSlot prefetches the slot of the row with hash b, which relocate is about to look up.
-func (s *shard) prefetchSlot(b uint64) { s.table.prefetch(b) }
-
 // relocate is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
 // the hash of the record's row. The parameters from and to are the record's old and new address, where a new address of
 // 0 means that there is no room. Only a record that was read since the last compaction is kept, and its slot then gets

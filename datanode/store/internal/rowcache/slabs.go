@@ -99,7 +99,7 @@ func (s *slabs) next(owner *shard) {
 func (s *slabs) compact(i, room int, owner *shard) {
 	slab, kept := s.slabs[i], 0
 	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
-		owner.prefetchSlot(binary.LittleEndian.Uint64(slab[at:]))
+		owner.table.prefetch(binary.LittleEndian.Uint64(slab[at:]))
 	}
 	for at := 0; at < s.ends[i]; {
 		size := recordSize(slab[at:])
