@@ -147,7 +147,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 	if err := errors.Join(l.Close(), diskfile.SyncDir(opts.FS, opts.Dir), diskfile.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir))); err != nil {
 		return nil, fmt.Errorf("create store: %w", err)
 	}
-	return open(opts, replog.Open, openOptions{create: true})
+	return open(opts, openOptions{create: true})
 }
 
 func (o *Options) log() replog.Options {
@@ -160,7 +160,7 @@ func (o *Options) log() replog.Options {
 // Open opens an existing store in the Replica role. It replays the log on top of Pebble's data, so that every write
 // that was visible before is visible again. A former primary replays its whole log, and a replica replays up to its
 // recorded commit index.
-func Open(opts Options) (*Store, error) { return open(opts, replog.Open, openOptions{}) }
+func Open(opts Options) (*Store, error) { return open(opts, openOptions{}) }
 
 // OpenSnapshot opens the files of a checkpoint as a store. If the files include no log, it creates an empty log that
 // starts after the last entry flushed to Pebble. The caller must then append the remaining entries of the checkpoint.
@@ -173,7 +173,7 @@ func OpenSnapshot(opts Options, to uint64, sum *uint32) (*Store, error) {
 	if err := diskfile.SyncDir(opts.FS, opts.Dir); err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
 	}
-	return open(opts, nil, openOptions{to: to, sum: sum})
+	return open(opts, openOptions{checkpoint: true, to: to, sum: sum})
 }
 
 // newStore initializes the parts of a store that need no files.
@@ -199,16 +199,17 @@ func newStore(opts Options) *Store {
 
 // openOptions says how to open a store's files.
 type openOptions struct {
-	create    bool    // Create a new Pebble database.
-	replayAll bool    // Replay the whole log, including entries that aren't known to be committed.
-	to        uint64  // When opening a checkpoint, the index of its last entry.
-	sum       *uint32 // The checksum of that entry's body, or nil if it is unknown.
+	create     bool    // Create a new Pebble database.
+	replayAll  bool    // Replay the whole log, including entries that aren't known to be committed.
+	checkpoint bool    // The files are those of a checkpoint, which may lack a log.
+	to         uint64  // When opening a checkpoint, the index of its last entry.
+	sum        *uint32 // The checksum of that entry's body, or nil if it is unknown.
 }
 
-func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what openOptions) (*Store, error) {
+func open(opts Options, what openOptions) (*Store, error) {
 	s := newStore(opts)
 	s.lsm.create = what.create
-	err := s.openFiles(openLog, what)
+	err := s.openFiles(what)
 	if err == nil {
 		err = s.dirs.open(opts.FS, opts.Dir)
 	}
@@ -231,12 +232,11 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 // because Pebble must never be ahead of the log, and opening Pebble fsyncs any files that a killed process had only
 // written.
 //
-// For a checkpoint, openLog is nil and Pebble is opened first, because the new log starts at the position that is
-// stored in Pebble.
-func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what openOptions) (err error) {
+// For a checkpoint, Pebble is opened first, because the new log starts at the position that is stored in Pebble.
+func (s *Store) openFiles(what openOptions) (err error) {
 	fs := s.newLogFirstFS()
-	if openLog != nil {
-		if s.log, err = openLog(s.opts.log()); err != nil {
+	if !what.checkpoint {
+		if s.log, err = replog.Open(s.opts.log()); err != nil {
 			return err
 		}
 		fs.log.Store(s.log)
@@ -250,7 +250,7 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	if err := s.trimLogBeforeReplay(); err != nil {
 		return err
 	}
-	if openLog == nil {
+	if what.checkpoint {
 		st := s.applied.Load()
 		start := replog.Start{History: st.History, Epoch: st.Epoch, Index: st.Index}
 		if st.Index == what.to {

@@ -112,7 +112,7 @@ func (v *verifier) openAndWalk() (err error) {
 	v.store = s
 	defer func() { err = errors.Join(err, s.closeFiles()) }()
 	// Replay uncommitted entries too, because a killed primary applies them when it becomes the primary again.
-	failed := s.openFiles(replog.Open, openOptions{replayAll: true})
+	failed := s.openFiles(openOptions{replayAll: true})
 	if failed == nil {
 		failed = s.flushAll(v.ctx) // The checks below read only Pebble, not the write buffers.
 	}
@@ -241,7 +241,7 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 	s := newStore(opts)
 	s.lsm.offline = true
 	defer func() { err = errors.Join(err, s.closeFiles()) }()
-	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
+	if err := s.openFiles(openOptions{}); err != nil {
 		return err
 	}
 	s.life.ctx, s.life.cancel = context.WithCancel(context.Background()) // The code that handles damaged rows uses this context.
