@@ -248,7 +248,7 @@ func (l *Log) SyncShown() error {
 
 func (l *Log) syncCommitIndex(file vfs.File) error {
 	if err := file.SyncData(); err != nil {
-		return l.fail(fmt.Errorf("note the commit index: %w", err))
+		return l.fail(fmt.Errorf("record the commit index: %w", err))
 	}
 	return nil
 }

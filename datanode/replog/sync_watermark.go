@@ -70,7 +70,7 @@ func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 		}
 	}
 	if whole == 0 {
-		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "no note is whole"}
+		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "neither copy of the record is valid"}
 	}
 	return n, nil
 }
@@ -129,7 +129,7 @@ func (l *Log) NoteSynced() error {
 		return l.SyncShown() // A full disk or too many open files is tolerated. The next call retries.
 	}
 	if err != nil {
-		return l.fail(fmt.Errorf("note how far the log is fsynced: %w", err))
+		return l.fail(fmt.Errorf("record how far the log is fsynced: %w", err))
 	}
 	l.watermark = n
 	return nil
@@ -138,13 +138,13 @@ func (l *Log) NoteSynced() error {
 // writeWatermark records n, the fsynced end of the log, by overwriting the older of the file's two copies.
 func (l *Log) writeWatermark(n watermark) error {
 	l.watermarkSlot = 1 - l.watermarkSlot
-	shown := l.committed.last()
+	commitSeq := l.committed.last()
 	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), n.seq, n.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
 		l.watermarkSlot = 1 - l.watermarkSlot // The slot's content is unknown, so the next write must use it again.
 	}
 	if err == nil {
-		l.committed.covered(shown) // The commit index is in the same file, so it was fsynced too.
+		l.committed.covered(commitSeq) // The commit index is in the same file, so it was fsynced too.
 	}
 	return err
 }

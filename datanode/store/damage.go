@@ -61,7 +61,7 @@ func (s *Store) NoteDamage(err error) {
 	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
 	}
-	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` tells what is hit", "err", err.Error())
+	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` lists what is affected", "err", err.Error())
 }
 
 // LogUnreadable must be called when the log entry at index can't be read. It first flushes the write buffers. If Pebble
@@ -101,7 +101,7 @@ func (s *Store) Damaged() error {
 
 // onCorruption is called by Pebble when a read or a compaction finds a corrupt file.
 func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
-	if _, said := s.health.loggedFiles.LoadOrStore(i.Path, nil); !said {
+	if _, reported := s.health.loggedFiles.LoadOrStore(i.Path, nil); !reported {
 		// Log only the message, because the error's verbose form includes a stack trace.
 		args := []any{"file", i.Path, "err", i.Details.Error()}
 		if from, _, ok := decodeNumber(i.Bounds.Start); ok {

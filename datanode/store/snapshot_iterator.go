@@ -166,18 +166,18 @@ type writeCursor struct {
 // that it has already passed.
 func (c *writeCursor) setBounds(lower, upper []byte) {
 	c.lower, c.upper = lower, upper
-	shown := func(key []byte) bool {
+	passed := func(key []byte) bool {
 		return c.reverse && bytes.Compare(key, upper) >= 0 || !c.reverse && bytes.Compare(key, lower) < 0
 	}
 	if c.sorted {
-		for len(c.rows) > 0 && shown(c.rows[0].key) {
+		for len(c.rows) > 0 && passed(c.rows[0].key) {
 			c.rows = c.rows[1:]
 		}
 		return
 	}
 	rest := c.rows[:0]
 	for i := range c.rows {
-		if p := c.rows[i]; !shown(p.key) {
+		if p := c.rows[i]; !passed(p.key) {
 			rest = c.add(rest, &p)
 		}
 	}

@@ -154,13 +154,13 @@ func (v *verifier) reportRecoveryError(err error) {
 // in an sstable, it first works out which namespaces are affected.
 func (v *verifier) emitFindings() {
 	slices.SortStableFunc(v.findings, func(a, b replog.Finding) int { return strings.Compare(a.File, b.File) })
-	said := make(map[string]bool)
+	reported := make(map[string]bool)
 	for _, f := range v.findings {
 		key := fmt.Sprint(f.File, f.Offset, f.What, f.Namespaces)
-		if said[key] {
+		if reported[key] {
 			continue // Opening the log and verifying it can report the same problem.
 		}
-		said[key] = true
+		reported[key] = true
 		if name := v.opts.FS.PathBase(f.File); strings.HasSuffix(name, ".sst") && !f.All {
 			if v.ranges != nil && v.ranges[name] == nil {
 				continue // The sstable is unfinished or obsolete, and the next start deletes it.
