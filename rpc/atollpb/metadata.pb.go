@@ -27,8 +27,8 @@ type GroupChangeKind int32
 
 const (
 	GroupChangeKind_GROUP_CHANGE_KIND_UNSPECIFIED GroupChangeKind = 0
-	GroupChangeKind_GROUP_CHANGE_KIND_ADD         GroupChangeKind = 1 // to the in-sync set
-	GroupChangeKind_GROUP_CHANGE_KIND_REMOVE      GroupChangeKind = 2 // from it
+	GroupChangeKind_GROUP_CHANGE_KIND_ADD         GroupChangeKind = 1 // add the member to the in-sync set
+	GroupChangeKind_GROUP_CHANGE_KIND_REMOVE      GroupChangeKind = 2 // remove the member from the in-sync set
 )
 
 // Enum value maps for GroupChangeKind.
@@ -77,7 +77,7 @@ type NodeState int32
 const (
 	NodeState_NODE_STATE_UNSPECIFIED NodeState = 0
 	NodeState_NODE_STATE_LOADING     NodeState = 1 // no view, or no data yet
-	NodeState_NODE_STATE_SYNCING     NodeState = 2 // taking a snapshot
+	NodeState_NODE_STATE_SYNCING     NodeState = 2 // receiving a full sync
 	NodeState_NODE_STATE_SERVING     NodeState = 3
 	NodeState_NODE_STATE_READ_ONLY   NodeState = 4 // the disk is full or damaged
 )
@@ -132,10 +132,10 @@ type NamespacesOp int32
 const (
 	NamespacesOp_NAMESPACES_OP_UNSPECIFIED NamespacesOp = 0
 	NamespacesOp_NAMESPACES_OP_ADD         NamespacesOp = 1 // create the namespace with one read-write token
-	NamespacesOp_NAMESPACES_OP_SET         NamespacesOp = 2 // replace all its tokens by one
+	NamespacesOp_NAMESPACES_OP_SET         NamespacesOp = 2 // replace all of its tokens with one token
 	NamespacesOp_NAMESPACES_OP_DEL         NamespacesOp = 3
-	NamespacesOp_NAMESPACES_OP_NOTIFY      NamespacesOp = 4 // set which events of keys are told in namespace_id
-	NamespacesOp_NAMESPACES_OP_FLUSHED     NamespacesOp = 5 // note in the audit who has emptied namespaces; since format version 2
+	NamespacesOp_NAMESPACES_OP_NOTIFY      NamespacesOp = 4 // set the keyspace notifications of namespace_id
+	NamespacesOp_NAMESPACES_OP_FLUSHED     NamespacesOp = 5 // record FLUSHALL and FLUSHDB calls in the audit log; since format version 2
 )
 
 // Enum value maps for NamespacesOp.
@@ -193,7 +193,7 @@ const (
 	NamespacesResult_NAMESPACES_RESULT_TOKEN_EXISTS NamespacesResult = 2
 	NamespacesResult_NAMESPACES_RESULT_NOT_FOUND    NamespacesResult = 3
 	NamespacesResult_NAMESPACES_RESULT_FORBIDDEN    NamespacesResult = 4 // the default namespace
-	NamespacesResult_NAMESPACES_RESULT_INVALID      NamespacesResult = 5 // message says which field and its bound
+	NamespacesResult_NAMESPACES_RESULT_INVALID      NamespacesResult = 5 // message names the field and its bound
 )
 
 // Enum value maps for NamespacesResult.
@@ -247,8 +247,8 @@ type VotersOp int32
 
 const (
 	VotersOp_VOTERS_OP_UNSPECIFIED VotersOp = 0
-	VotersOp_VOTERS_OP_REMOVE      VotersOp = 1 // the metadata node, which has to be stopped
-	VotersOp_VOTERS_OP_TRANSFER    VotersOp = 2 // the leadership, to the metadata node if one is named
+	VotersOp_VOTERS_OP_REMOVE      VotersOp = 1 // remove the metadata node, which must be stopped
+	VotersOp_VOTERS_OP_TRANSFER    VotersOp = 2 // transfer the leadership, to voter_id if that is set
 )
 
 // Enum value maps for VotersOp.
@@ -296,10 +296,10 @@ func (VotersOp) EnumDescriptor() ([]byte, []int) {
 type Contact int32
 
 const (
-	Contact_CONTACT_UNSPECIFIED Contact = 0 // it has only begun to look
+	Contact_CONTACT_UNSPECIFIED Contact = 0 // the leader has only just started to probe it
 	Contact_CONTACT_ANSWERS     Contact = 1
 	Contact_CONTACT_REFUSED     Contact = 2 // the process is gone: its port refuses connections
-	Contact_CONTACT_SILENT      Contact = 3 // the machine is off, cut off or stands still
+	Contact_CONTACT_SILENT      Contact = 3 // the machine is off, unreachable or stalled
 )
 
 // Enum value maps for Contact.
@@ -353,14 +353,14 @@ type JoinRequest struct {
 	RespAddr      string                 `protobuf:"bytes,4,opt,name=resp_addr,json=respAddr,proto3" json:"resp_addr,omitempty"`
 	ClusterAddr   string                 `protobuf:"bytes,5,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	DataHistoryId string                 `protobuf:"bytes,7,opt,name=data_history_id,json=dataHistoryId,proto3" json:"data_history_id,omitempty"` // of the rows that the node holds; empty for none
+	DataHistoryId string                 `protobuf:"bytes,7,opt,name=data_history_id,json=dataHistoryId,proto3" json:"data_history_id,omitempty"` // of the data that the node holds; empty if it has none
 	HasData       bool                   `protobuf:"varint,8,opt,name=has_data,json=hasData,proto3" json:"has_data,omitempty"`
-	// An emptied disk of the group's primary may begin an empty history: what it held is lost.
+	// Lets the group's primary start a new, empty history after its disk was wiped. Its former data is lost.
 	BeginEmpty    bool   `protobuf:"varint,9,opt,name=begin_empty,json=beginEmpty,proto3" json:"begin_empty,omitempty"`
-	WireVersion   uint32 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // another one is refused
-	DataEpoch     uint64 `protobuf:"varint,11,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`             // of the last entry that the node holds; 0 from a node of an earlier version
-	FormatVersion uint64 `protobuf:"varint,12,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the latest that the node's program reads; 0 is 1; one below the cluster's is refused
-	// New for each boot of the machine, and whenever the disk may have lost written bytes without one: see rpc/group.Member.
+	WireVersion   uint32 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // must equal rpc.WireVersion
+	DataEpoch     uint64 `protobuf:"varint,11,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`             // of the node's last log entry; 0 from an earlier release
+	FormatVersion uint64 `protobuf:"varint,12,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
+	// Changes at each reboot, and whenever the disk may have lost unsynced writes without one. See rpc/group.Member.
 	Boot          string `protobuf:"bytes,13,opt,name=boot,proto3" json:"boot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -491,10 +491,10 @@ type LeaseRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	GroupId        uint32                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	Primary        *Member                `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"` // who asks
+	Primary        *Member                `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"` // the caller
 	Epoch          uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	RecordRevision uint64                 `protobuf:"varint,5,opt,name=record_revision,json=recordRevision,proto3" json:"record_revision,omitempty"` // of the newest record that it knows
-	Forwarded      bool                   `protobuf:"varint,6,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // by another metadata node, and not to be again
+	RecordRevision uint64                 `protobuf:"varint,5,opt,name=record_revision,json=recordRevision,proto3" json:"record_revision,omitempty"` // of the newest GroupRecord that the primary knows
+	Forwarded      bool                   `protobuf:"varint,6,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                                 // forwarded by a metadata node; must not be forwarded again
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -573,7 +573,7 @@ func (x *LeaseRequest) GetForwarded() bool {
 
 type LeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Confirmed     bool                   `protobuf:"varint,1,opt,name=confirmed,proto3" json:"confirmed,omitempty"` // else another epoch has begun, or is about to
+	Confirmed     bool                   `protobuf:"varint,1,opt,name=confirmed,proto3" json:"confirmed,omitempty"` // false: a later epoch has begun, or is about to
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -619,12 +619,12 @@ type ChangeGroupRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId      string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	GroupId        uint32                 `protobuf:"varint,2,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	Primary        *Member                `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"` // who asks
+	Primary        *Member                `protobuf:"bytes,3,opt,name=primary,proto3" json:"primary,omitempty"` // the caller
 	Epoch          uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Kind           GroupChangeKind        `protobuf:"varint,5,opt,name=kind,proto3,enum=atoll.v1.GroupChangeKind" json:"kind,omitempty"`
-	RecordRevision uint64                 `protobuf:"varint,6,opt,name=record_revision,json=recordRevision,proto3" json:"record_revision,omitempty"` // that it changes: compare and set
+	RecordRevision uint64                 `protobuf:"varint,6,opt,name=record_revision,json=recordRevision,proto3" json:"record_revision,omitempty"` // compare-and-set on GroupRecord.revision
 	Member         *Member                `protobuf:"bytes,7,opt,name=member,proto3" json:"member,omitempty"`
-	Forwarded      bool                   `protobuf:"varint,8,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // by another metadata node, and not to be again
+	Forwarded      bool                   `protobuf:"varint,8,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // forwarded by a metadata node; must not be forwarded again
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -717,8 +717,8 @@ func (x *ChangeGroupRequest) GetForwarded() bool {
 
 type ChangeGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of the change; 0: it was refused
-	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`    // why
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of the change; 0 if it was refused
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`    // the reason for a refusal
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -770,14 +770,14 @@ func (x *ChangeGroupResponse) GetRefused() string {
 type HandOverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`           // who asks, in whose group
-	Target        string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`                         // node id; empty: the best one
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                         // for the audit
-	TimeoutMs     int64                  `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // after which it is given up; 0: the metadata service's own
-	Abort         bool                   `protobuf:"varint,6,opt,name=abort,proto3" json:"abort,omitempty"`                          // gives the one under way up
-	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`        // of the client that has asked for it, if one has
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`           // the caller, whose group switches over
+	Target        string                 `protobuf:"bytes,3,opt,name=target,proto3" json:"target,omitempty"`                         // node id of the new primary; empty: the best candidate
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                         // for the audit log
+	TimeoutMs     int64                  `protobuf:"varint,5,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // after which the switchover is abandoned; 0: the metadata service's default
+	Abort         bool                   `protobuf:"varint,6,opt,name=abort,proto3" json:"abort,omitempty"`                          // abandon the switchover in progress
+	TokenId       string                 `protobuf:"bytes,7,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`        // of the client that requested the switchover, if any
 	ClientAddr    string                 `protobuf:"bytes,8,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
-	Forwarded     bool                   `protobuf:"varint,9,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // by another metadata node, and not to be again
+	Forwarded     bool                   `protobuf:"varint,9,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // forwarded by a metadata node; must not be forwarded again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -877,9 +877,9 @@ func (x *HandOverRequest) GetForwarded() bool {
 
 type HandOverResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // that made the new primary
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // at which the new primary was appointed
 	Primary       string                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`    // node id
-	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`    // why nothing has changed
+	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`    // the reason why nothing was changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -938,7 +938,7 @@ func (x *HandOverResponse) GetRefused() string {
 type JoinResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // a view at or above it contains the node
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // a view at or above this revision contains the node
 	Group         *Group                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	Nodes         []*Node                `protobuf:"bytes,4,rep,name=nodes,proto3" json:"nodes,omitempty"` // of the group, so that a sync can start without the metadata service
 	MetadataNodes []*MetadataNode        `protobuf:"bytes,5,rep,name=metadata_nodes,json=metadataNodes,proto3" json:"metadata_nodes,omitempty"`
@@ -1018,7 +1018,7 @@ type WatchRequest struct {
 	Incarnation       string                 `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
 	Revision          uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`                          // of the view that the node has; 0 for none
-	WireVersion       uint32                 `protobuf:"varint,6,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion       uint32                 `protobuf:"varint,6,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1095,14 +1095,14 @@ func (x *WatchRequest) GetWireVersion() uint32 {
 	return 0
 }
 
-// ViewFrame is one bounded part (at most 1 MiB encoded) of a view or of a change of it. A change is
-// complete, and may be installed, at the frame with last set; a full one replaces the whole view.
+// ViewFrame is one part (at most 1 MiB encoded) of a full view or of a delta. The receiver may install the change after the
+// frame that has last set. A full view replaces the receiver's whole view.
 type ViewFrame struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Full              bool                   `protobuf:"varint,1,opt,name=full,proto3" json:"full,omitempty"` // on the first frame of a full view
 	Last              bool                   `protobuf:"varint,2,opt,name=last,proto3" json:"last,omitempty"`
-	Heartbeat         bool                   `protobuf:"varint,3,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`                                                 // nothing but revision is set
-	FromRevision      uint64                 `protobuf:"varint,4,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`                       // a delta applies to a view at or above it and below revision
+	Heartbeat         bool                   `protobuf:"varint,3,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`                                                 // only revision is set
+	FromRevision      uint64                 `protobuf:"varint,4,opt,name=from_revision,json=fromRevision,proto3" json:"from_revision,omitempty"`                       // a delta applies to a view whose revision is at least this, and less than revision
 	Revision          uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`                                                   // of the view after the change
 	Cluster           *ClusterInfo           `protobuf:"bytes,6,opt,name=cluster,proto3" json:"cluster,omitempty"`                                                      // unset: unchanged
 	Namespaces        []*Namespace           `protobuf:"bytes,7,rep,name=namespaces,proto3" json:"namespaces,omitempty"`                                                // added or changed
@@ -1247,24 +1247,24 @@ type NodeReport struct {
 	SyncedIndex      uint64                 `protobuf:"varint,6,opt,name=synced_index,json=syncedIndex,proto3" json:"synced_index,omitempty"`
 	CommitIndex      uint64                 `protobuf:"varint,7,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	AppliedIndex     uint64                 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	PurgedNamespaces []uint64               `protobuf:"varint,9,rep,packed,name=purged_namespaces,json=purgedNamespaces,proto3" json:"purged_namespaces,omitempty"` // purged and flushed, not yet acknowledged by the view
-	// Set by a primary that has stopped acknowledging writes for the promotion of that revision.
+	PurgedNamespaces []uint64               `protobuf:"varint,9,rep,packed,name=purged_namespaces,json=purgedNamespaces,proto3" json:"purged_namespaces,omitempty"` // purged and flushed to disk, but not yet recorded as such in the view
+	// Set by a primary that has stopped acknowledging writes for the promotion that began at this revision.
 	QuiescedRevision    uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
 	Keys                uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
 	Bytes               uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Note                string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                                                  // why the state is what it is; at most 256 bytes
+	Note                string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                                                  // the reason for the state; at most 256 bytes
 	TokenUses           []*TokenUse       `protobuf:"bytes,14,rep,name=token_uses,json=tokenUses,proto3" json:"token_uses,omitempty"`                                       // those that changed since the last report; bounded
 	NamespaceUses       []*NamespaceUse   `protobuf:"bytes,15,rep,name=namespace_uses,json=namespaceUses,proto3" json:"namespace_uses,omitempty"`                           // those that changed since the last report; bounded
-	UsesBegin           bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`                                      // on the first report after the node's start: what was known of its uses is void
-	Syncing             bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                                           // a full sync is under way: what the node shows is older than the log reaches back
+	UsesBegin           bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`                                      // set in the first report after the node's start: discard the uses that it reported earlier
+	Syncing             bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                                           // a full sync is in progress, so the node's data is too old to catch up from the log
 	TimeMs              int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                                               // Unix milliseconds of the node's clock when it sent this
-	ClusterAddr         string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`                                 // that the reporting process registers
-	FormatVersion       uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                          // the latest that the node's program reads; 0 is 1
-	LostKeys            uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                                         // keys of lost writes that the node keeps, and that weren't written back
-	Followers           []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                                                        // of a primary
-	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // of the node that makes the backups, or has made some
-	RestoreWindowMs     int64             `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // Unix milliseconds from which its automatic saves and log reach the present; 0: there is no save, or it doesn't say
-	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // that an import holds, ascending
+	ClusterAddr         string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`                                 // the address with which the reporting process registers
+	FormatVersion       uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                          // the newest that the node can read; 0 means 1
+	LostKeys            uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                                         // keys of lost writes that the node retains, and that weren't written back
+	Followers           []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                                                        // only from a primary
+	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // only from a node that makes, or has made, backups
+	RestoreWindowMs     int64             `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // the earliest time that its scheduled saves and log can restore, in Unix milliseconds; 0: there is no save, or it isn't reported
+	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // locked by an import, ascending
 	Health              *DataHealth       `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
 	Disk                *DiskUse          `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
 	unknownFields       protoimpl.UnknownFields
@@ -1494,7 +1494,7 @@ func (x *NodeReport) GetDisk() *DiskUse {
 type DataHealth struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	DiskFull          bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // writes that add data are refused
-	DiskLow           bool                   `protobuf:"varint,2,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`    // automatic saves are being removed to free space
+	DiskLow           bool                   `protobuf:"varint,2,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`    // scheduled saves are being removed to free space
 	Damaged           bool                   `protobuf:"varint,3,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	DirectoryLost     bool                   `protobuf:"varint,4,opt,name=directory_lost,json=directoryLost,proto3" json:"directory_lost,omitempty"`                                                                           // the data directory was removed or replaced
 	Differs           string                 `protobuf:"bytes,5,opt,name=differs,proto3" json:"differs,omitempty"`                                                                                                             // how this replica's rows differ from the primary's; empty: no difference was found
@@ -1611,7 +1611,7 @@ func (x *DataHealth) GetCertificates() []*CertificateLife {
 type MetadataHealth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DiskFull      bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
-	Stopped       string                 `protobuf:"bytes,2,opt,name=stopped,proto3" json:"stopped,omitempty"` // why the node has stopped for good; empty: it hasn't
+	Stopped       string                 `protobuf:"bytes,2,opt,name=stopped,proto3" json:"stopped,omitempty"` // why the node has stopped permanently; empty: it is running
 	Certificates  []*CertificateLife     `protobuf:"bytes,3,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1822,26 +1822,26 @@ func (x *DiskUse) GetCapacityBytes() uint64 {
 	return 0
 }
 
-// BackupState is what a node knows of the backups that it makes.
+// BackupState is a node's status of the backups that it makes.
 type BackupState struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Tends           bool                   `protobuf:"varint,1,opt,name=tends,proto3" json:"tends,omitempty"`     // it was asked to lately
-	Running         bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"` // it makes one
-	Files           uint64                 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`     // of that
+	Tends           bool                   `protobuf:"varint,1,opt,name=tends,proto3" json:"tends,omitempty"`     // the metadata leader has recently assigned the backups to this node
+	Running         bool                   `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"` // a backup is in progress, or is about to start
+	Files           uint64                 `protobuf:"varint,3,opt,name=files,proto3" json:"files,omitempty"`     // in the running backup
 	FilesDone       uint64                 `protobuf:"varint,4,opt,name=files_done,json=filesDone,proto3" json:"files_done,omitempty"`
-	Bytes           uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                 // sent for that
-	LastMs          int64                  `protobuf:"varint,6,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"` // when the newest backup was made, as the storage said; Unix milliseconds
-	LogMs           int64                  `protobuf:"varint,7,opt,name=log_ms,json=logMs,proto3" json:"log_ms,omitempty"`    // when the log was stored up to its end
-	Error           string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                  // why the last attempt failed; empty: it didn't. At most 512 bytes
+	Bytes           uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                 // uploaded for the running backup
+	LastMs          int64                  `protobuf:"varint,6,opt,name=last_ms,json=lastMs,proto3" json:"last_ms,omitempty"` // when the newest backup in the storage was made, in Unix milliseconds
+	LogMs           int64                  `protobuf:"varint,7,opt,name=log_ms,json=logMs,proto3" json:"log_ms,omitempty"`    // when the log was last archived up to its end
+	Error           string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"`                  // why the last attempt failed; empty: it succeeded. At most 512 bytes
 	ErrorMs         int64                  `protobuf:"varint,9,opt,name=error_ms,json=errorMs,proto3" json:"error_ms,omitempty"`
-	Verifying       string                 `protobuf:"bytes,10,opt,name=verifying,proto3" json:"verifying,omitempty"` // name of the backup that is being read back
+	Verifying       string                 `protobuf:"bytes,10,opt,name=verifying,proto3" json:"verifying,omitempty"` // name of the backup that is being verified
 	VerifyFiles     uint64                 `protobuf:"varint,11,opt,name=verify_files,json=verifyFiles,proto3" json:"verify_files,omitempty"`
 	VerifyFilesDone uint64                 `protobuf:"varint,12,opt,name=verify_files_done,json=verifyFilesDone,proto3" json:"verify_files_done,omitempty"`
-	Verified        string                 `protobuf:"bytes,13,opt,name=verified,proto3" json:"verified,omitempty"` // name of the one that was read back last
+	Verified        string                 `protobuf:"bytes,13,opt,name=verified,proto3" json:"verified,omitempty"` // name of the backup that was verified last
 	VerifiedMs      int64                  `protobuf:"varint,14,opt,name=verified_ms,json=verifiedMs,proto3" json:"verified_ms,omitempty"`
-	Damaged         []string               `protobuf:"bytes,15,rep,name=damaged,proto3" json:"damaged,omitempty"`                            // what that has found; at most 20
-	VerifyError     string                 `protobuf:"bytes,16,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why it could not be read to the end
-	PruneError      string                 `protobuf:"bytes,17,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`    // why old backups could not be removed after the last one; empty: they could
+	Damaged         []string               `protobuf:"bytes,15,rep,name=damaged,proto3" json:"damaged,omitempty"`                            // the damaged objects of that backup; at most 20
+	VerifyError     string                 `protobuf:"bytes,16,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why the verification could not read the whole backup
+	PruneError      string                 `protobuf:"bytes,17,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`    // why old backups could not be removed after the last backup; empty: they were
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1995,13 +1995,13 @@ func (x *BackupState) GetPruneError() string {
 	return ""
 }
 
-// FollowerReport is what a follower hasn't written yet of its primary's log.
+// FollowerReport is a replica's lag: the part of the primary's log that the replica hasn't written yet.
 type FollowerReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Entries       uint64                 `protobuf:"varint,2,opt,name=entries,proto3" json:"entries,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // at most
-	Ms            int64                  `protobuf:"varint,4,opt,name=ms,proto3" json:"ms,omitempty"`       // for so long at least the oldest of them has been there
+	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"` // an upper bound
+	Ms            int64                  `protobuf:"varint,4,opt,name=ms,proto3" json:"ms,omitempty"`       // a lower bound on the age of the oldest of these entries
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2064,12 +2064,12 @@ func (x *FollowerReport) GetMs() int64 {
 	return 0
 }
 
-// TokenUse is what a node knows of a token's use since its start.
+// TokenUse is a token's use on one node since that node's start.
 type TokenUse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	TokenId       string                 `protobuf:"bytes,1,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`
 	LastUsedMs    int64                  `protobuf:"varint,2,opt,name=last_used_ms,json=lastUsedMs,proto3" json:"last_used_ms,omitempty"` // Unix milliseconds of the node's clock
-	Connections   uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`                   // that are authenticated by it now
+	Connections   uint32                 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`                   // currently authenticated with the token
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2125,7 +2125,7 @@ func (x *TokenUse) GetConnections() uint32 {
 	return 0
 }
 
-// NamespaceUse is what a node knows of a namespace's use, against its limits.
+// NamespaceUse is a namespace's use of its limited resources on one node.
 type NamespaceUse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId       uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
@@ -2136,8 +2136,8 @@ type NamespaceUse struct {
 	InBytesPerSecond  uint64                 `protobuf:"varint,6,opt,name=in_bytes_per_second,json=inBytesPerSecond,proto3" json:"in_bytes_per_second,omitempty"`
 	OutBytesPerSecond uint64                 `protobuf:"varint,7,opt,name=out_bytes_per_second,json=outBytesPerSecond,proto3" json:"out_bytes_per_second,omitempty"`
 	Limited           uint64                 `protobuf:"varint,8,opt,name=limited,proto3" json:"limited,omitempty"`                       // commands that a hard limit refused or delayed, since the node's start
-	OverSoft          []string               `protobuf:"bytes,9,rep,name=over_soft,json=overSoft,proto3" json:"over_soft,omitempty"`      // names of the limits whose soft bound it is beyond
-	LimitedMs         int64                  `protobuf:"varint,10,opt,name=limited_ms,json=limitedMs,proto3" json:"limited_ms,omitempty"` // when limited last grew, in Unix milliseconds of the node's clock; 0: never
+	OverSoft          []string               `protobuf:"bytes,9,rep,name=over_soft,json=overSoft,proto3" json:"over_soft,omitempty"`      // names of the soft limits that are exceeded
+	LimitedMs         int64                  `protobuf:"varint,10,opt,name=limited_ms,json=limitedMs,proto3" json:"limited_ms,omitempty"` // when limited last increased, in Unix milliseconds of the node's clock; 0: never
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2246,7 +2246,7 @@ type ReportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Report        *NodeReport            `protobuf:"bytes,2,opt,name=report,proto3" json:"report,omitempty"`
-	Forwarded     bool                   `protobuf:"varint,3,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // by another metadata node, and not to be again
+	Forwarded     bool                   `protobuf:"varint,3,opt,name=forwarded,proto3" json:"forwarded,omitempty"` // forwarded by a metadata node; must not be forwarded again
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2352,10 +2352,10 @@ type BeginEpochRequest struct {
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Incarnation   string                 `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	HistoryId     string                 `protobuf:"bytes,4,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                               // that the caller's view shows; compare and set
-	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`      // of its log; the new epoch starts after it
-	DataEpoch     uint64                 `protobuf:"varint,7,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`      // of the last entry of its log
-	ClusterAddr   string                 `protobuf:"bytes,8,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"` // that the asking process registers
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                               // compare-and-set: the epoch in the caller's view
+	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`      // of the caller's log; the new epoch starts after it
+	DataEpoch     uint64                 `protobuf:"varint,7,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`      // of the last entry in the caller's log
+	ClusterAddr   string                 `protobuf:"bytes,8,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"` // the address with which the calling process registers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2497,14 +2497,14 @@ type NamespacesRequest struct {
 	Op            NamespacesOp           `protobuf:"varint,3,opt,name=op,proto3,enum=atoll.v1.NamespacesOp" json:"op,omitempty"`
 	Name          string                 `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
 	TokenHash     []byte                 `protobuf:"bytes,5,opt,name=token_hash,json=tokenHash,proto3" json:"token_hash,omitempty"`                // HMAC-SHA-256 under the cluster's token key
-	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`                // a retry with the same one has one effect
-	WaitAppliedMs int64                  `protobuf:"varint,7,opt,name=wait_applied_ms,json=waitAppliedMs,proto3" json:"wait_applied_ms,omitempty"` // at most this long for the live nodes to apply it
-	// Who sent the command, by the data node's word, for the audit.
-	TokenId       string     `protobuf:"bytes,8,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                 // that the client has authenticated with: without one it may not
+	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`                // retries with the same id take effect once
+	WaitAppliedMs int64                  `protobuf:"varint,7,opt,name=wait_applied_ms,json=waitAppliedMs,proto3" json:"wait_applied_ms,omitempty"` // how long to wait for the live nodes to apply the change
+	// The client that sent the command, as reported by the data node, for the audit log.
+	TokenId       string     `protobuf:"bytes,8,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                 // the token that the client authenticated with; empty if it has none, which require_token refuses
 	ClientAddr    string     `protobuf:"bytes,9,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`        // network address, or the path of a unix socket
-	NamespaceId   uint64     `protobuf:"varint,10,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`   // with NAMESPACES_OP_NOTIFY, in the place of name: the caller's own
-	NotifyEvents  string     `protobuf:"bytes,11,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"` // with NAMESPACES_OP_NOTIFY: rpc/keyevent's letters
-	Flushes       []*Flushes `protobuf:"bytes,12,rep,name=flushes,proto3" json:"flushes,omitempty"`                               // with NAMESPACES_OP_FLUSHED
+	NamespaceId   uint64     `protobuf:"varint,10,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`   // for NAMESPACES_OP_NOTIFY, instead of name: the client's own namespace
+	NotifyEvents  string     `protobuf:"bytes,11,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"` // for NAMESPACES_OP_NOTIFY: letters as in rpc/keyevent
+	Flushes       []*Flushes `protobuf:"bytes,12,rep,name=flushes,proto3" json:"flushes,omitempty"`                               // for NAMESPACES_OP_FLUSHED
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2623,14 +2623,14 @@ func (x *NamespacesRequest) GetFlushes() []*Flushes {
 	return nil
 }
 
-// Flushes is how often clients of a node have emptied a namespace, or a database of it, and the last one that did.
+// Flushes counts how often clients of a node have emptied a namespace or one of its databases, and identifies the last such client.
 type Flushes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	TokenId       string                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`  // empty: a session of the open default namespace
+	TokenId       string                 `protobuf:"bytes,3,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`  // empty: a client that used the default namespace without a token
 	Source        string                 `protobuf:"bytes,4,opt,name=source,proto3" json:"source,omitempty"`                   // network address, or the path of a unix socket
-	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // of the first one, Unix milliseconds
+	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"` // time of the first flush, in Unix milliseconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2700,7 +2700,7 @@ func (x *Flushes) GetSinceMs() int64 {
 	return 0
 }
 
-// WrittenBack is how many keys of a namespace an operator has taken from what a node alone had after a failover; the audit shows it.
+// WrittenBack is the audit entry for the keys of a namespace that an operator has recovered from a node's lost writes.
 type WrittenBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -2758,7 +2758,7 @@ type NamespacesResponse struct {
 	Result        NamespacesResult       `protobuf:"varint,1,opt,name=result,proto3,enum=atoll.v1.NamespacesResult" json:"result,omitempty"`
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	LaggingNodes  []string               `protobuf:"bytes,4,rep,name=lagging_nodes,json=laggingNodes,proto3" json:"lagging_nodes,omitempty"` // registered nodes that had not applied it in time
+	LaggingNodes  []string               `protobuf:"bytes,4,rep,name=lagging_nodes,json=laggingNodes,proto3" json:"lagging_nodes,omitempty"` // registered nodes that did not apply the change in time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2928,10 +2928,10 @@ func (x *ProposeResponse) GetResult() []byte {
 type ReadIndexRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// A metadata node tells the leader by them which format version its program reads, as long as the cluster has an earlier one.
+	// While the cluster has an older format version, a metadata node uses these two fields to tell the leader the newest version that it can read.
 	VoterId       string `protobuf:"bytes,2,opt,name=voter_id,json=voterId,proto3" json:"voter_id,omitempty"`
 	FormatVersion uint64 `protobuf:"varint,3,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
-	Contacts      bool   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"` // the answer tells of which metadata nodes the leader hears
+	Contacts      bool   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"` // asks for silent_ms in the response
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2997,10 +2997,10 @@ func (x *ReadIndexRequest) GetContacts() bool {
 type ReadIndexResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	FormatVersion uint64                 `protobuf:"varint,2,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                                                            // the latest that the leader's program reads; 0 is 1
-	Behind        []*FormatOf            `protobuf:"bytes,3,rep,name=behind,proto3" json:"behind,omitempty"`                                                                                                // to who has told its own: all whom a later format version waits for
-	Contacts      bool                   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"`                                                                                           // silent_ms was asked for, and is whole
-	SilentMs      map[string]int64       `protobuf:"bytes,5,rep,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by the id of each metadata node that doesn't answer the leader: for how long
+	FormatVersion uint64                 `protobuf:"varint,2,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                                                            // the newest that the leader can read; 0 means 1
+	Behind        []*FormatOf            `protobuf:"bytes,3,rep,name=behind,proto3" json:"behind,omitempty"`                                                                                                // the nodes that block a later format version; only for a caller that sent its own version
+	Contacts      bool                   `protobuf:"varint,4,opt,name=contacts,proto3" json:"contacts,omitempty"`                                                                                           // silent_ms was requested, and is complete
+	SilentMs      map[string]int64       `protobuf:"bytes,5,rep,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by node id, how long each unresponsive metadata node has not answered the leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3077,9 +3077,9 @@ type AddVoterRequest struct {
 	ClusterAddr   string                 `protobuf:"bytes,3,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`
 	HttpAddr      string                 `protobuf:"bytes,4,opt,name=http_addr,json=httpAddr,proto3" json:"http_addr,omitempty"`
 	Incarnation   string                 `protobuf:"bytes,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`                           // of its metadata directory
-	Forwarded     bool                   `protobuf:"varint,6,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                              // by another metadata node, and not to be again
-	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // another one is refused
-	FormatVersion uint64                 `protobuf:"varint,8,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the latest that the node's program reads; 0 is 1; one below the cluster's is refused
+	Forwarded     bool                   `protobuf:"varint,6,opt,name=forwarded,proto3" json:"forwarded,omitempty"`                              // forwarded by a metadata node; must not be forwarded again
+	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`       // must equal rpc.WireVersion
+	FormatVersion uint64                 `protobuf:"varint,8,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3218,9 +3218,9 @@ type ChangeVotersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Op            VotersOp               `protobuf:"varint,2,opt,name=op,proto3,enum=atoll.v1.VotersOp" json:"op,omitempty"`
-	VoterId       string                 `protobuf:"bytes,3,opt,name=voter_id,json=voterId,proto3" json:"voter_id,omitempty"` // of the metadata node that it is about
-	Actor         string                 `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`                    // who asks: a token id
-	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                  // network address that it asks from
+	VoterId       string                 `protobuf:"bytes,3,opt,name=voter_id,json=voterId,proto3" json:"voter_id,omitempty"` // the metadata node to remove, or to make the leader
+	Actor         string                 `protobuf:"bytes,4,opt,name=actor,proto3" json:"actor,omitempty"`                    // token id of the caller
+	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                  // network address of the caller
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3329,8 +3329,8 @@ func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
 type ReportsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NamespaceId   uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // the reports come with their uses of it and of its tokens; 0: without any
-	NamespaceIds  []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // the reports come with their uses of these, without those of tokens
+	NamespaceId   uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // include the use of this namespace and of its tokens in the reports; 0: of none
+	NamespaceIds  []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3430,12 +3430,12 @@ func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
 	return nil
 }
 
-// FormatOf is a node that a later format version waits for.
+// FormatOf is a node that blocks a later format version.
 type FormatOf struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Role          NodeRole               `protobuf:"varint,2,opt,name=role,proto3,enum=atoll.v1.NodeRole" json:"role,omitempty"`
-	FormatVersion uint64                 `protobuf:"varint,3,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the latest that the node's program reads; 0: it has not told lately
+	FormatVersion uint64                 `protobuf:"varint,3,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0: it has not reported one recently
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3655,14 +3655,14 @@ func (x *GroupRequest) GetGroupId() uint32 {
 	return 0
 }
 
-// GroupState is what the metadata leader knows of a group beyond its record. A new leader begins without it.
+// GroupState is the metadata leader's in-memory state of a group. A new leader starts without it.
 type GroupState struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	GroupId uint32                 `protobuf:"varint,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
 	Members []*MemberState         `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"` // every node of the group, by id
-	// Why the group has no primary that answers, and none can take its place; empty: it has one, or is about to.
+	// Why the group has no responding primary and can't get one; empty: it has one, or is about to.
 	Stuck         string               `protobuf:"bytes,3,opt,name=stuck,proto3" json:"stuck,omitempty"`
-	Last          *GroupState_Failover `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"` // the newest change of the primary, which may be under way; unset: none under this leader
+	Last          *GroupState_Failover `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"` // the latest change of primary, which may be in progress; unset: there was none under this leader
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3729,14 +3729,14 @@ type MemberState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Contact       Contact                `protobuf:"varint,2,opt,name=contact,proto3,enum=atoll.v1.Contact" json:"contact,omitempty"`
-	ContactMs     int64                  `protobuf:"varint,3,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"` // for how long it has been so
-	ToldMs        int64                  `protobuf:"varint,4,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`          // since its last word, which the next fields are; they are unset where it has said nothing to this leader
+	ContactMs     int64                  `protobuf:"varint,3,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"` // how long contact has had this value
+	ToldMs        int64                  `protobuf:"varint,4,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`          // age of the node's last status, which the next fields hold; they are unset if this leader has received none
 	Member        *Member                `protobuf:"bytes,5,opt,name=member,proto3" json:"member,omitempty"`
 	Written       *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`     // end of its log
-	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`        // the lowest epoch that it still obeys
-	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`  // the process is about to end
-	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`         // why it shouldn't lead
-	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"` // it has ended the present epoch for the leader
+	Obeys         uint64                 `protobuf:"varint,7,opt,name=obeys,proto3" json:"obeys,omitempty"`        // the lowest epoch whose primary it still accepts
+	Stopping      bool                   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"`  // the process is shutting down
+	Unfit         string                 `protobuf:"bytes,9,opt,name=unfit,proto3" json:"unfit,omitempty"`         // why it shouldn't be the primary
+	Promised      bool                   `protobuf:"varint,10,opt,name=promised,proto3" json:"promised,omitempty"` // it has promised the leader to accept no more entries of the current epoch
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3898,14 +3898,14 @@ type GroupState_Failover struct {
 	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`                              // gone, silent, restarted, refused or planned: see metadata/control.Cause
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                            // the cause in words
 	From          string                 `protobuf:"bytes,3,opt,name=from,proto3" json:"from,omitempty"`                                // node id
-	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                                    // node id, once it is chosen; from itself where it goes on in a new epoch
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                             // that has begun; 0: none yet
+	To            string                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                                    // node id, once chosen; equal to from if the same node continues in a new epoch
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                             // the new epoch; 0: it has not begun yet
 	NoticedMs     int64                  `protobuf:"varint,6,opt,name=noticed_ms,json=noticedMs,proto3" json:"noticed_ms,omitempty"`    // Unix milliseconds of the leader's clock
-	PromisedUs    int64                  `protobuf:"varint,7,opt,name=promised_us,json=promisedUs,proto3" json:"promised_us,omitempty"` // since then, until enough members had promised; 0: not yet, as in the next two
+	PromisedUs    int64                  `protobuf:"varint,7,opt,name=promised_us,json=promisedUs,proto3" json:"promised_us,omitempty"` // time from noticed_ms until enough members had promised; 0: not yet, as in the next two fields
 	ChosenUs      int64                  `protobuf:"varint,8,opt,name=chosen_us,json=chosenUs,proto3" json:"chosen_us,omitempty"`       // until the change was proposed
 	DecidedUs     int64                  `protobuf:"varint,9,opt,name=decided_us,json=decidedUs,proto3" json:"decided_us,omitempty"`    // until it was committed
-	Lost          uint64                 `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                              // entries that the primary before had told of, and the new one hasn't; none of them guaranteed
-	Failed        string                 `protobuf:"bytes,11,opt,name=failed,proto3" json:"failed,omitempty"`                           // why nothing came of it
+	Lost          uint64                 `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                              // entries that the former primary had reported and the new one lacks; none of them is replicated or durable
+	Failed        string                 `protobuf:"bytes,11,opt,name=failed,proto3" json:"failed,omitempty"`                           // why the failover failed
 	LostExact     bool                   `protobuf:"varint,12,opt,name=lost_exact,json=lostExact,proto3" json:"lost_exact,omitempty"`   // the former primary stopped and reported the end of its log; otherwise lost is a lower bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

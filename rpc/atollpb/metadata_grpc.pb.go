@@ -35,23 +35,23 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Metadata is what data nodes call. Any metadata node answers; it forwards to the leader.
+// Metadata is the service that data nodes call. Any metadata node answers, and forwards the call to the leader.
 type MetadataClient interface {
 	// Join registers a data node, or refreshes its addresses.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// Watch streams the view: a delta or a full view, then live changes and heartbeats.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ViewFrame], error)
-	// Report tells the leader what a data node has applied; sent on change and at least every second.
+	// Report tells the leader what a data node has applied. It is sent on every change and at least once a second.
 	Report(ctx context.Context, in *ReportRequest, opts ...grpc.CallOption) (*ReportResponse, error)
 	// BeginEpoch gives a restarted primary a new epoch that starts after its log's end.
 	BeginEpoch(ctx context.Context, in *BeginEpochRequest, opts ...grpc.CallOption) (*BeginEpochResponse, error)
-	// Lease confirms a primary's epoch, once the leader has heard from its majority after the question.
+	// Lease grants a primary its lease, after the leader has confirmed its own leadership with a majority.
 	Lease(ctx context.Context, in *LeaseRequest, opts ...grpc.CallOption) (*LeaseResponse, error)
-	// ChangeGroup changes the in-sync set of a group, as its primary asks.
+	// ChangeGroup changes the in-sync set of a group at the request of its primary.
 	ChangeGroup(ctx context.Context, in *ChangeGroupRequest, opts ...grpc.CallOption) (*ChangeGroupResponse, error)
-	// HandOver has another node become the primary of a node's group. It returns when that is so, or was given up.
+	// HandOver starts a switchover in the caller's group. It returns when the new primary is appointed, or the switchover is abandoned.
 	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
-	// Namespaces carries the NAMESPACE command of RESP admins, and what tenants set of their own namespace.
+	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(ctx context.Context, in *NamespacesRequest, opts ...grpc.CallOption) (*NamespacesResponse, error)
 }
 
@@ -156,23 +156,23 @@ func (c *metadataClient) Namespaces(ctx context.Context, in *NamespacesRequest, 
 // All implementations must embed UnimplementedMetadataServer
 // for forward compatibility.
 //
-// Metadata is what data nodes call. Any metadata node answers; it forwards to the leader.
+// Metadata is the service that data nodes call. Any metadata node answers, and forwards the call to the leader.
 type MetadataServer interface {
 	// Join registers a data node, or refreshes its addresses.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// Watch streams the view: a delta or a full view, then live changes and heartbeats.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[ViewFrame]) error
-	// Report tells the leader what a data node has applied; sent on change and at least every second.
+	// Report tells the leader what a data node has applied. It is sent on every change and at least once a second.
 	Report(context.Context, *ReportRequest) (*ReportResponse, error)
 	// BeginEpoch gives a restarted primary a new epoch that starts after its log's end.
 	BeginEpoch(context.Context, *BeginEpochRequest) (*BeginEpochResponse, error)
-	// Lease confirms a primary's epoch, once the leader has heard from its majority after the question.
+	// Lease grants a primary its lease, after the leader has confirmed its own leadership with a majority.
 	Lease(context.Context, *LeaseRequest) (*LeaseResponse, error)
-	// ChangeGroup changes the in-sync set of a group, as its primary asks.
+	// ChangeGroup changes the in-sync set of a group at the request of its primary.
 	ChangeGroup(context.Context, *ChangeGroupRequest) (*ChangeGroupResponse, error)
-	// HandOver has another node become the primary of a node's group. It returns when that is so, or was given up.
+	// HandOver starts a switchover in the caller's group. It returns when the new primary is appointed, or the switchover is abandoned.
 	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
-	// Namespaces carries the NAMESPACE command of RESP admins, and what tenants set of their own namespace.
+	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(context.Context, *NamespacesRequest) (*NamespacesResponse, error)
 	mustEmbedUnimplementedMetadataServer()
 }
@@ -426,7 +426,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Consensus is what metadata nodes call on each other.
+// Consensus is the service that metadata nodes call on each other.
 type ConsensusClient interface {
 	// Propose hands an encoded raftfsm command to the leader.
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
@@ -436,11 +436,11 @@ type ConsensusClient interface {
 	AddVoter(ctx context.Context, in *AddVoterRequest, opts ...grpc.CallOption) (*AddVoterResponse, error)
 	// Reports returns the leader's soft state about data nodes.
 	Reports(ctx context.Context, in *ReportsRequest, opts ...grpc.CallOption) (*ReportsResponse, error)
-	// ChangeVoters has the leader remove a metadata node, or hand the leadership over.
+	// ChangeVoters asks the leader to remove a metadata node, or to transfer its leadership.
 	ChangeVoters(ctx context.Context, in *ChangeVotersRequest, opts ...grpc.CallOption) (*ChangeVotersResponse, error)
 	// Follows says whether a metadata node still follows the leader of a term.
 	Follows(ctx context.Context, in *FollowsRequest, opts ...grpc.CallOption) (*FollowsResponse, error)
-	// Group returns what the leader knows of a group beyond its record.
+	// Group returns the leader's in-memory state of a group.
 	Group(ctx context.Context, in *GroupRequest, opts ...grpc.CallOption) (*GroupState, error)
 }
 
@@ -526,7 +526,7 @@ func (c *consensusClient) Group(ctx context.Context, in *GroupRequest, opts ...g
 // All implementations must embed UnimplementedConsensusServer
 // for forward compatibility.
 //
-// Consensus is what metadata nodes call on each other.
+// Consensus is the service that metadata nodes call on each other.
 type ConsensusServer interface {
 	// Propose hands an encoded raftfsm command to the leader.
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
@@ -536,11 +536,11 @@ type ConsensusServer interface {
 	AddVoter(context.Context, *AddVoterRequest) (*AddVoterResponse, error)
 	// Reports returns the leader's soft state about data nodes.
 	Reports(context.Context, *ReportsRequest) (*ReportsResponse, error)
-	// ChangeVoters has the leader remove a metadata node, or hand the leadership over.
+	// ChangeVoters asks the leader to remove a metadata node, or to transfer its leadership.
 	ChangeVoters(context.Context, *ChangeVotersRequest) (*ChangeVotersResponse, error)
 	// Follows says whether a metadata node still follows the leader of a term.
 	Follows(context.Context, *FollowsRequest) (*FollowsResponse, error)
-	// Group returns what the leader knows of a group beyond its record.
+	// Group returns the leader's in-memory state of a group.
 	Group(context.Context, *GroupRequest) (*GroupState, error)
 	mustEmbedUnimplementedConsensusServer()
 }

@@ -28,9 +28,9 @@ type FollowAction int32
 const (
 	FollowAction_FOLLOW_ACTION_UNSPECIFIED FollowAction = 0
 	FollowAction_FOLLOW_ACTION_CONTINUE    FollowAction = 1
-	FollowAction_FOLLOW_ACTION_CUT         FollowAction = 2 // cut the log after cut_index, then continue
-	FollowAction_FOLLOW_ACTION_SNAPSHOT    FollowAction = 3 // ask for a snapshot
-	FollowAction_FOLLOW_ACTION_REFUSE      FollowAction = 4 // the source isn't the primary, or another cluster; reason says
+	FollowAction_FOLLOW_ACTION_CUT         FollowAction = 2 // truncate the log after cut_index, then continue
+	FollowAction_FOLLOW_ACTION_SNAPSHOT    FollowAction = 3 // take a full sync
+	FollowAction_FOLLOW_ACTION_REFUSE      FollowAction = 4 // the source isn't the primary, or belongs to another cluster; see reason
 )
 
 // Enum value maps for FollowAction.
@@ -82,7 +82,7 @@ type SessionUnblock int32
 
 const (
 	SessionUnblock_SESSION_UNBLOCK_UNSPECIFIED SessionUnblock = 0
-	SessionUnblock_SESSION_UNBLOCK_TIMEOUT     SessionUnblock = 1 // as if the command's time had run out
+	SessionUnblock_SESSION_UNBLOCK_TIMEOUT     SessionUnblock = 1 // as if the command's timeout had expired
 	SessionUnblock_SESSION_UNBLOCK_ERROR       SessionUnblock = 2 // with the error of CLIENT UNBLOCK
 )
 
@@ -131,9 +131,9 @@ type Known int32
 
 const (
 	Known_KNOWN_UNSPECIFIED Known = 0
-	Known_KNOWN_SAME        Known = 1 // the receiver's log has this very entry
-	Known_KNOWN_OTHER       Known = 2 // it has another one there, or ends before
-	Known_KNOWN_GONE        Known = 3 // it begins later
+	Known_KNOWN_SAME        Known = 1 // the receiver's log has the same entry
+	Known_KNOWN_OTHER       Known = 2 // it has a different entry at that index, or ends earlier
+	Known_KNOWN_GONE        Known = 3 // it begins after that index
 )
 
 // Enum value maps for Known.
@@ -185,8 +185,8 @@ const (
 	PutBackResult_PUT_BACK_RESULT_UNSPECIFIED PutBackResult = 0
 	PutBackResult_PUT_BACK_RESULT_DONE        PutBackResult = 1
 	PutBackResult_PUT_BACK_RESULT_SAME        PutBackResult = 2 // the cluster has that value already
-	PutBackResult_PUT_BACK_RESULT_CHANGED     PutBackResult = 3 // somebody has changed the key since
-	PutBackResult_PUT_BACK_RESULT_REFUSED     PutBackResult = 4 // why is in refusals
+	PutBackResult_PUT_BACK_RESULT_CHANGED     PutBackResult = 3 // the key has changed since
+	PutBackResult_PUT_BACK_RESULT_REFUSED     PutBackResult = 4 // refusals has the reason
 )
 
 // Enum value maps for PutBackResult.
@@ -294,9 +294,9 @@ type RestoreOp int32
 const (
 	RestoreOp_RESTORE_OP_UNSPECIFIED RestoreOp = 0
 	RestoreOp_RESTORE_OP_BEGIN       RestoreOp = 1
-	RestoreOp_RESTORE_OP_SHOW        RestoreOp = 2 // the one under way, or the last one
-	RestoreOp_RESTORE_OP_STOP        RestoreOp = 3 // the one under way: nothing has happened then. One that has ended stays as it is
-	RestoreOp_RESTORE_OP_CHECK       RestoreOp = 4 // whether one could begin; without a target
+	RestoreOp_RESTORE_OP_SHOW        RestoreOp = 2 // return the running restore, or else the last one
+	RestoreOp_RESTORE_OP_STOP        RestoreOp = 3 // cancel the running restore; no effect on one that has ended
+	RestoreOp_RESTORE_OP_CHECK       RestoreOp = 4 // check whether a restore could begin; takes no target
 )
 
 // Enum value maps for RestoreOp.
@@ -350,7 +350,7 @@ const (
 	RestoreState_RESTORE_STATE_NONE    RestoreState = 0 // the node has restored nothing since its start
 	RestoreState_RESTORE_STATE_RUNNING RestoreState = 1
 	RestoreState_RESTORE_STATE_DONE    RestoreState = 2
-	RestoreState_RESTORE_STATE_FAILED  RestoreState = 3 // nothing has happened, except that keys may be written where only some were asked for
+	RestoreState_RESTORE_STATE_FAILED  RestoreState = 3 // the target is unchanged, except that some keys may have been written if only was set
 )
 
 // Enum value maps for RestoreState.
@@ -400,14 +400,14 @@ type BackupsOp int32
 
 const (
 	BackupsOp_BACKUPS_OP_UNSPECIFIED BackupsOp = 0
-	BackupsOp_BACKUPS_OP_TEND        BackupsOp = 1 // make them as the view's schedule says, until nobody has asked for that for a while
+	BackupsOp_BACKUPS_OP_TEND        BackupsOp = 1 // make backups by the view's schedule, until this request has not been repeated for a while
 	BackupsOp_BACKUPS_OP_LIST        BackupsOp = 2
-	BackupsOp_BACKUPS_OP_SHOW        BackupsOp = 3 // one, with its size
-	BackupsOp_BACKUPS_OP_RUN         BackupsOp = 4 // make one now
-	BackupsOp_BACKUPS_OP_VERIFY      BackupsOp = 5 // begin to read one back
-	// These are about the place in the request, before it is scheduled. Since format version 3.
-	BackupsOp_BACKUPS_OP_PROBE   BackupsOp = 6 // check that the node can use it
-	BackupsOp_BACKUPS_OP_CLAIM   BackupsOp = 7 // make it the cluster's
+	BackupsOp_BACKUPS_OP_SHOW        BackupsOp = 3 // return one backup, with its size
+	BackupsOp_BACKUPS_OP_RUN         BackupsOp = 4 // start a backup now
+	BackupsOp_BACKUPS_OP_VERIFY      BackupsOp = 5 // start to verify a backup by reading it back
+	// The following apply to the place in the request, before a schedule names it. Since format version 3.
+	BackupsOp_BACKUPS_OP_PROBE   BackupsOp = 6 // check that the node can use the place
+	BackupsOp_BACKUPS_OP_CLAIM   BackupsOp = 7 // claim the place for this cluster
 	BackupsOp_BACKUPS_OP_UNCLAIM BackupsOp = 8 // undo CLAIM
 )
 
@@ -473,14 +473,14 @@ type SinkHello struct {
 	Epoch            uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                        // the highest that the sink has seen, in its view or its log
 	Written          *Position              `protobuf:"bytes,6,opt,name=written,proto3" json:"written,omitempty"`                     // end of the sink's log
 	AppliedIndex     uint64                 `protobuf:"varint,7,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	WasPrimaryBeyond bool                   `protobuf:"varint,8,opt,name=was_primary_beyond,json=wasPrimaryBeyond,proto3" json:"was_primary_beyond,omitempty"` // it appended as primary at its last epoch: it never cuts
+	WasPrimaryBeyond bool                   `protobuf:"varint,8,opt,name=was_primary_beyond,json=wasPrimaryBeyond,proto3" json:"was_primary_beyond,omitempty"` // the sink appended entries as the primary of its last epoch, so it never truncates its log
 	ViewRevision     uint64                 `protobuf:"varint,9,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
-	WireVersion      uint32                 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
-	// CRC-32C of the bodies of the entries written.index and applied_index: epoch and index don't tell whether two logs hold the same
-	// entries. Absent where the sink doesn't know them.
+	WireVersion      uint32                 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	// CRC-32C of the bodies of the entries at written.index and applied_index. Epoch and index alone don't prove that two logs hold the
+	// same entry. Absent if the sink doesn't know the checksum.
 	WrittenSum *uint32 `protobuf:"fixed32,11,opt,name=written_sum,json=writtenSum,proto3,oneof" json:"written_sum,omitempty"`
 	AppliedSum *uint32 `protobuf:"fixed32,12,opt,name=applied_sum,json=appliedSum,proto3,oneof" json:"applied_sum,omitempty"`
-	// What follows is there where the group has a record (types.proto).
+	// The following fields are set only if the group has a GroupRecord.
 	Member        *Member       `protobuf:"bytes,13,opt,name=member,proto3" json:"member,omitempty"`
 	Epochs        []*EpochStart `protobuf:"bytes,14,rep,name=epochs,proto3" json:"epochs,omitempty"`                                 // of the sink's log
 	SentinelAddr  string        `protobuf:"bytes,15,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"` // see RosterEntry
@@ -629,9 +629,9 @@ type SinkAck struct {
 	SyncedIndex  uint64                 `protobuf:"varint,2,opt,name=synced_index,json=syncedIndex,proto3" json:"synced_index,omitempty"`
 	AppliedIndex uint64                 `protobuf:"varint,3,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	ViewRevision uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
-	// The last question for a lease that the sink has answered with yes; 0: none. See SourceHeartbeat.
+	// The SourceHeartbeat.asked of the last lease request that the sink has granted; 0: none.
 	Asked         int64  `protobuf:"varint,5,opt,name=asked,proto3" json:"asked,omitempty"`
-	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`     // that the sink follows
+	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`     // the epoch that the sink follows
 	Loading       bool   `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"` // the sink answers its clients with LOADING
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -805,9 +805,9 @@ type FollowDecision struct {
 	CutIndex  uint64                 `protobuf:"varint,3,opt,name=cut_index,json=cutIndex,proto3" json:"cut_index,omitempty"`
 	Epoch     uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                          // of the source
 	LastIndex uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of the source's log at the decision
-	Diverged  bool                   `protobuf:"varint,6,opt,name=diverged,proto3" json:"diverged,omitempty"`                    // the sink shows data that is not in this history: it must stop serving
-	Unproven  bool                   `protobuf:"varint,7,opt,name=unproven,proto3" json:"unproven,omitempty"`                    // whether all that the sink has is in this history can't be told any more
-	// What follows is there where the group has a record.
+	Diverged  bool                   `protobuf:"varint,6,opt,name=diverged,proto3" json:"diverged,omitempty"`                    // the sink has applied entries that are not in this history, and must stop serving
+	Unproven  bool                   `protobuf:"varint,7,opt,name=unproven,proto3" json:"unproven,omitempty"`                    // it can no longer be determined whether all of the sink's entries are in this history
+	// The following fields are set only if the group has a GroupRecord.
 	Source        *Member `protobuf:"bytes,8,opt,name=source,proto3" json:"source,omitempty"`
 	Asked         int64   `protobuf:"varint,9,opt,name=asked,proto3" json:"asked,omitempty"` // see SourceHeartbeat
 	unknownFields protoimpl.UnknownFields
@@ -915,7 +915,7 @@ type LogChunk struct {
 	CommitIndex   uint64                 `protobuf:"varint,2,opt,name=commit_index,json=commitIndex,proto3" json:"commit_index,omitempty"`
 	LastIndex     uint64                 `protobuf:"varint,3,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"` // of the source's log
 	Asked         int64                  `protobuf:"varint,4,opt,name=asked,proto3" json:"asked,omitempty"`                          // see SourceHeartbeat
-	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // somebody waits until the sink has fsynced what it has
+	Sync          bool                   `protobuf:"varint,5,opt,name=sync,proto3" json:"sync,omitempty"`                            // a reply is waiting for the sink to fsync its log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -991,9 +991,9 @@ type SourceHeartbeat struct {
 	LastIndex     uint64                 `protobuf:"varint,2,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	ViewRevision  uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
-	Compare       *Comparison            `protobuf:"bytes,5,opt,name=compare,proto3" json:"compare,omitempty"` // comes right behind the entry that it names
+	Compare       *Comparison            `protobuf:"bytes,5,opt,name=compare,proto3" json:"compare,omitempty"` // sent right after the entry that it names
 	Compared      *Compared              `protobuf:"bytes,6,opt,name=compared,proto3" json:"compared,omitempty"`
-	Asked         int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"`  // asks for a lease; nanoseconds on the source's own clock, which the sink sends back
+	Asked         int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"`  // a lease request: nanoseconds on the source's clock, which the sink sends back
 	Roster        []*RosterEntry         `protobuf:"bytes,8,rep,name=roster,proto3" json:"roster,omitempty"` // the source first, then its followers; only in periodic heartbeats
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1146,15 +1146,15 @@ func (x *RosterEntry) GetServing() bool {
 	return false
 }
 
-// Comparison asks a sink to digest rows as they are once it shows an entry, and before it shows the next one.
+// Comparison asks a sink for the checksum of a range of rows, after it has applied the entry at index and before it applies the next.
 type Comparison struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	From          []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                                   // the first row
-	Rows          uint64                 `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`                                  // at most so many
-	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // or of so many bytes, whichever ends sooner
-	NamespaceId   uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // whose counters are compared
-	Id            uint64                 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`                                      // of the comparison: several may be at one entry
+	From          []byte                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                                   // key of the first row
+	Rows          uint64                 `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`                                  // the range ends after this many rows
+	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`                                // or after this many bytes, whichever comes first
+	NamespaceId   uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // the namespace whose counters are compared
+	Id            uint64                 `protobuf:"varint,6,opt,name=id,proto3" json:"id,omitempty"`                                      // of the comparison, since one entry may have several
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,13 +1231,13 @@ func (x *Comparison) GetId() uint64 {
 	return 0
 }
 
-// Compared is what the source has found for a comparison.
+// Compared is the source's own result of a Comparison.
 type Compared struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Sum           uint64                 `protobuf:"fixed64,2,opt,name=sum,proto3" json:"sum,omitempty"` // xxHash64 of each row: length of key, length of value (8 bytes each, little endian), key, value
 	Rows          uint64                 `protobuf:"varint,3,opt,name=rows,proto3" json:"rows,omitempty"`
-	To            []byte                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                     // the first row behind the range; empty: there is none
+	To            []byte                 `protobuf:"bytes,4,opt,name=to,proto3" json:"to,omitempty"`                     // key of the first row after the range; empty: there is none
 	Counters      []int64                `protobuf:"varint,5,rep,packed,name=counters,proto3" json:"counters,omitempty"` // keys, bytes, keys that expire, hashes whose fields expire
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1427,10 +1427,10 @@ type PromiseRequest struct {
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId  string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	GroupId   uint32                 `protobuf:"varint,3,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
-	Epoch     uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"` // that is to end
-	// In a planned hand-over: promise nothing before the log reaches this place, which is the end of the old primary's.
+	Epoch     uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"` // the epoch to end
+	// In a switchover: the end of the old primary's log. The member promises only after its own log has reached this position.
 	Reach         *Position `protobuf:"bytes,5,opt,name=reach,proto3" json:"reach,omitempty"`
-	WaitMs        int64     `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // for that, at most
+	WaitMs        int64     `protobuf:"varint,6,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // how long to wait for reach
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1510,12 +1510,12 @@ func (x *PromiseRequest) GetWaitMs() int64 {
 type PromiseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"` // that it has ended for the member, with all before; 0: nothing was promised, and refused says why
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"` // the member rejects this epoch and all earlier ones; 0: nothing was promised, and refused says why
 	HistoryId     string                 `protobuf:"bytes,3,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
 	Epochs        []*EpochStart          `protobuf:"bytes,4,rep,name=epochs,proto3" json:"epochs,omitempty"` // of its log
 	LastIndex     uint64                 `protobuf:"varint,5,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	Refused       string                 `protobuf:"bytes,6,opt,name=refused,proto3" json:"refused,omitempty"`
-	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"` // the member led that epoch, and had begun to answer
+	Opened        bool                   `protobuf:"varint,7,opt,name=opened,proto3" json:"opened,omitempty"` // the member was the primary of that epoch, and had started serving
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1659,14 +1659,14 @@ func (x *AttendRequest) GetGroupId() uint32 {
 	return 0
 }
 
-// AttendResponse comes at the begin, on change, and at least every second.
+// AttendResponse is sent when the stream starts, on every change, and at least once a second.
 type AttendResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	Obeys         uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`       // the lowest epoch that the member still obeys
+	Obeys         uint64                 `protobuf:"varint,2,opt,name=obeys,proto3" json:"obeys,omitempty"`       // the lowest epoch whose primary the member still accepts
 	Written       *Position              `protobuf:"bytes,3,opt,name=written,proto3" json:"written,omitempty"`    // end of its log
-	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"` // the process is about to end: hand over what it leads
-	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`        // why it shouldn't lead: its disk is full or damaged
+	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"` // the process is shutting down, and wants a switchover if it is the primary
+	Unfit         string                 `protobuf:"bytes,5,opt,name=unfit,proto3" json:"unfit,omitempty"`        // why it shouldn't be the primary: its disk is full or damaged
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1741,10 +1741,10 @@ type SnapshotRequest struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	SnapshotId    string                 `protobuf:"bytes,4,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`        // of the one to resume; empty for a new one
+	SnapshotId    string                 `protobuf:"bytes,4,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`        // of the snapshot to resume; empty for a new one
 	Have          []uint64               `protobuf:"varint,5,rep,packed,name=have,proto3" json:"have,omitempty"`                              // bytes of each file that the sink has, in the header's order
 	ViewRevision  uint64                 `protobuf:"varint,6,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"` // the sink's
-	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`    // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,7,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`    // must equal rpc.WireVersion
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1832,7 +1832,7 @@ type SnapshotFile struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Crc           uint32                 `protobuf:"fixed32,3,opt,name=crc,proto3" json:"crc,omitempty"` // CRC-32C of the whole file, 0 where the end frame says it
+	Crc           uint32                 `protobuf:"fixed32,3,opt,name=crc,proto3" json:"crc,omitempty"` // CRC-32C of the whole file; 0 if SnapshotEnd carries it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1891,7 +1891,7 @@ func (x *SnapshotFile) GetCrc() uint32 {
 type SnapshotHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SnapshotId    string                 `protobuf:"bytes,1,opt,name=snapshot_id,json=snapshotId,proto3" json:"snapshot_id,omitempty"`
-	From          *Position              `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                       // Pebble's own: replay starts after it
+	From          *Position              `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`                       // the position that Pebble's files hold: replay starts after it
 	ToIndex       uint64                 `protobuf:"varint,3,opt,name=to_index,json=toIndex,proto3" json:"to_index,omitempty"` // the last entry applied when the checkpoint was done
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	MinRevision   uint64                 `protobuf:"varint,5,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"` // the view that the data needs
@@ -2218,16 +2218,16 @@ type ForwardRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"` // that the sender's view shows
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"` // the epoch in the sender's view
 	NamespaceId   uint64                 `protobuf:"varint,4,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	TokenId       string                 `protobuf:"bytes,5,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // empty for an unauthenticated session of the default namespace
 	Db            uint32                 `protobuf:"varint,6,opt,name=db,proto3" json:"db,omitempty"`
 	Protocol      uint32                 `protobuf:"varint,7,opt,name=protocol,proto3" json:"protocol,omitempty"` // 2 or 3
 	Args          [][]byte               `protobuf:"bytes,8,rep,name=args,proto3" json:"args,omitempty"`
-	MinRevision   uint64                 `protobuf:"varint,9,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`  // of the sender's view: the receiver's must have reached it
-	WireVersion   uint32                 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
-	InOrder       bool                   `protobuf:"varint,12,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`             // once one of the stream is refused, so are those behind it
-	Probe         bool                   `protobuf:"varint,11,opt,name=probe,proto3" json:"probe,omitempty"`                                // asks, without args, whether a write would be taken; who doesn't know the field refuses the empty args
+	MinRevision   uint64                 `protobuf:"varint,9,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`  // of the sender's view; the receiver's view must have reached it
+	WireVersion   uint32                 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	InOrder       bool                   `protobuf:"varint,12,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`             // after one request of the stream is refused, all later ones are too
+	Probe         bool                   `protobuf:"varint,11,opt,name=probe,proto3" json:"probe,omitempty"`                                // asks, without args, whether a write would be accepted; a release that doesn't know the field refuses the empty args
 	Client        *ForwardClient         `protobuf:"bytes,13,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2361,7 +2361,7 @@ type ForwardClient struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                           // of CLIENT SETNAME
 	ReportReads   bool                   `protobuf:"varint,3,opt,name=report_reads,json=reportReads,proto3" json:"report_reads,omitempty"`         // the client tracks the keys that it reads
 	ReportWrites  bool                   `protobuf:"varint,4,opt,name=report_writes,json=reportWrites,proto3" json:"report_writes,omitempty"`      // the client has asked for NOLOOP
-	ReplyBytesMax uint64                 `protobuf:"varint,5,opt,name=reply_bytes_max,json=replyBytesMax,proto3" json:"reply_bytes_max,omitempty"` // what the replica can hold of one reply: a command with a larger one must write nothing. 0: no bound
+	ReplyBytesMax uint64                 `protobuf:"varint,5,opt,name=reply_bytes_max,json=replyBytesMax,proto3" json:"reply_bytes_max,omitempty"` // the largest reply that the replica can hold; a command with a larger reply must write nothing. 0: no limit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2436,7 +2436,7 @@ type ForwardOutcome struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	TookNs int64                  `protobuf:"varint,1,opt,name=took_ns,json=tookNs,proto3" json:"took_ns,omitempty"` // execution time, without waiting for other clients, scripts or replicas
 	Keys   *KeyReport             `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`                    // only if the client's session asks for it
-	// What the command's scripts have called, to be charged to the rate limits on the client's node.
+	// The commands that the command's scripts have called, to be charged to the rate limits on the client's node.
 	ScriptCommands uint64 `protobuf:"varint,3,opt,name=script_commands,json=scriptCommands,proto3" json:"script_commands,omitempty"`
 	ScriptInBytes  uint64 `protobuf:"varint,4,opt,name=script_in_bytes,json=scriptInBytes,proto3" json:"script_in_bytes,omitempty"`
 	ScriptOutBytes uint64 `protobuf:"varint,5,opt,name=script_out_bytes,json=scriptOutBytes,proto3" json:"script_out_bytes,omitempty"`
@@ -2512,10 +2512,10 @@ func (x *ForwardOutcome) GetScriptOutBytes() uint64 {
 // KeyReport lists the keys that a command has accessed, for client-side caching.
 type KeyReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`            // the keys have no change by another client between the command and this entry of the log
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`            // no other client has changed the keys between the command and this entry of the log
 	Read          [][]byte               `protobuf:"bytes,2,rep,name=read,proto3" json:"read,omitempty"`               // read, and not changed by the command afterwards
 	Overwritten   [][]byte               `protobuf:"bytes,3,rep,name=overwritten,proto3" json:"overwritten,omitempty"` // read, and changed by the command afterwards
-	Written       [][]byte               `protobuf:"bytes,4,rep,name=written,proto3" json:"written,omitempty"`         // changed in entry index, and by this command alone
+	Written       [][]byte               `protobuf:"bytes,4,rep,name=written,proto3" json:"written,omitempty"`         // changed in the entry at index, and only by this command
 	Incomplete    bool                   `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`  // there were too many keys, and none is listed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2632,13 +2632,13 @@ func (x *SessionCall) GetArgs() [][]byte {
 
 type SessionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Of            *ForwardRequest        `protobuf:"bytes,1,opt,name=of,proto3" json:"of,omitempty"`                                         // in the first message: whose session it is, without args
-	MinRevision   uint64                 `protobuf:"varint,2,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`   // of the sender's view: the receiver's must have reached it
-	Calls         []*SessionCall         `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`                                   // executed in order; the last one's reply is the answer
-	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                                    // other calls follow before there is an answer
-	WaitedMs      uint64                 `protobuf:"varint,5,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`            // how long the command has waited for other clients before
-	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`         // of the session's last write, which WAIT asks for
-	Unblock       SessionUnblock         `protobuf:"varint,7,opt,name=unblock,proto3,enum=atoll.v1.SessionUnblock" json:"unblock,omitempty"` // ends the waiting of the command under way; such a message has no calls
+	Of            *ForwardRequest        `protobuf:"bytes,1,opt,name=of,proto3" json:"of,omitempty"`                                         // only in the first message: identifies the session, and has no args
+	MinRevision   uint64                 `protobuf:"varint,2,opt,name=min_revision,json=minRevision,proto3" json:"min_revision,omitempty"`   // of the sender's view; the receiver's view must have reached it
+	Calls         []*SessionCall         `protobuf:"bytes,3,rep,name=calls,proto3" json:"calls,omitempty"`                                   // executed in order; the response carries the reply of the last call
+	More          bool                   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`                                    // more calls follow before a response is sent
+	WaitedMs      uint64                 `protobuf:"varint,5,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`            // how long the blocking command has already waited
+	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`         // of the session's last write, for WAIT
+	Unblock       SessionUnblock         `protobuf:"varint,7,opt,name=unblock,proto3,enum=atoll.v1.SessionUnblock" json:"unblock,omitempty"` // unblocks the running command; such a message has no calls
 	Client        *ForwardClient         `protobuf:"bytes,8,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2732,11 +2732,11 @@ func (x *SessionRequest) GetClient() *ForwardClient {
 
 type SessionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP in the asked protocol
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // the replica answers later reads of the session after applying it
-	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // set when nothing was executed: why
-	Args          [][]byte               `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`       // of a refused command that has waited: what to ask the next primary, with ids in the place of $
-	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index is in; 0: that of the asking node's view
+	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP, in the requested protocol version
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // the replica must apply this entry before it answers the session's next read
+	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // if set, the reason why nothing was executed
+	Args          [][]byte               `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`       // for a refused blocking command: the arguments for the retry on the next primary, with stream ids instead of $
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index refers to; 0: the epoch in the caller's view
 	Outcome       *ForwardOutcome        `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2816,10 +2816,10 @@ func (x *SessionResponse) GetOutcome() *ForwardOutcome {
 
 type ForwardResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP in the asked protocol
-	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // the replica answers later reads of the session after applying it
-	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // set when nothing was executed: why
-	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index is in; 0: that of the asking node's view
+	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP, in the requested protocol version
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // the replica must apply this entry before it answers the session's next read
+	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // if set, the reason why nothing was executed
+	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index refers to; 0: the epoch in the caller's view
 	Outcome       *ForwardOutcome        `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2896,7 +2896,7 @@ type PublishedMessage struct {
 	Channel       []byte                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
 	Shard         bool                   `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`                             // for the subscribers of SSUBSCRIBE
-	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"` // tells of what this entry of the log has done: whoever gets it should see that; 0: of none
+	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"` // the log entry that caused the message, whose effect a subscriber should be able to read; 0: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2971,7 +2971,7 @@ type PublishRequest struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // of the same group
 	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	Messages      []*PublishedMessage    `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`                           // in the order in which they were published
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3084,10 +3084,10 @@ type EditsRequest struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	AfterSum      uint32                 `protobuf:"fixed32,6,opt,name=after_sum,json=afterSum,proto3" json:"after_sum,omitempty"` // CRC-32C of the body of that entry
-	Probe         bool                   `protobuf:"varint,7,opt,name=probe,proto3" json:"probe,omitempty"`                        // asks for known alone
+	Probe         bool                   `protobuf:"varint,7,opt,name=probe,proto3" json:"probe,omitempty"`                        // asks only for EditsResponse.known
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3173,10 +3173,10 @@ func (x *EditsRequest) GetProbe() bool {
 
 type EditsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Known         Known                  `protobuf:"varint,1,opt,name=known,proto3,enum=atoll.v1.Known" json:"known,omitempty"` // of the entry; there is nothing more where it isn't the same one
+	Known         Known                  `protobuf:"varint,1,opt,name=known,proto3,enum=atoll.v1.Known" json:"known,omitempty"` // about the entry in the request; the other fields are set only for KNOWN_SAME
 	Keys          []uint64               `protobuf:"fixed64,2,rep,packed,name=keys,proto3" json:"keys,omitempty"`               // xxHash64 of namespace id (8 bytes, little endian), database (1 byte) and key; perhaps repeated
 	Databases     []*EditedDatabase      `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
-	ToIndex       uint64                 `protobuf:"varint,4,opt,name=to_index,json=toIndex,proto3" json:"to_index,omitempty"` // in the last message: the last entry that was looked at
+	ToIndex       uint64                 `protobuf:"varint,4,opt,name=to_index,json=toIndex,proto3" json:"to_index,omitempty"` // in the last message: the last entry that was examined
 	ToSum         uint32                 `protobuf:"fixed32,5,opt,name=to_sum,json=toSum,proto3" json:"to_sum,omitempty"`      // CRC-32C of its body
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3247,7 +3247,7 @@ func (x *EditsResponse) GetToSum() uint32 {
 	return 0
 }
 
-// EditedDatabase was emptied, or has changed places with another one.
+// EditedDatabase is a database that was flushed, or swapped with another one.
 type EditedDatabase struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
@@ -3305,8 +3305,8 @@ type PutBackRequest struct {
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,3,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
-	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // up to here the sender knows that nobody has changed the keys
+	WireVersion   uint32                 `protobuf:"varint,4,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
+	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // the sender knows that the keys are unchanged up to this entry
 	AfterSum      uint32                 `protobuf:"fixed32,6,opt,name=after_sum,json=afterSum,proto3" json:"after_sum,omitempty"`         // CRC-32C of the body of that entry
 	Keys          []*LostValue           `protobuf:"bytes,7,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3397,11 +3397,11 @@ type LostValue struct {
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	Db            uint32                 `protobuf:"varint,2,opt,name=db,proto3" json:"db,omitempty"`
 	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	Removed       bool                   `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`                   // the lost write was a removal
-	Dump          []byte                 `protobuf:"bytes,5,opt,name=dump,proto3" json:"dump,omitempty"`                          // the value in the form of DUMP
+	Removed       bool                   `protobuf:"varint,4,opt,name=removed,proto3" json:"removed,omitempty"`                   // the lost write deleted the key
+	Dump          []byte                 `protobuf:"bytes,5,opt,name=dump,proto3" json:"dump,omitempty"`                          // the value as serialized by DUMP
 	ExpireMs      int64                  `protobuf:"varint,6,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // Unix milliseconds; 0: none
-	Overwrite     bool                   `protobuf:"varint,7,opt,name=overwrite,proto3" json:"overwrite,omitempty"`               // also if the key was changed since
-	Changed       bool                   `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`                   // it was, as the sender knows: only find out whether the value is the same
+	Overwrite     bool                   `protobuf:"varint,7,opt,name=overwrite,proto3" json:"overwrite,omitempty"`               // write it even if the key has changed since
+	Changed       bool                   `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`                   // the sender knows that the key has changed: only check whether the value is the same
 	IfAbsent      bool                   `protobuf:"varint,9,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // a copy into another namespace: the key counts as changed if it exists. Format version 3
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3503,8 +3503,8 @@ func (x *LostValue) GetIfAbsent() bool {
 type PutBackResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []PutBackResult        `protobuf:"varint,1,rep,packed,name=results,proto3,enum=atoll.v1.PutBackResult" json:"results,omitempty"`                                          // in the order of the keys
-	Refusals      map[uint32]string      `protobuf:"bytes,2,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by the place of the key
-	Known         Known                  `protobuf:"varint,3,opt,name=known,proto3,enum=atoll.v1.Known" json:"known,omitempty"`                                                             // of the entry; where it isn't the same one, any key may have been changed
+	Refusals      map[uint32]string      `protobuf:"bytes,2,rep,name=refusals,proto3" json:"refusals,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by the key's index in the request
+	Known         Known                  `protobuf:"varint,3,opt,name=known,proto3,enum=atoll.v1.Known" json:"known,omitempty"`                                                             // about the entry in the request; unless it is KNOWN_SAME, any key may have changed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3564,9 +3564,9 @@ type UnflushRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	NamespaceId   uint64                 `protobuf:"varint,4,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
-	Flush         uint64                 `protobuf:"varint,5,opt,name=flush,proto3" json:"flush,omitempty"`                   // to be brought back; 0: none
+	Flush         uint64                 `protobuf:"varint,5,opt,name=flush,proto3" json:"flush,omitempty"`                   // id of the flush to undo; 0: only list
 	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3646,8 +3646,8 @@ func (x *UnflushRequest) GetTokenId() string {
 
 type UnflushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Flushed       []*Flushed             `protobuf:"bytes,1,rep,name=flushed,proto3" json:"flushed,omitempty"` // what there is now, newest first
-	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // why the flush wasn't brought back; empty: it was
+	Flushed       []*Flushed             `protobuf:"bytes,1,rep,name=flushed,proto3" json:"flushed,omitempty"` // the retained flushes, newest first
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"` // why the flush wasn't undone; empty: it was
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3696,12 +3696,12 @@ func (x *UnflushResponse) GetRefused() string {
 	return ""
 }
 
-// Flushed is what one flush has left.
+// Flushed describes the retained data of one flush.
 type Flushed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Flush         uint64                 `protobuf:"varint,1,opt,name=flush,proto3" json:"flush,omitempty"`
 	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`          // Unix milliseconds
-	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // it is deleted then, or when the disk is short of room
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // when the data is deleted, unless disk space runs low earlier
 	Databases     []*FlushedDatabase     `protobuf:"bytes,4,rep,name=databases,proto3" json:"databases,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3829,11 +3829,11 @@ type LostRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId       string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId        string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion     uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion     uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	Op              LostOp                 `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.LostOp" json:"op,omitempty"`
 	NamespaceId     uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // 0: all
-	After           string                 `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`                                 // next of the answer before
-	Limit           uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                // keys
+	After           string                 `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`                                 // next of the previous response
+	Limit           uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                // the most keys to process
 	Overwrite       bool                   `protobuf:"varint,8,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
 	TokenId         string                 `protobuf:"bytes,9,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                             // of the operator, for the log
 	IntoNamespaceId uint64                 `protobuf:"varint,10,opt,name=into_namespace_id,json=intoNamespaceId,proto3" json:"into_namespace_id,omitempty"` // destination of LOST_OP_COPY
@@ -3951,12 +3951,12 @@ func (x *LostRequest) GetValues() bool {
 
 type LostResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lists         []*LostList            `protobuf:"bytes,1,rep,name=lists,proto3" json:"lists,omitempty"`                                // all, newest first
-	Keys          []*LostKey             `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`                                  // those that a page lists, or that were not written back
-	Next          string                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`                                  // empty: that was all
-	Restored      uint64                 `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`                         // keys that the cluster has now
-	LookedAt      uint64                 `protobuf:"varint,5,opt,name=looked_at,json=lookedAt,proto3" json:"looked_at,omitempty"`         // keys that this call was about
-	WrittenBack   []*LostCount           `protobuf:"bytes,6,rep,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"` // how many of them were written back, or were the same already, by namespace
+	Lists         []*LostList            `protobuf:"bytes,1,rep,name=lists,proto3" json:"lists,omitempty"`                                // all lists, newest first
+	Keys          []*LostKey             `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`                                  // one page of keys, or the keys that were not written back
+	Next          string                 `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`                                  // cursor for the next call; empty at the end
+	Restored      uint64                 `protobuf:"varint,4,opt,name=restored,proto3" json:"restored,omitempty"`                         // keys whose lost value the cluster has again
+	LookedAt      uint64                 `protobuf:"varint,5,opt,name=looked_at,json=lookedAt,proto3" json:"looked_at,omitempty"`         // keys that this call examined
+	WrittenBack   []*LostCount           `protobuf:"bytes,6,rep,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"` // by namespace, how many of those were written back or already had the same value
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4033,7 +4033,7 @@ func (x *LostResponse) GetWrittenBack() []*LostCount {
 	return nil
 }
 
-// LostList is one return of the node.
+// LostList summarizes the lost writes that the node saved when it rejoined its group after one failover.
 type LostList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4046,7 +4046,7 @@ type LostList struct {
 	Unknown       uint64                 `protobuf:"varint,8,opt,name=unknown,proto3" json:"unknown,omitempty"`
 	Restored      uint64                 `protobuf:"varint,9,opt,name=restored,proto3" json:"restored,omitempty"`
 	Namespaces    []*LostCount           `protobuf:"bytes,10,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	Save          string                 `protobuf:"bytes,11,opt,name=save,proto3" json:"save,omitempty"` // the whole of the node's rows, where the list isn't all: a directory on the node
+	Save          string                 `protobuf:"bytes,11,opt,name=save,proto3" json:"save,omitempty"` // if the list is incomplete: the directory on the node of a save with all of its rows
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4214,14 +4214,14 @@ type LostKey struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	Db            uint32                 `protobuf:"varint,2,opt,name=db,proto3" json:"db,omitempty"`
-	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`   // as text: quoted where it isn't printable, and cut if it is long
+	Key           string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`   // as text: quoted if it isn't printable, and truncated if it is long
 	What          string                 `protobuf:"bytes,4,opt,name=what,proto3" json:"what,omitempty"` // written, removed or emptied
 	Type          string                 `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // of the last lost write, in Unix milliseconds
 	State         string                 `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	Refused       string                 `protobuf:"bytes,9,opt,name=refused,proto3" json:"refused,omitempty"` // why it wasn't written back
-	Value         string                 `protobuf:"bytes,10,opt,name=value,proto3" json:"value,omitempty"`    // as text, cut if it is long; only if the request asks for values
+	Value         string                 `protobuf:"bytes,10,opt,name=value,proto3" json:"value,omitempty"`    // as text, truncated if it is long; only if the request asks for values
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4326,11 +4326,11 @@ func (x *LostKey) GetValue() string {
 	return ""
 }
 
-// Restored is what the audit says of a restore.
+// Restored is the audit entry of a point-in-time restore.
 type Restored struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`          // name of the namespace that the data is from, as it was then
-	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // Unix milliseconds; absent: as it was when it began
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`          // the name that the source namespace had at that time
+	AtMs          int64                  `protobuf:"varint,2,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"` // Unix milliseconds; absent: the time at which the restore began
 	Only          string                 `protobuf:"bytes,3,opt,name=only,proto3" json:"only,omitempty"`              // pattern of keys; absent: all
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4391,16 +4391,16 @@ type RestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	Op            RestoreOp              `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.RestoreOp" json:"op,omitempty"`
-	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                      // name of the namespace, as it was then
+	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                      // the name that the source namespace had at that time
 	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`             // Unix milliseconds; 0: now
-	TargetId      uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"` // namespace that gets it
-	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                         // the target must be empty, and gets the functions too
-	Only          string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                          // keys that match this pattern are written over those of today; empty: all of the namespace is replaced
+	TargetId      uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"` // the namespace that receives the data
+	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                         // the target must be empty, and receives the functions too
+	Only          string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                          // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
 	TokenId       string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`    // of the operator, for the log
 	Revision      uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                // of a view that has the target
-	Id            string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                             // with RESTORE_OP_STOP
+	Id            string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                             // for RESTORE_OP_STOP
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4527,12 +4527,12 @@ type RestoreResponse struct {
 	TargetId      uint64                 `protobuf:"varint,4,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`
 	AtMs          int64                  `protobuf:"varint,5,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	Only          string                 `protobuf:"bytes,6,opt,name=only,proto3" json:"only,omitempty"`
-	Step          string                 `protobuf:"bytes,7,opt,name=step,proto3" json:"step,omitempty"`                        // what it does
-	Done          uint64                 `protobuf:"varint,8,opt,name=done,proto3" json:"done,omitempty"`                       // of that step
-	Most          uint64                 `protobuf:"varint,9,opt,name=most,proto3" json:"most,omitempty"`                       // 0: not known
-	Keys          uint64                 `protobuf:"varint,10,opt,name=keys,proto3" json:"keys,omitempty"`                      // that it restores, once that is known
-	Refused       uint64                 `protobuf:"varint,11,opt,name=refused,proto3" json:"refused,omitempty"`                // keys that weren't taken
-	Why           string                 `protobuf:"bytes,12,opt,name=why,proto3" json:"why,omitempty"`                         // of the failure, or the first refusal
+	Step          string                 `protobuf:"bytes,7,opt,name=step,proto3" json:"step,omitempty"`                        // the current step
+	Done          uint64                 `protobuf:"varint,8,opt,name=done,proto3" json:"done,omitempty"`                       // progress of that step
+	Most          uint64                 `protobuf:"varint,9,opt,name=most,proto3" json:"most,omitempty"`                       // the expected final value of done; 0: unknown
+	Keys          uint64                 `protobuf:"varint,10,opt,name=keys,proto3" json:"keys,omitempty"`                      // the number of keys to restore, once it is known
+	Refused       uint64                 `protobuf:"varint,11,opt,name=refused,proto3" json:"refused,omitempty"`                // the number of keys that were refused
+	Why           string                 `protobuf:"bytes,12,opt,name=why,proto3" json:"why,omitempty"`                         // the reason for the failure, or for the first refusal
 	BeganMs       int64                  `protobuf:"varint,13,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"` // Unix milliseconds
 	EndedMs       int64                  `protobuf:"varint,14,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4671,7 +4671,7 @@ type BackupsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	Op            BackupsOp              `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.BackupsOp" json:"op,omitempty"`
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                      // empty: the newest
 	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
@@ -4771,10 +4771,10 @@ type BackupsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         *BackupState           `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	Backups       []*StoredBackup        `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"`                 // oldest first
-	Log           []*StoredLog           `protobuf:"bytes,3,rep,name=log,proto3" json:"log,omitempty"`                         // oldest first; there is a gap between two
+	Log           []*StoredLog           `protobuf:"bytes,3,rep,name=log,proto3" json:"log,omitempty"`                         // oldest first; consecutive ranges are separated by a gap
 	AskedMs       int64                  `protobuf:"varint,4,opt,name=asked_ms,json=askedMs,proto3" json:"asked_ms,omitempty"` // when the request arrived, by the node's clock; Unix milliseconds
-	Run           *BackupProgress        `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`                         // of the backup under way
-	Verify        *BackupProgress        `protobuf:"bytes,6,opt,name=verify,proto3" json:"verify,omitempty"`                   // of the verification under way
+	Run           *BackupProgress        `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`                         // of the running backup
+	Verify        *BackupProgress        `protobuf:"bytes,6,opt,name=verify,proto3" json:"verify,omitempty"`                   // of the running verification
 	Unclaimed     bool                   `protobuf:"varint,7,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`            // PROBE: the node sees no claim in the place
 	KeyId         string                 `protobuf:"bytes,8,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`        // PROBE: of the node's backup-key; empty: it has none
 	unknownFields protoimpl.UnknownFields
@@ -4920,19 +4920,19 @@ func (x *BackupProgress) GetTotal() uint64 {
 	return 0
 }
 
-// StoredBackup is one in the storage.
+// StoredBackup describes one backup in the storage.
 type StoredBackup struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	MadeMs int64                  `protobuf:"varint,2,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"` // Unix milliseconds
-	Index  uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                 // of the last entry in it
-	KeyId  string                 `protobuf:"bytes,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`     // of the key that it is encrypted with; empty: it isn't
-	// What follows is of SHOW alone.
-	NodeId        string `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // that has made it
+	Index  uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`                 // of the last log entry in the backup
+	KeyId  string                 `protobuf:"bytes,4,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`     // of the encryption key; empty: not encrypted
+	// The following fields are set only for BACKUPS_OP_SHOW.
+	NodeId        string `protobuf:"bytes,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // the node that made the backup
 	ClusterId     string `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Files         uint64 `protobuf:"varint,7,opt,name=files,proto3" json:"files,omitempty"`
 	Bytes         uint64 `protobuf:"varint,8,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	NewBytes      uint64 `protobuf:"varint,9,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"` // that no earlier one had
+	NewBytes      uint64 `protobuf:"varint,9,opt,name=new_bytes,json=newBytes,proto3" json:"new_bytes,omitempty"` // bytes that were not in any earlier backup
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5030,7 +5030,7 @@ func (x *StoredBackup) GetNewBytes() uint64 {
 	return 0
 }
 
-// StoredLog is a part of the stored log without a gap: any moment of it that comes after a backup can be had back.
+// StoredLog is a contiguous range of the archived log. Any point in time in the range can be restored, if a backup precedes it.
 type StoredLog struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	First         uint64                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`

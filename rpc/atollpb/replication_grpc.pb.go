@@ -40,33 +40,33 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 type ReplicationClient interface {
-	// Follow streams log entries. The sink says its position first; the source answers with a decision,
-	// then entries, views and heartbeats. The sink acknowledges as it writes.
+	// Follow streams log entries from a source (the primary) to a sink (a replica). The sink sends its position first. The source
+	// answers with a decision, and then with entries, views and heartbeats. The sink acknowledges entries as it writes them.
 	Follow(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SinkMessage, SourceMessage], error)
 	// Snapshot streams the files of a checkpoint, from where the sink left off.
 	Snapshot(ctx context.Context, in *SnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotFrame], error)
 	// Forward executes commands that a client sent to a replica.
 	Forward(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ForwardRequest, ForwardResponse], error)
-	// Promise has a member take nothing more of an epoch, and tells the end of its log. The metadata leader asks.
+	// Promise makes a member accept no more entries of an epoch, and returns the end of its log. The metadata leader calls it.
 	Promise(ctx context.Context, in *PromiseRequest, opts ...grpc.CallOption) (*PromiseResponse, error)
-	// Attend ends with the process: by it the metadata leader notices that at once.
+	// Attend is the liveness stream. It ends when the process does, so the metadata leader notices that at once.
 	Attend(ctx context.Context, in *AttendRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[AttendResponse], error)
-	// Session executes what belongs together of a client's connection to a replica: a transaction with the keys that it watches, or a
-	// command that waits for other clients. It ends with the stream. A node of an earlier release answers Unimplemented.
+	// Session is a forwarded session: it executes related commands of a replica's client, such as a transaction with its watched keys, or
+	// a blocking command. The session ends with the stream. A node of an earlier release answers Unimplemented.
 	Session(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SessionRequest, SessionResponse], error)
-	// Publish delivers what clients of another node of the group have published. Its end says nothing of what arrived.
+	// Publish delivers the messages that clients of another node of the group have published. The response doesn't confirm their delivery.
 	Publish(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[PublishRequest, PublishResponse], error)
-	// Edits tells which keys the primary's log has changed after an entry, for a node that has a list of lost writes.
+	// Edits lists the keys that the primary's log has changed after an entry. A node that has lost writes calls it.
 	Edits(ctx context.Context, in *EditsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[EditsResponse], error)
-	// PutBack writes lost writes back, where nobody has changed the key since.
+	// PutBack writes lost writes back to the primary, for the keys that have not changed since.
 	PutBack(ctx context.Context, in *PutBackRequest, opts ...grpc.CallOption) (*PutBackResponse, error)
-	// Lost is what operators ask of the lists of lost writes that a node has, by way of the metadata service.
+	// Lost carries an operator's request about a node's lost writes. The metadata service calls it.
 	Lost(ctx context.Context, in *LostRequest, opts ...grpc.CallOption) (*LostResponse, error)
-	// Unflush lists what a namespace's flushes have left on the group's primary, and brings it back.
+	// Unflush lists the flushed data of a namespace that the primary retains, or restores it.
 	Unflush(ctx context.Context, in *UnflushRequest, opts ...grpc.CallOption) (*UnflushResponse, error)
-	// Restore has a primary bring back what a namespace had at an earlier moment. That goes on without its caller, one at a time.
+	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
-	// Backups has the node make the cluster's backups for a while, or tell of them. The metadata leader asks one node at a time.
+	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error)
 }
 
@@ -251,33 +251,33 @@ func (c *replicationClient) Backups(ctx context.Context, in *BackupsRequest, opt
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
 type ReplicationServer interface {
-	// Follow streams log entries. The sink says its position first; the source answers with a decision,
-	// then entries, views and heartbeats. The sink acknowledges as it writes.
+	// Follow streams log entries from a source (the primary) to a sink (a replica). The sink sends its position first. The source
+	// answers with a decision, and then with entries, views and heartbeats. The sink acknowledges entries as it writes them.
 	Follow(grpc.BidiStreamingServer[SinkMessage, SourceMessage]) error
 	// Snapshot streams the files of a checkpoint, from where the sink left off.
 	Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotFrame]) error
 	// Forward executes commands that a client sent to a replica.
 	Forward(grpc.BidiStreamingServer[ForwardRequest, ForwardResponse]) error
-	// Promise has a member take nothing more of an epoch, and tells the end of its log. The metadata leader asks.
+	// Promise makes a member accept no more entries of an epoch, and returns the end of its log. The metadata leader calls it.
 	Promise(context.Context, *PromiseRequest) (*PromiseResponse, error)
-	// Attend ends with the process: by it the metadata leader notices that at once.
+	// Attend is the liveness stream. It ends when the process does, so the metadata leader notices that at once.
 	Attend(*AttendRequest, grpc.ServerStreamingServer[AttendResponse]) error
-	// Session executes what belongs together of a client's connection to a replica: a transaction with the keys that it watches, or a
-	// command that waits for other clients. It ends with the stream. A node of an earlier release answers Unimplemented.
+	// Session is a forwarded session: it executes related commands of a replica's client, such as a transaction with its watched keys, or
+	// a blocking command. The session ends with the stream. A node of an earlier release answers Unimplemented.
 	Session(grpc.BidiStreamingServer[SessionRequest, SessionResponse]) error
-	// Publish delivers what clients of another node of the group have published. Its end says nothing of what arrived.
+	// Publish delivers the messages that clients of another node of the group have published. The response doesn't confirm their delivery.
 	Publish(grpc.ClientStreamingServer[PublishRequest, PublishResponse]) error
-	// Edits tells which keys the primary's log has changed after an entry, for a node that has a list of lost writes.
+	// Edits lists the keys that the primary's log has changed after an entry. A node that has lost writes calls it.
 	Edits(*EditsRequest, grpc.ServerStreamingServer[EditsResponse]) error
-	// PutBack writes lost writes back, where nobody has changed the key since.
+	// PutBack writes lost writes back to the primary, for the keys that have not changed since.
 	PutBack(context.Context, *PutBackRequest) (*PutBackResponse, error)
-	// Lost is what operators ask of the lists of lost writes that a node has, by way of the metadata service.
+	// Lost carries an operator's request about a node's lost writes. The metadata service calls it.
 	Lost(context.Context, *LostRequest) (*LostResponse, error)
-	// Unflush lists what a namespace's flushes have left on the group's primary, and brings it back.
+	// Unflush lists the flushed data of a namespace that the primary retains, or restores it.
 	Unflush(context.Context, *UnflushRequest) (*UnflushResponse, error)
-	// Restore has a primary bring back what a namespace had at an earlier moment. That goes on without its caller, one at a time.
+	// Restore controls a point-in-time restore of a namespace on the primary. Restores run in the background, one at a time.
 	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
-	// Backups has the node make the cluster's backups for a while, or tell of them. The metadata leader asks one node at a time.
+	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(context.Context, *BackupsRequest) (*BackupsResponse, error)
 	mustEmbedUnimplementedReplicationServer()
 }

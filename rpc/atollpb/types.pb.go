@@ -29,9 +29,9 @@ type NamespaceState int32
 const (
 	NamespaceState_NAMESPACE_STATE_UNSPECIFIED NamespaceState = 0
 	NamespaceState_NAMESPACE_STATE_ACTIVE      NamespaceState = 1
-	// A tombstone: the name is free again, the id is kept until every registered node has purged it.
+	// A tombstone: the name is free again, and the record remains until every registered node has purged the namespace.
 	NamespaceState_NAMESPACE_STATE_DELETED NamespaceState = 2
-	// Deleted, but not purged before purge_at_ms: nobody may use it, its tokens are revoked, its name is free, and it
+	// Deleted, but not purged before purge_at_ms. No client may use it, its tokens are revoked, its name is free, and it
 	// can be undeleted.
 	NamespaceState_NAMESPACE_STATE_IN_GRACE NamespaceState = 3
 )
@@ -140,10 +140,10 @@ const (
 	Role_ROLE_UNSPECIFIED Role = 0
 	Role_ROLE_READ_ONLY   Role = 1
 	Role_ROLE_READ_WRITE  Role = 2
-	Role_ROLE_ADMIN       Role = 3 // only on tokens of the default namespace
-	// Roles of the admin API alone, only on tokens of the default namespace: no RESP client gets in by them.
-	Role_ROLE_VIEWER   Role = 4 // reads
-	Role_ROLE_OPERATOR Role = 5 // changes namespaces and their tokens, but not the cluster or the tokens of the default namespace
+	Role_ROLE_ADMIN       Role = 3 // only for tokens of the default namespace
+	// Roles of the admin API, only for tokens of the default namespace. RESP clients can't authenticate with them.
+	Role_ROLE_VIEWER   Role = 4 // may only read
+	Role_ROLE_OPERATOR Role = 5 // may change namespaces and their tokens, but not the cluster or the tokens of the default namespace
 )
 
 // Enum value maps for Role.
@@ -196,8 +196,8 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 type Failover int32
 
 const (
-	Failover_FAILOVER_OFF    Failover = 0 // the primary is replaced by an operator, and needs no lease
-	Failover_FAILOVER_ARMING Failover = 1 // as soon as the primary knows that it needs one
+	Failover_FAILOVER_OFF    Failover = 0 // only an operator replaces the primary, which needs no lease
+	Failover_FAILOVER_ARMING Failover = 1 // becomes FAILOVER_ON once the primary has learned that it needs a lease
 	Failover_FAILOVER_ON     Failover = 2
 )
 
@@ -242,11 +242,11 @@ func (Failover) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
-// Limit bounds one thing that a namespace uses. 0 is no limit.
+// Limit is a namespace's quota for one resource. 0 means unlimited.
 type Limit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Soft          uint64                 `protobuf:"varint,1,opt,name=soft,proto3" json:"soft,omitempty"` // beyond it an event is noted
-	Hard          uint64                 `protobuf:"varint,2,opt,name=hard,proto3" json:"hard,omitempty"` // beyond it what would use more is refused
+	Soft          uint64                 `protobuf:"varint,1,opt,name=soft,proto3" json:"soft,omitempty"` // an event is recorded when usage exceeds it
+	Hard          uint64                 `protobuf:"varint,2,opt,name=hard,proto3" json:"hard,omitempty"` // requests that would exceed it are refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,7 +295,7 @@ func (x *Limit) GetHard() uint64 {
 	return 0
 }
 
-// Limits of a namespace. Those of rates, connections and bytes per second hold on each node by itself.
+// Limits are the quotas of a namespace. The limits on connections and rates apply to each node separately.
 type Limits struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Keys              *Limit                 `protobuf:"bytes,1,opt,name=keys,proto3" json:"keys,omitempty"`
@@ -452,12 +452,12 @@ type Namespace struct {
 	ModifiedMs       int64                  `protobuf:"varint,7,opt,name=modified_ms,json=modifiedMs,proto3" json:"modified_ms,omitempty"`
 	DeletedRevision  uint64                 `protobuf:"varint,8,opt,name=deleted_revision,json=deletedRevision,proto3" json:"deleted_revision,omitempty"` // set with NAMESPACE_STATE_DELETED
 	PurgedBy         []string               `protobuf:"bytes,9,rep,name=purged_by,json=purgedBy,proto3" json:"purged_by,omitempty"`                       // node id '/' incarnation of nodes that have reported the purge
-	Labels           []*Label               `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty"`                                          // by key
+	Labels           []*Label               `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty"`                                          // sorted by key
 	Limits           *Limits                `protobuf:"bytes,11,opt,name=limits,proto3" json:"limits,omitempty"`                                          // unset: none
-	Suspended        bool                   `protobuf:"varint,12,opt,name=suspended,proto3" json:"suspended,omitempty"`                                   // no session gets in, and none stays
+	Suspended        bool                   `protobuf:"varint,12,opt,name=suspended,proto3" json:"suspended,omitempty"`                                   // new sessions are refused, and existing ones are closed
 	ReadOnly         bool                   `protobuf:"varint,13,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`                     // writes are refused
 	PurgeAtMs        int64                  `protobuf:"varint,14,opt,name=purge_at_ms,json=purgeAtMs,proto3" json:"purge_at_ms,omitempty"`                // with NAMESPACE_STATE_IN_GRACE: when it becomes a tombstone
-	NotifyEvents     string                 `protobuf:"bytes,15,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"`          // the classes of events that are told, by rpc/keyevent's letters; empty: none
+	NotifyEvents     string                 `protobuf:"bytes,15,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"`          // the classes of keyspace notifications, in the letters of rpc/keyevent; empty: none
 	IgnoreSelect     bool                   `protobuf:"varint,16,opt,name=ignore_select,json=ignoreSelect,proto3" json:"ignore_select,omitempty"`         // SELECT answers OK and changes nothing: clients stay in database 0
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -615,7 +615,7 @@ type Token struct {
 	ExpiresMs        int64                  `protobuf:"varint,6,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // Unix milliseconds; 0 is never
 	CreatedMs        int64                  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	ModifiedRevision uint64                 `protobuf:"varint,8,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
-	ReplacedBy       string                 `protobuf:"bytes,9,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // token id, once it was rotated: this one ends at expires_ms
+	ReplacedBy       string                 `protobuf:"bytes,9,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // id of the successor after a rotation; this token expires at expires_ms
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -723,8 +723,8 @@ type Node struct {
 	RegisteredRevision uint64                 `protobuf:"varint,6,opt,name=registered_revision,json=registeredRevision,proto3" json:"registered_revision,omitempty"`
 	ModifiedRevision   uint64                 `protobuf:"varint,7,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
 	RegisteredMs       int64                  `protobuf:"varint,8,opt,name=registered_ms,json=registeredMs,proto3" json:"registered_ms,omitempty"`
-	KeySha256          []byte                 `protobuf:"bytes,9,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // of the public key that it enrolled with; empty: it has not
-	// Of the data that it joined with, if that was above the group's: the metadata was restored from an older backup.
+	KeySha256          []byte                 `protobuf:"bytes,9,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // of the public key that it enrolled with; empty: it has not enrolled
+	// The epoch of the data that the node joined with, if that was above the group's because the metadata was restored from an older backup.
 	DataEpoch     uint64 `protobuf:"varint,10,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -943,7 +943,7 @@ func (x *Promotion) GetBegunMs() int64 {
 	return 0
 }
 
-// Member is a node with the disk and the boot by which it counts: see rpc/group.
+// Member identifies a node together with its disk and its boot. See rpc/group.Member.
 type Member struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -1004,12 +1004,12 @@ func (x *Member) GetBoot() string {
 	return ""
 }
 
-// GroupNode is a node of a group as it has registered last.
+// GroupNode is the latest registration of one of a group's nodes.
 type GroupNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Member        *Member                `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
 	Draining      bool                   `protobuf:"varint,2,opt,name=draining,proto3" json:"draining,omitempty"`
-	Follows       bool                   `protobuf:"varint,3,opt,name=follows,proto3" json:"follows,omitempty"` // it is never made the primary, unless an operator names it
+	Follows       bool                   `protobuf:"varint,3,opt,name=follows,proto3" json:"follows,omitempty"` // it becomes the primary only if an operator names it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,13 +1065,13 @@ func (x *GroupNode) GetFollows() bool {
 	return false
 }
 
-// GroupTerm is an epoch that has ended.
+// GroupTerm describes a past epoch and how it ended.
 type GroupTerm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Epoch         uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Primary       *Member                `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`
-	Ended         bool                   `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`   // the primary had stopped answering before the next epoch began
-	Opened        bool                   `protobuf:"varint,4,opt,name=opened,proto3" json:"opened,omitempty"` // it had begun to answer, so that nobody before it could any more
+	Ended         bool                   `protobuf:"varint,3,opt,name=ended,proto3" json:"ended,omitempty"`   // the primary had stopped serving before the next epoch began
+	Opened        bool                   `protobuf:"varint,4,opt,name=opened,proto3" json:"opened,omitempty"` // the primary had started serving, so the leases of all earlier primaries had expired
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1134,18 +1134,18 @@ func (x *GroupTerm) GetOpened() bool {
 	return false
 }
 
-// GroupRecord is what rpc/group decides by, beside the group's history, epoch and epochs.
+// GroupRecord is a group's failover configuration. With the group's history_id, epoch and epochs, it forms an rpc/group.Record.
 type GroupRecord struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Revision        uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of its last change: a request to change it names that
+	Revision        uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of its last change, for compare-and-set
 	Primary         *Member                `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`
 	Before          *GroupTerm             `protobuf:"bytes,3,opt,name=before,proto3" json:"before,omitempty"`
-	InSync          []*Member              `protobuf:"bytes,4,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"` // by node; they alone may lead
+	InSync          []*Member              `protobuf:"bytes,4,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"` // sorted by node id; only these members may become the primary
 	MinInsync       uint32                 `protobuf:"varint,5,opt,name=min_insync,json=minInsync,proto3" json:"min_insync,omitempty"`
-	MinInsyncSet    bool                   `protobuf:"varint,6,opt,name=min_insync_set,json=minInsyncSet,proto3" json:"min_insync_set,omitempty"` // by an operator; else it follows the number of nodes
+	MinInsyncSet    bool                   `protobuf:"varint,6,opt,name=min_insync_set,json=minInsyncSet,proto3" json:"min_insync_set,omitempty"` // an operator has set min_insync; otherwise it follows the number of nodes
 	FailoverAfterMs int64                  `protobuf:"varint,7,opt,name=failover_after_ms,json=failoverAfterMs,proto3" json:"failover_after_ms,omitempty"`
 	Failover        Failover               `protobuf:"varint,8,opt,name=failover,proto3,enum=atoll.v1.Failover" json:"failover,omitempty"`
-	Nodes           []*GroupNode           `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"` // by id
+	Nodes           []*GroupNode           `protobuf:"bytes,9,rep,name=nodes,proto3" json:"nodes,omitempty"` // sorted by id
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1249,14 +1249,14 @@ type Group struct {
 	Primary            string                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"`             // node id; empty until the first node joins
 	Replicas           []string               `protobuf:"bytes,3,rep,name=replicas,proto3" json:"replicas,omitempty"`           // node ids, sorted
 	InSync             []string               `protobuf:"bytes,4,rep,name=in_sync,json=inSync,proto3" json:"in_sync,omitempty"` // node ids, sorted
-	Epoch              uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                // the revision of the change that made the present primary
+	Epoch              uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                // the revision at which the current primary was appointed
 	HistoryId          string                 `protobuf:"bytes,6,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
-	Epochs             []*EpochStart          `protobuf:"bytes,7,rep,name=epochs,proto3" json:"epochs,omitempty"`       // of the present history, ascending, bounded
+	Epochs             []*EpochStart          `protobuf:"bytes,7,rep,name=epochs,proto3" json:"epochs,omitempty"`       // of the current history, ascending, bounded
 	Promotion          *Promotion             `protobuf:"bytes,8,opt,name=promotion,proto3" json:"promotion,omitempty"` // set while a planned promotion is under way
 	ModifiedRevision   uint64                 `protobuf:"varint,9,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
-	PrimaryIncarnation string                 `protobuf:"bytes,10,opt,name=primary_incarnation,json=primaryIncarnation,proto3" json:"primary_incarnation,omitempty"` // acknowledgements of another incarnation count for nothing
+	PrimaryIncarnation string                 `protobuf:"bytes,10,opt,name=primary_incarnation,json=primaryIncarnation,proto3" json:"primary_incarnation,omitempty"` // acknowledgements from another incarnation are ignored
 	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced promotion ended, newest last, bounded
-	// Since format version 2. Unset: an operator replaces the primary, and nothing is promised beyond the primary's disk.
+	// Since format version 2. Unset: only an operator replaces the primary, and no durability beyond the primary's disk is offered.
 	Record        *GroupRecord `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1454,15 +1454,15 @@ type ClusterInfo struct {
 	CreatedMs          int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	MetadataNodes      []*MetadataNode        `protobuf:"bytes,6,rep,name=metadata_nodes,json=metadataNodes,proto3" json:"metadata_nodes,omitempty"` // addresses that a data node may dial
 	ModifiedRevision   uint64                 `protobuf:"varint,7,opt,name=modified_revision,json=modifiedRevision,proto3" json:"modified_revision,omitempty"`
-	// Certificates of the authorities that are trusted, the one that signs last; DER. Empty: the cluster's first one.
+	// DER certificates of the trusted CAs; the last one signs. Empty: only the cluster's first CA.
 	Authorities [][]byte `protobuf:"bytes,8,rep,name=authorities,proto3" json:"authorities,omitempty"`
-	// What the cluster's nodes may write for each other, which all of them read. 0 is 1.
+	// The newest format that nodes may write, because all of them can read it. 0 means 1.
 	FormatVersion uint64 `protobuf:"varint,9,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
-	// Since format version 2: no session without a token, also not in the default namespace.
+	// Since format version 2. Every client needs a token, even for the default namespace.
 	RequireToken bool `protobuf:"varint,10,opt,name=require_token,json=requireToken,proto3" json:"require_token,omitempty"`
-	// Since format version 2: of new namespaces that are made without one. Unset: async.
+	// Since format version 2. The durability of new namespaces that don't specify one. Unset: async.
 	DefaultDurability Durability `protobuf:"varint,11,opt,name=default_durability,json=defaultDurability,proto3,enum=atoll.v1.Durability" json:"default_durability,omitempty"`
-	// Since format version 2: unset: nobody has asked for backups.
+	// Since format version 2. Unset: no backups are scheduled.
 	Backups       *BackupSchedule `protobuf:"bytes,12,opt,name=backups,proto3" json:"backups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1582,10 +1582,10 @@ func (x *ClusterInfo) GetBackups() *BackupSchedule {
 	return nil
 }
 
-// BackupSchedule says where backups go, and which. The storage's keys are in each node's configuration.
+// BackupSchedule sets the destination, interval and retention of backups. Storage credentials are in each node's configuration.
 type BackupSchedule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Place         string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"` // package rpc/place
+	Place         string                 `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"` // see package rpc/place
 	EveryMs       int64                  `protobuf:"varint,2,opt,name=every_ms,json=everyMs,proto3" json:"every_ms,omitempty"`
 	KeepLast      uint32                 `protobuf:"varint,3,opt,name=keep_last,json=keepLast,proto3" json:"keep_last,omitempty"`
 	KeepDaily     uint32                 `protobuf:"varint,4,opt,name=keep_daily,json=keepDaily,proto3" json:"keep_daily,omitempty"`
