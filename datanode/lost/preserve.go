@@ -57,7 +57,7 @@ func (m *Manager) Preserve(ctx context.Context, s *store.Store, d *atollpb.Follo
 	name := prefix + suffix
 	switch made, err := m.saveOnce(ctx, s, name); {
 	case err != nil && d.GetUnproven() && diskfile.IsNoSpace(err):
-		m.cfg.Logger.Warn("there is no room to keep this node's data before a full sync replaces it", "err", err)
+		m.cfg.Logger.Warn("there is no disk space to keep this node's data before a full sync replaces it", "err", err)
 	case err != nil:
 		return fmt.Errorf("save this node's data before the primary's replaces it: %w", err)
 	case made && d.GetUnproven():
@@ -133,10 +133,10 @@ func (m *Manager) dropReplaced(now *store.Store) (dropped bool, err error) {
 	return dropped, nil
 }
 
-// MakeRoom returns the disk's free bytes, and whether a full sync of need bytes fits. If it doesn't fit, MakeRoom first
+// FreeSpace returns the disk's free bytes, and whether a full sync of need bytes fits. If it doesn't fit, FreeSpace first
 // removes the precautionary snapshots from earlier full syncs. The snapshot taken for the current full sync stays: it
 // shares its files with the live store, so removing it would free nothing.
-func (m *Manager) MakeRoom(need uint64) (free uint64, enough bool) {
+func (m *Manager) FreeSpace(need uint64) (free uint64, enough bool) {
 	fits := func() bool {
 		u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir)
 		free = u.AvailBytes

@@ -104,8 +104,8 @@ func (f *follower) run(ctx context.Context) error {
 			f.m.cfg.Logger.Warn("the stream from the primary ended; retrying", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
 		f.serveWithoutPrimary(err)
-		if small, ok := errors.AsType[roomError](err); ok {
-			f.awaitRoom(ctx, pause, address, small.need)
+		if small, ok := errors.AsType[spaceError](err); ok {
+			f.awaitSpace(ctx, pause, address, small.need)
 		} else {
 			f.pause(ctx, pause, address)
 		}

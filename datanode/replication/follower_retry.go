@@ -15,15 +15,15 @@ const (
 	followBackoffMax = time.Second
 	// fullBackoffMax is the longest backoff of a follower with a full disk. It is long because each retry would fail on
 	// the same entry, and both nodes log every attempt.
-	fullBackoffMax = 10 * time.Second
-	roomBackoffMax = 32 // Longest backoff when a snapshot doesn't fit, as a multiple of Config.SnapshotIdle.
-	roomEvery      = time.Second
+	fullBackoffMax  = 10 * time.Second
+	spaceBackoffMax = 32 // Longest backoff when a snapshot doesn't fit, as a multiple of Config.SnapshotIdle.
+	spaceCheckEvery = time.Second
 )
 
-// roomError reports that this node's disk has too little free space for a snapshot.
-type roomError struct{ free, need uint64 } // In bytes. need includes the disk reserve.
+// spaceError reports that this node's disk has too little free space for a snapshot.
+type spaceError struct{ free, need uint64 } // In bytes. need includes the disk reserve.
 
-func (e roomError) Error() string {
+func (e spaceError) Error() string {
 	return fmt.Sprintf("the disk has %d bytes free, the snapshot needs %d with the reserve", e.free, e.need)
 }
 
@@ -34,10 +34,10 @@ type streamBackoff struct{ retry.Backoff }
 // the backoff. idle is how long the primary keeps an unused checkpoint.
 func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Duration {
 	b.Min, b.Max = followBackoffMin, followBackoffMax
-	_, small := errors.AsType[roomError](err)
+	_, small := errors.AsType[spaceError](err)
 	switch {
 	case small: // Frequent requests would keep the checkpoint alive, which fills the primary's disk.
-		b.Min, b.Max = 2*idle, roomBackoffMax*idle
+		b.Min, b.Max = 2*idle, spaceBackoffMax*idle
 	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrLost):
 		b.Max = fullBackoffMax
 	}
@@ -47,15 +47,15 @@ func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Durati
 	return b.Next()
 }
 
-// awaitRoom waits until the disk has need bytes free, or the primary's address changes. It waits at most d, because the
+// awaitSpace waits until the disk has need bytes free, or the primary's address changes. It waits at most d, because the
 // primary's next snapshot may be smaller.
-func (f *follower) awaitRoom(ctx context.Context, d time.Duration, address string, need uint64) {
+func (f *follower) awaitSpace(ctx context.Context, d time.Duration, address string, need uint64) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	for ctx.Err() == nil && f.address() == address {
 		if u, err := f.m.cfg.FS.GetDiskUsage(f.m.cfg.Dir); err == nil && u.AvailBytes >= need {
 			return
 		}
-		f.pause(ctx, roomEvery, address)
+		f.pause(ctx, spaceCheckEvery, address)
 	}
 }

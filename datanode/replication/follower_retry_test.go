@@ -35,8 +35,8 @@ func TestNoRoomForASnapshot(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const idle = 2 * time.Minute
 		var r streamBackoff
-		for last := idle; last < roomBackoffMax*idle; {
-			pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(roomError{1, 2}, nil)), time.Second, idle)
+		for last := idle; last < spaceBackoffMax*idle; {
+			pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(spaceError{1, 2}, nil)), time.Second, idle)
 			if pause <= last {
 				t.Fatalf("%s after %s, where a checkpoint waits for %s", pause, last, idle)
 			}

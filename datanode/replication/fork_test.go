@@ -207,7 +207,7 @@ func TestReplacedSaveMakesRoom(t *testing.T) {
 				Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
 				Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
 			})
-			if _, small := errors.AsType[roomError](err); small == c.goes || err != nil && !small || (len(k.m.saves.Names(replacedPrefix)) == 0) != c.goes {
+			if _, small := errors.AsType[spaceError](err); small == c.goes || err != nil && !small || (len(k.m.saves.Names(replacedPrefix)) == 0) != c.goes {
 				t.Errorf("%s: %v; kept %v", c.save, err, k.m.saves.Names(replacedPrefix))
 			}
 		}

@@ -294,8 +294,8 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 		t.resumed += n
 	}
 	need := total - min(total, t.resumed) + f.m.cfg.Options(f.stagedDir()).ReserveBytes
-	if free, enough := f.m.lost.MakeRoom(need); !enough {
-		return roomError{free: free, need: need}
+	if free, enough := f.m.lost.FreeSpace(need); !enough {
+		return spaceError{free: free, need: need}
 	}
 	t.crcs = make([]uint32, len(h.GetFiles()))
 	t.index = -1
