@@ -142,15 +142,15 @@ func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Positi
 	ctx, cancel := context.WithCancel(ctx) // Closes the probe streams.
 	defer cancel()
 	st := s.Log().State()
-	places := make(map[uint64]Position)
+	positions := make(map[uint64]Position)
 	known := func(index uint64) atollpb.Known {
 		sum := EntryChecksum(ctx, s, index)
 		if err != nil || sum == nil {
 			return atollpb.Known_KNOWN_GONE
 		}
-		places[index] = Position{Index: index, Sum: *sum}
+		positions[index] = Position{Index: index, Sum: *sum}
 		var k atollpb.Known
-		_, k, err = e.editsSince(ctx, places[index], true)
+		_, k, err = e.editsSince(ctx, positions[index], true)
 		return k
 	}
 	first := max(st.First, 1) - 1 // A log also knows the checksum of the entry before its first.
@@ -160,5 +160,5 @@ func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Positi
 	if status.Code(err) == codes.Unimplemented {
 		return at, false, nil
 	}
-	return places[index], ok && err == nil, err
+	return positions[index], ok && err == nil, err
 }

@@ -120,7 +120,7 @@ type listWalk struct {
 // walk adds a description of every list to the response, and processes keys from the request's cursor until the
 // response is full.
 func (w *listWalk) walk(names []string) error {
-	first, place := 0, 0
+	first, from := 0, 0
 	if w.request.GetAfter() != "" {
 		name, at, _ := strings.Cut(w.request.GetAfter(), "/")
 		n, err := strconv.Atoi(at)
@@ -128,16 +128,16 @@ func (w *listWalk) walk(names []string) error {
 			return fmt.Errorf("after: %q is not a valid cursor", w.request.GetAfter())
 		}
 		if i := slices.Index(names, name); i >= 0 { // If the cursor's list was removed, start again from the beginning.
-			first, place = i, n
+			first, from = i, n
 		}
 	}
 	for i, name := range names {
-		err := w.walkList(name, place, i < first)
+		err := w.walkList(name, from, i < first)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", name, err)
 		}
 		if i >= first {
-			place = 0
+			from = 0
 		}
 		if i < len(names)-1 && w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 			for k := range w.list.Len() {
