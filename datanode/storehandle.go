@@ -65,20 +65,14 @@ func (n *Node) handleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.View) 
 	return h
 }
 
-// View implements command.StoreHandle.
 func (h *storeHandle) View() *tenant.View { return h.view }
 
-// Group implements command.StoreHandle.
 func (h *storeHandle) Group() *atollpb.Group { return h.group }
 
-// Store implements command.StoreHandle.
 func (h *storeHandle) Store() *store.Store { return h.store }
 
-// Primary implements command.StoreHandle.
 func (h *storeHandle) Primary() bool { return h.primary }
 
-// Newest implements command.StoreHandle.
 func (h *storeHandle) Newest() *tenant.View { return h.views.Current() }
 
-// Release implements command.StoreHandle.
 func (h *storeHandle) Release() { h.in.Leave() }

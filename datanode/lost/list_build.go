@@ -152,8 +152,8 @@ func (m *Manager) addKey(w *Writer, from *store.Store, e *replog.Entry, edit sto
 // of all data instead.
 func (m *Manager) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
-	m.setListing(&saved)
-	defer m.setListing(nil)
+	m.setListing(saved)
+	defer m.setListing("")
 	about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 	if err == nil { // An earlier attempt built the list, but ended before the data was replaced.
 		return true, m.dropSourceSave(about, saved)

@@ -57,7 +57,7 @@ type Manager struct {
 
 	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
 	diverged atomic.Int64
-	listing  *string // The name of the snapshot from which a list is being built. DivergedSaves doesn't count it.
+	listing  string // The name of the snapshot from which a list is being built. DivergedSaves doesn't count it.
 }
 
 // lists is the state of a node's lists of lost writes.

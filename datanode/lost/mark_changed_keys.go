@@ -125,7 +125,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 		case err != nil:
 			return fmt.Errorf("ask the primary for changes after entry %d: %w", from.Index, err)
 		case known == atollpb.Known_KNOWN_SAME:
-			return m.markChanged(list, stream)
+			return markChanged(list, stream)
 		}
 	}
 	list.Mark(Unknown, func(uint64) bool { return true })
@@ -133,7 +133,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 }
 
 // markChanged reads the primary's stream of changed keys, marks those that are in the list, and advances list.Seen.
-func (m *Manager) markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
+func markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
 	ours := list.Hashes()
 	changed := make(map[uint64]bool)
 	var databases []*atollpb.EditedDatabase

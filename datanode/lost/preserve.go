@@ -103,15 +103,13 @@ func (m *Manager) countAll() {
 	m.counting.Lock()
 	defer m.counting.Unlock()
 	names := m.cfg.Saves.Names(divergedPrefix)
-	if temporary := m.listing; temporary != nil {
-		names = slices.DeleteFunc(names, func(name string) bool { return name == *temporary })
-	}
+	names = slices.DeleteFunc(names, func(name string) bool { return name == m.listing })
 	m.diverged.Store(int64(len(names)))
 	m.countLists()
 }
 
-// setListing records the name of the save from which a list is being built, or nil when that is done.
-func (m *Manager) setListing(name *string) {
+// setListing records the name of the save from which a list is being built, or "" when that is done.
+func (m *Manager) setListing(name string) {
 	m.counting.Lock()
 	m.listing = name
 	m.counting.Unlock()

@@ -64,10 +64,8 @@ type Token struct {
 	replacedBy       string // The id of the token that replaces this token.
 }
 
-// compareID orders namespaces by id.
 func compareID(a, b *Namespace) int { return cmp.Compare(a.ID, b.ID) }
 
-// compareName orders namespaces by name.
 func compareName(a, b *Namespace) int { return strings.Compare(a.Name, b.Name) }
 
 // compareToken orders tokens by id.

@@ -188,8 +188,6 @@ func (m *Manager) Begin() (<-chan error, error) {
 func (m *Manager) writeRequested(ctx context.Context, s *store.Store, frozen frozenState) (*manifest, error) {
 	defer frozen.Release()
 	began := m.cfg.Now()
-	ctx, cancel := context.WithTimeout(ctx, saveMax)
-	defer cancel()
 	name, man, err := m.writeSave(ctx, s, frozen)
 	if err != nil {
 		m.cfg.Logger.Error("the save failed", "err", err)
@@ -225,8 +223,6 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 	result := make(chan error, 1)
 	m.jobs.Start(func(ctx context.Context) error {
 		defer frozen.Release()
-		ctx, cancel := context.WithTimeout(ctx, saveMax)
-		defer cancel()
 		began := m.cfg.Now()
 		name, man, err := m.writeSave(ctx, s, frozen)
 		if err == nil && m.cfg.FS.PathBase(dir) != temporaryDir { // A backup logs its own result.

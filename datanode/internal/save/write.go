@@ -20,6 +20,8 @@ import (
 
 // writeSave writes a save and returns its name. The save appears under that name only after all its files are fsynced.
 func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenState) (name string, man *manifest, err error) {
+	ctx, cancel := context.WithTimeout(ctx, saveMax)
+	defer cancel()
 	fs, temp := m.cfg.FS, m.cfg.FS.PathJoin(frozen.parentDir, savingDir)
 	defer func() {
 		if err != nil {
