@@ -2,64 +2,75 @@ package datatype
 
 import "github.com/atolldb/atoll/datanode/rdb"
 
-// eachOfTemplate calls fn for the fields of a hash in a template encoding. All field names come first, in a listpack or
-// as strings. The values follow as strings, or in a listpack that starts with the template's ID.
-func (d *Dump) eachOfTemplate(r *dumpReader, fn func(*dumpItem) error) error {
-	names, fields := d.templateNames(r)
-	var buf, value []byte
-	values := packedReader{}
-	if d.form == rdb.TypeTemplatePack && r.Err == nil {
-		values.r = decoder(r.text(&buf))
-		values.openListpack()
-		values.next(&value) // Skip the template's ID.
+// templateDump is the rdb.TemplateVisitor that pairs the field names of a hash with its values, and calls fn for each
+// pair.
+type templateDump struct {
+	r    dumpReader
+	form rdb.Type
+	fn   func(*dumpItem) error
+
+	fields             uint64
+	nextName           func() []byte // Returns nil if the name is malformed.
+	names, name, value []byte        // Buffers for decoded strings.
+}
+
+func (t *templateDump) PackedNames(listpack rdb.EncodedString) uint64 {
+	p := packedReader{r: decoder(t.r.decode(listpack, &t.names))}
+	p.openListpack()
+	if !p.counted {
+		t.r.Fail()
 	}
-	for ; fields > 0 && r.Err == nil && values.r.Err == nil; fields-- {
-		i := dumpItem{name: names()}
-		switch {
-		case d.form == rdb.TypeTemplateList:
-			i.value = r.text(&value)
-		case values.more():
-			i.value = values.next(&value)
-		default:
-			values.r.Fail()
+	t.fields = p.left
+	t.nextName = func() []byte {
+		if text := p.next(&t.name); p.r.Err == nil {
+			return text
 		}
-		if i.name == nil || r.Err != nil || values.r.Err != nil {
+		return nil
+	}
+	return t.fields
+}
+
+func (t *templateDump) NameList(fields uint64) {
+	again := t.r
+	t.fields, t.nextName = fields, func() []byte { return again.text(&t.name) }
+}
+
+// Name only validates a name. nextName reads it again when its value is known.
+func (t *templateDump) Name(name rdb.EncodedString) { t.r.decode(name, &t.names) }
+
+func (t *templateDump) Values(s rdb.EncodedString) error {
+	if t.form == rdb.TypeTemplatePack {
+		return t.packedValues(s)
+	}
+	i := dumpItem{name: t.nextName(), value: t.r.decode(s, &t.value)}
+	if i.name == nil || t.r.Err != nil {
+		return ErrDump
+	}
+	return t.fn(&i)
+}
+
+func (t *templateDump) packedValues(listpack rdb.EncodedString) error {
+	var buf []byte
+	values := packedReader{r: decoder(t.r.decode(listpack, &buf))}
+	if t.r.Err != nil {
+		return t.r.Err
+	}
+	values.openListpack()
+	values.next(&t.value) // Skip the template's ID.
+	for n := t.fields; n > 0 && values.r.Err == nil; n-- {
+		i := dumpItem{name: t.nextName()}
+		if i.name == nil || !values.more() {
 			return ErrDump
 		}
-		if err := fn(&i); err != nil {
+		if i.value = values.next(&t.value); values.r.Err != nil {
+			return ErrDump
+		}
+		if err := t.fn(&i); err != nil {
 			return err
 		}
 	}
-	if r.Err == nil && d.form == rdb.TypeTemplatePack && (values.more() || values.r.Err != nil) {
+	if values.more() {
 		return ErrDump
 	}
-	return r.Err
-}
-
-// templateNames returns the number of field names and a function that returns the next one, or nil if it is malformed.
-func (d *Dump) templateNames(r *dumpReader) (next func() []byte, n uint64) {
-	var blob, name []byte
-	switch r.Length() {
-	case rdb.TemplateNamesPacked:
-		p := packedReader{r: decoder(r.text(&blob))}
-		p.openListpack()
-		if !p.counted {
-			r.Fail()
-		}
-		return func() []byte {
-			if text := p.next(&name); p.r.Err == nil {
-				return text
-			}
-			return nil
-		}, p.left
-	case rdb.TemplateNamesList:
-		n = r.Count()
-		again := *r
-		for range n {
-			r.text(&blob)
-		}
-		return func() []byte { return again.text(&name) }, n
-	}
-	r.Fail()
-	return nil, 0
+	return values.r.Err
 }

@@ -61,10 +61,11 @@ func textScore(b []byte) float64 {
 
 // each calls fn for the items of a dump, until it returns an error.
 func (d *Dump) each(fn func(*dumpItem) error) error {
-	r := d.reader()
 	if d.form == rdb.TypeTemplatePack || d.form == rdb.TypeTemplateList {
-		return d.eachOfTemplate(&r, fn)
+		t := &templateDump{r: d.reader(), form: d.form, fn: fn}
+		return t.r.Template(d.form, t)
 	}
+	r := d.reader()
 	layout := d.form.Layout()
 	var name, value []byte
 	r.Elements(d.form, func(e rdb.Element) error {

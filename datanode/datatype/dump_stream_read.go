@@ -42,12 +42,14 @@ type streamDump struct {
 	bytes      int // The size of all rows, not counting the key.
 	spillBytes int // The same, with the key counted in each row.
 	entries    uint64
-	last       StreamID      // The ID of the last entry read.
-	row        []byte        // The row of that entry.
-	pending    []dumpPending // The pending entries of the current group.
-	// Buffers for decoded strings, and the previous names of a group and a consumer.
-	text, node            []byte
-	groupName, memberName []byte
+	master     StreamID // The master ID of the current node.
+	last       StreamID // The ID of the last entry read.
+	row        []byte   // The row of that entry.
+	text, node []byte   // Buffers for decoded strings.
+
+	group                   dumpGroup
+	pending                 []dumpPending // The pending entries of the current group.
+	groupName, consumerName dumpName
 }
 
 // stream reads a stream's whole dump, and returns the size of its rows. The error is ErrDump if it is malformed, and
@@ -62,17 +64,66 @@ func (d *Dump) stream(key int, to *Stream) (bytes int, err error) {
 }
 
 func (s *streamDump) read() error {
-	for n := s.r.Count(); n > 0 && s.r.Err == nil; n-- {
-		s.readNode()
-	}
-	s.readInfo()
-	s.groups = s.r.Rest
-	for i, n := uint64(0), s.r.Count(); i < n && s.r.Err == nil; i++ {
-		s.readGroup(i == 0)
-	}
-	// The idempotency IDs are dropped, so a producer that retries after a migration adds its entry again.
-	s.r.StreamProducers(s.form, func(text rdb.EncodedString) { s.r.decode(text, &s.text) })
+	s.r.Stream(s.form, s.visit)
 	return s.r.Err
+}
+
+func (s *streamDump) visit(p rdb.StreamPart) {
+	g := &s.group
+	switch p.Kind {
+	case rdb.StreamMasterID:
+		if id := s.r.decode(p.Text, &s.text); len(id) == streamIDSize {
+			s.master = streamIDOf(id)
+		} else {
+			s.r.Fail()
+		}
+	case rdb.StreamListpack:
+		s.readNode(s.r.decode(p.Text, &s.node))
+	case rdb.StreamInfo:
+		s.setInfo(p)
+	case rdb.StreamGroup:
+		s.nextName(&s.groupName, p.Text)
+		*g = dumpGroup{last: StreamID(p.ID), read: p.Count}
+		s.consumerName.seen = false
+	case rdb.StreamPendingList:
+		s.reservePending(p.Count)
+	case rdb.StreamPending:
+		if n := len(s.pending); n > 0 && !s.pending[n-1].id.Less(StreamID(p.ID)) {
+			s.r.Fail()
+		}
+		s.pending = append(s.pending, dumpPending{id: StreamID(p.ID), ms: p.MS, count: p.Count})
+	case rdb.StreamPendingEnd:
+		s.addGroup()
+	case rdb.StreamConsumer:
+		s.nextName(&s.consumerName, p.Text)
+		if g.to != nil {
+			g.owner = g.to.addConsumer(s.consumerName.text)
+			g.owner.SeenMS, g.owner.active = p.MS, p.ActiveMS+1
+		}
+	case rdb.StreamOwnedList:
+		s.addRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
+	case rdb.StreamOwned:
+		s.assign(StreamID(p.ID))
+	case rdb.StreamConsumerEnd:
+		if g.to != nil {
+			g.owner.save()
+			delete(g.to.consumers, g.owner.number) // Don't accumulate consumers in memory.
+		}
+	case rdb.StreamReleasedList:
+		if p.Count > 0 {
+			s.addReleasedOwner()
+		}
+	case rdb.StreamGroupEnd:
+		if g.owned != len(s.pending) {
+			s.r.Fail()
+		}
+		if g.to != nil {
+			g.to.Save()
+		}
+	case rdb.StreamProducer, rdb.StreamIdempotencyID:
+		// These are validated and dropped, so a producer that retries after a migration adds its entry again.
+		s.r.decode(p.Text, &s.text)
+	}
 }
 
 // addRows accounts for rows that restoring the stream would write.
@@ -84,15 +135,8 @@ func (s *streamDump) addRows(rows, bytes int) {
 	}
 }
 
-// readNode reads one node and its entries.
-func (s *streamDump) readNode() {
-	id := s.r.text(&s.text)
-	if len(id) != streamIDSize {
-		s.r.Fail()
-		return
-	}
-	from := streamIDOf(id)
-	blob := s.r.text(&s.node)
+// readNode reads the entries in a node's listpack.
+func (s *streamDump) readNode(blob []byte) {
 	if s.r.Err != nil {
 		return
 	}
@@ -107,7 +151,7 @@ func (s *streamDump) readNode() {
 		p.r.Fail()
 	}
 	for s.r.Err == nil && p.more() {
-		if s.readEntry(&p, from, shared, fields) {
+		if s.readEntry(&p, shared, fields) {
 			live--
 		} else {
 			deleted--
@@ -119,9 +163,9 @@ func (s *streamDump) readNode() {
 }
 
 // readEntry reads one entry, and returns false if it is marked as deleted.
-func (s *streamDump) readEntry(p *packedReader, from StreamID, shared packedReader, fields int64) bool {
+func (s *streamDump) readEntry(p *packedReader, shared packedReader, fields int64) bool {
 	flags := p.integerPart()
-	id := StreamID{from.MS + uint64(p.integerPart()), from.Seq + uint64(p.integerPart())}
+	id := StreamID{s.master.MS + uint64(p.integerPart()), s.master.Seq + uint64(p.integerPart())}
 	names, parts := &shared, int64(3)
 	if flags&entrySameFields == 0 {
 		names, fields = p, p.integerPart()
@@ -167,14 +211,14 @@ func (s *streamDump) chunk(text []byte, keep bool) int {
 	return chunkSize(len(text))
 }
 
-// readInfo reads the stream's metadata. The first ID is already known from the entries.
-func (s *streamDump) readInfo() {
-	last, maxDeleted, added := s.r.StreamInfo(s.form)
-	if s.form == rdb.TypeStream5 {
-		added = s.entries
-	}
+// setInfo takes the stream's metadata. The first ID is already known from the entries.
+func (s *streamDump) setInfo(p rdb.StreamPart) {
+	s.groups = s.r.Rest
 	i := &s.info
-	i.Last, i.MaxDeleted, i.Added = StreamID(last), StreamID(maxDeleted), added
+	i.Last, i.MaxDeleted, i.Added = StreamID(p.ID), StreamID(p.MaxDeleted), p.Count
+	if s.form == rdb.TypeStream5 {
+		i.Added = s.entries
+	}
 	if i.Last.Less(s.last) {
 		s.r.Fail()
 	}
@@ -193,106 +237,75 @@ type dumpPending struct {
 	owned     bool
 }
 
-func (s *streamDump) readGroup(first bool) {
-	name, id, read := s.r.StreamGroup(s.form)
-	last := StreamID(id)
-	s.groupName = s.nameAfter(name, s.groupName, first)
-	s.readPending()
-	s.addRows(1, len(s.groupName)+groupRowBytes)
-	if s.onGroup != nil {
-		s.onGroup(s.groupName, last)
-	}
-	var g *Group
-	if s.to != nil {
-		if s.form == rdb.TypeStream5 {
-			read = uint64(s.to.distance(last))
-		}
-		g = s.to.CreateGroup(s.groupName, last, int64(read))
-	}
-	owned := 0
-	for i, n := uint64(0), s.r.Count(); i < n && s.r.Err == nil; i++ {
-		owned += s.readConsumer(g, i == 0)
-	}
-	if s.form == rdb.TypeStream88 {
-		owned += s.readReleased(g)
-	}
-	if owned != len(s.pending) {
-		s.r.Fail()
-	}
-	if g != nil {
-		g.Save()
-	}
+// dumpGroup is the consumer group that is being read.
+type dumpGroup struct {
+	last  StreamID
+	read  uint64
+	owned int // The number of pending entries that have an owner so far.
+
+	to    *Group    // Nil if the dump is only validated.
+	owner *Consumer // The consumer of to that gets the next pending entries.
 }
 
-// nameAfter decodes a name, and fails the decoder unless the name sorts after last. It returns a copy of the name,
-// which reuses the memory of last.
-func (s *streamDump) nameAfter(encoded rdb.EncodedString, last []byte, first bool) []byte {
+// dumpName is the latest of a series of names that must ascend.
+type dumpName struct {
+	text []byte
+	seen bool
+}
+
+// nextName decodes a name into last, and fails the decoder unless it sorts after the previous one.
+func (s *streamDump) nextName(last *dumpName, encoded rdb.EncodedString) {
 	name := s.r.decode(encoded, &s.text)
-	if !first && bytes.Compare(name, last) <= 0 {
+	if last.seen && bytes.Compare(name, last.text) <= 0 {
 		s.r.Fail()
 	}
 	if len(name) > NameMax {
 		s.r.Stop(ErrLongName)
 	}
-	return append(last[:0], name...)
+	last.text, last.seen = append(last.text[:0], name...), true
 }
 
-func (s *streamDump) readPending() {
-	n := s.r.Count()
+// reservePending makes room for the n pending entries of a group. It checks the limits before it allocates.
+func (s *streamDump) reservePending(n uint64) {
 	if n > uint64(len(s.r.Rest)/pendingBytes) {
 		s.r.Fail()
-		n = 0
+		return
 	}
-	if s.addRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // Checked before the allocation.
-		n = 0
+	if s.addRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil {
+		return
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
 		s.r.memory.grow(more * dumpPendingBytes)
 	}
 	s.pending = slices.Grow(s.pending[:0], int(n))
-	for i := range n {
-		id, ms, count := s.r.StreamPending()
-		p := dumpPending{id: StreamID(id), ms: ms, count: count}
-		if i > 0 && !s.pending[i-1].id.Less(p.id) {
-			s.r.Fail()
+}
+
+func (s *streamDump) addGroup() {
+	g, name := &s.group, s.groupName.text
+	s.addRows(1, len(name)+groupRowBytes)
+	if s.onGroup != nil {
+		s.onGroup(name, g.last)
+	}
+	if s.to != nil {
+		if s.form == rdb.TypeStream5 {
+			g.read = uint64(s.to.distance(g.last))
 		}
-		s.pending = append(s.pending, p)
+		g.to = s.to.CreateGroup(name, g.last, int64(g.read))
 	}
 }
 
-// readConsumer reads a consumer and its pending entries, and returns their number.
-func (s *streamDump) readConsumer(g *Group, first bool) int {
-	name, seen, active := s.r.StreamConsumer(s.form)
-	s.memberName = s.nameAfter(name, s.memberName, first)
-	n := s.r.Count()
-	s.addRows(2, 2*len(s.memberName)+consumerRowsBytes)
-	var c *Consumer
-	if g != nil {
-		c = g.addConsumer(s.memberName)
-		c.SeenMS, c.active = seen, active+1
+// assign gives a pending entry to the current owner.
+func (s *streamDump) assign(id StreamID) {
+	i, found := slices.BinarySearchFunc(s.pending, id, func(p dumpPending, id StreamID) int { return p.id.Compare(id) })
+	if !found || s.pending[i].owned {
+		s.r.Fail()
+		return
 	}
-	s.readOwned(g, c, n)
-	if g != nil {
-		c.save()
-		delete(g.consumers, c.number) // Don't accumulate consumers in memory.
-	}
-	return int(n)
-}
-
-// readOwned reads the IDs of n pending entries, and assigns them to a consumer.
-func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
-	for range n {
-		id := StreamID(s.r.RawStreamID())
-		i, found := slices.BinarySearchFunc(s.pending, id, func(p dumpPending, id StreamID) int { return p.id.Compare(id) })
-		if s.r.Err != nil || !found || s.pending[i].owned {
-			s.r.Fail()
-			return
-		}
-		p := &s.pending[i]
-		p.owned = true
-		if g != nil {
-			g.Deliver(id, c, nil, p.ms, p.count)
-		}
+	g, p := &s.group, &s.pending[i]
+	p.owned = true
+	g.owned++
+	if g.to != nil {
+		g.to.Deliver(id, g.owner, nil, p.ms, p.count)
 	}
 }
 
@@ -300,20 +313,12 @@ func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 // pending entry needs an owner. XAUTOCLAIM still finds these entries, because it ignores owners.
 const releasedName = "released"
 
-// readReleased reads the pending entries that have no consumer, and returns their number.
-func (s *streamDump) readReleased(g *Group) int {
-	n := s.r.Count()
-	if n == 0 || s.r.Err != nil {
-		return 0
-	}
+func (s *streamDump) addReleasedOwner() {
 	s.addRows(2, 2*len(releasedName)+consumerRowsBytes)
-	var c *Consumer
-	if g != nil {
+	if g := &s.group; g.to != nil {
 		var there bool
-		if c, there = g.Consumer([]byte(releasedName)); !there {
-			c = g.addConsumer([]byte(releasedName))
+		if g.owner, there = g.to.Consumer([]byte(releasedName)); !there {
+			g.owner = g.to.addConsumer([]byte(releasedName))
 		}
 	}
-	s.readOwned(g, c, n)
-	return int(n)
 }

@@ -129,8 +129,8 @@ func AppendLength(dst []byte, n uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, 0x81), n)
 }
 
-// Count reads the number of items that follow. It fails if a payload has fewer bytes left than that.
-func (d *Decoder) Count() uint64 {
+// count reads the number of items that follow. It fails if a payload has fewer bytes left than that.
+func (d *Decoder) count() uint64 {
 	n := d.Length()
 	if d.file == nil && n > uint64(len(d.Rest)) {
 		d.Fail()
@@ -139,9 +139,9 @@ func (d *Decoder) Count() uint64 {
 	return n
 }
 
-// Repeat reads a count, and calls item that many times or until the decoder stops.
-func (d *Decoder) Repeat(item func()) {
-	for n := d.Count(); n > 0 && d.Err == nil; n-- {
+// repeat reads a count, and calls item that many times or until the decoder stops.
+func (d *Decoder) repeat(item func()) {
+	for n := d.count(); n > 0 && d.Err == nil; n-- {
 		item()
 	}
 }
@@ -227,7 +227,7 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 	}
 	n := uint64(1)
 	if t != TypeString && !e.Packed || t == TypeQuicklist || t == TypeQuicklist2 {
-		n = d.Count()
+		n = d.count()
 	}
 	for ; n > 0 && d.Err == nil; n-- {
 		if l.TTL == TTLBefore {
@@ -283,7 +283,7 @@ func (d *Decoder) SkipKeyPrefixes() {
 }
 
 func (d *Decoder) skipMetadata() {
-	d.Repeat(func() {
+	d.repeat(func() {
 		d.Take(4)
 		d.skipModuleData()
 	})

@@ -7,6 +7,69 @@ import (
 	"slices"
 )
 
+// The encodings of a template's field names inside a value.
+const (
+	templateNamesPacked = 0
+	templateNamesList   = 1
+)
+
+// TemplateVisitor receives the parts of a hash in a template encoding. The decoder may have stopped before a call.
+type TemplateVisitor interface {
+	// PackedNames receives the listpack of all field names, and returns their number.
+	PackedNames(listpack EncodedString) (fields uint64)
+	// NameList is called instead if the names are separate strings, with the decoder at the first of them.
+	NameList(fields uint64)
+	// Name receives each of these strings.
+	Name(name EncodedString)
+	// Values receives each value of TypeTemplateList, or the listpack of all values of TypeTemplatePack.
+	Values(values EncodedString) error
+}
+
+// Template reads a hash that includes its template: all field names, and then all values. It returns the first error
+// of v.Values, or else d.Err.
+func (d *Decoder) Template(t Type, v TemplateVisitor) error {
+	var n uint64
+	switch kind := d.Length(); kind {
+	case templateNamesPacked:
+		n = v.PackedNames(d.EncodedString())
+	case templateNamesList:
+		n = d.count()
+		v.NameList(n)
+		for i := uint64(0); i < n && d.Err == nil; i++ {
+			v.Name(d.EncodedString())
+		}
+	default:
+		d.failf("a template's names are of kind %d", kind)
+	}
+	if t == TypeTemplatePack {
+		n = 1
+	}
+	for ; n > 0 && d.Err == nil; n-- {
+		if err := v.Values(d.EncodedString()); err != nil {
+			return err
+		}
+	}
+	return d.Err
+}
+
+// templateSkipper is the TemplateVisitor of a Reader, which only needs the number of values.
+type templateSkipper struct{ r *Reader }
+
+func (s templateSkipper) PackedNames(listpack EncodedString) (fields uint64) {
+	r := s.r
+	if b := r.decode(listpack, &r.content); len(b) > 6 {
+		fields = uint64(binary.LittleEndian.Uint16(b[4:]))
+	}
+	if fields == math.MaxUint16 || r.drops { // MaxUint16 means that the count is unknown.
+		r.fail("the key %.100q has too many fields for its form", r.name)
+	}
+	return fields
+}
+
+func (templateSkipper) NameList(uint64)            {}
+func (templateSkipper) Name(EncodedString)         {}
+func (templateSkipper) Values(EncodedString) error { return nil }
+
 // templates are the lists of field names that Redis 8.10 stores once for all hashes with the same fields. When a hash
 // refers to a template, Reader inserts the names, which gives the self-contained encoding that DUMP uses.
 type templates struct {
@@ -21,12 +84,6 @@ type template struct {
 
 // templateCost is about what a template takes beside its names.
 const templateCost = 100
-
-// The encodings of a template's field names inside a value.
-const (
-	TemplateNamesPacked = 0
-	TemplateNamesList   = 1
-)
 
 func (r *Reader) template() {
 	id, t := r.dec.Length(), template{fields: r.dec.Length()}
@@ -64,7 +121,7 @@ func (r *Reader) resolveTemplate(form byte) byte {
 		r.drops = true
 		return form - 1
 	}
-	names := AppendLength([]byte{TemplateNamesList}, t.fields)
+	names := AppendLength([]byte{templateNamesList}, t.fields)
 	r.raw = slices.Insert(r.raw, 0, append(names, t.names...)...)
 	return form - 1
 }
@@ -88,27 +145,4 @@ func (r *Reader) packedNumber(b []byte) uint64 {
 		r.fail("the key %.100q refers to no template", r.name)
 	}
 	return 0
-}
-
-// inlineTemplate reads a value that includes its template.
-func (r *Reader) inlineTemplate(t Type) {
-	var fields uint64
-	switch kind := r.dec.Length(); kind {
-	case TemplateNamesPacked:
-		if b := r.string(&r.content); len(b) > 6 {
-			fields = uint64(binary.LittleEndian.Uint16(b[4:]))
-		}
-		if fields == math.MaxUint16 || r.drops { // MaxUint16 means that the count is unknown.
-			r.fail("the key %.100q has too many fields for its form", r.name)
-		}
-	case TemplateNamesList:
-		fields = r.dec.Length()
-		r.dec.skipStrings(fields)
-	default:
-		r.fail("a template's names are of kind %d", kind)
-	}
-	if t == TypeTemplatePack {
-		fields = 1 // All values are in one listpack.
-	}
-	r.dec.skipStrings(fields)
 }

@@ -369,8 +369,10 @@ func (r *Reader) ended(err error) {
 const stringMax = 512 << 20
 
 // string reads a string into buf.
-func (r *Reader) string(buf *[]byte) []byte {
-	s := r.dec.EncodedString()
+func (r *Reader) string(buf *[]byte) []byte { return r.decode(r.dec.EncodedString(), buf) }
+
+// decode copies the content of s into buf.
+func (r *Reader) decode(s EncodedString, buf *[]byte) []byte {
 	*buf = (*buf)[:0]
 	switch {
 	case r.dec.Err != nil, s.Encoding == LZF && r.drops:
@@ -389,7 +391,7 @@ func (r *Reader) string(buf *[]byte) []byte {
 func (r *Reader) slotImport(rec *Record) {
 	r.string(&r.content)
 	var slots []string
-	r.dec.Repeat(func() {
+	r.dec.repeat(func() {
 		if from, to := r.dec.Length(), r.dec.Length(); len(slots) < 10 {
 			slots = append(slots, fmt.Sprintf("%d-%d", from, to))
 		}

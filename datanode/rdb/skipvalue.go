@@ -12,7 +12,7 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 	d := &r.dec
 	switch t := TypeOf(typeByte, r.Flavour); t {
 	case TypeTemplatePack, TypeTemplateList:
-		r.inlineTemplate(t)
+		_ = d.Template(t, templateSkipper{r}) // The error stays in d.Err.
 	case typeTemplatePackRef, typeTemplateListRef:
 		return r.resolveTemplate(typeByte), ""
 	case typeModuleEarly: // Only the module knows where the value ends.
@@ -33,9 +33,9 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 		d.Length()
 		return 0, "rate limiter"
 	case typeValkeyPathHash:
-		d.Repeat(func() {
+		d.repeat(func() {
 			d.skipString()
-			d.Repeat(d.skipPair)
+			d.repeat(func() { d.skipStrings(2) })
 		})
 		return 0, "path hash"
 	default:
@@ -43,7 +43,7 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 		case 0:
 			r.fail("the key %.100q has a value of form %d, whose end isn't known", r.name, typeByte)
 		case Stream:
-			r.skipStream(t)
+			d.Stream(t, r.noteStreamPart)
 		default:
 			d.Elements(t, nil)
 		}
@@ -51,7 +51,15 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 	return typeByte, ""
 }
 
-func (d *Decoder) skipPair() { d.skipStrings(2) }
+// noteStreamPart records the parts of a stream that Atoll drops or stores differently.
+func (r *Reader) noteStreamPart(p StreamPart) {
+	switch {
+	case p.Kind == StreamReleasedList && p.Count > 0:
+		r.changed = "stream whose entries released by XNACK get a consumer"
+	case p.Kind == StreamIdempotencyID:
+		r.lost = "idempotency ids of a stream"
+	}
+}
 
 func (d *Decoder) skipStrings(n uint64) {
 	for ; n > 0 && d.Err == nil; n-- {

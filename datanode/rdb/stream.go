@@ -1,95 +1,121 @@
 package rdb
 
-// A stream is stored as follows (rdb.c). Each list is preceded by its length.
-//
-//	nodes: a master ID and a listpack, both as strings
-//	StreamInfo
-//	groups: StreamGroup
-//		pending entries: StreamPending
-//		consumers: StreamConsumer, and a list of RawStreamID
-//		released entries: RawStreamID (TypeStream88)
-//	StreamProducers
-
 // StreamID is the ID of a stream entry.
 type StreamID struct{ MS, Seq uint64 }
 
-func (d *Decoder) streamID() StreamID { return StreamID{d.Length(), d.Length()} }
+// StreamPartKind says what a StreamPart is.
+type StreamPartKind uint8
 
-// RawStreamID reads an ID of 16 bytes.
-func (d *Decoder) RawStreamID() StreamID { return StreamID{d.BigEndian(8), d.BigEndian(8)} }
+// The parts of a stream in the order in which they are stored (rdb.c), each with the fields of StreamPart that it sets.
+const (
+	// For each node:
+	StreamMasterID StreamPartKind = iota // Text
+	StreamListpack                       // Text holds the node's entries.
 
-// StreamInfo reads a stream's metadata. TypeStream5 only has the last ID. The stored length and first ID are skipped:
-// both follow from the nodes, and Redis loads files in which the length is wrong.
-func (d *Decoder) StreamInfo(t Type) (last, maxDeleted StreamID, entriesAdded uint64) {
+	StreamInfo // ID is the last ID. MaxDeleted, and Count of all entries ever added, are 0 in TypeStream5.
+
+	// For each consumer group:
+	StreamGroup        // Text is its name, ID the last delivered, and Count the entries read (0 in TypeStream5).
+	StreamPendingList  // Count parts of the kind StreamPending follow.
+	StreamPending      // ID, MS of the last delivery, and Count of deliveries.
+	StreamPendingEnd   // The group's consumers follow, each from StreamConsumer to StreamConsumerEnd.
+	StreamConsumer     // Text is its name, MS the seen time, and ActiveMS the active time.
+	StreamOwnedList    // Count parts of the kind StreamOwned follow.
+	StreamOwned        // ID of a pending entry.
+	StreamConsumerEnd  // Follows the consumer's last pending entry.
+	StreamReleasedList // Count parts of the kind StreamOwned follow, which XNACK has left without a consumer.
+	StreamGroupEnd
+
+	// For each producer of idempotent XADD:
+	StreamProducer      // Text
+	StreamIdempotencyID // Text
+)
+
+// StreamPart is one part of a stream. Times are in Unix milliseconds.
+type StreamPart struct {
+	Kind           StreamPartKind
+	Text           EncodedString
+	ID, MaxDeleted StreamID
+	Count          uint64
+	MS, ActiveMS   uint64
+}
+
+// Stream reads a stream and calls visit for each of its parts, until the decoder stops. visit may stop it.
+func (d *Decoder) Stream(t Type, visit func(StreamPart)) {
+	emit := func(p StreamPart) {
+		if d.Err == nil {
+			visit(p)
+		}
+	}
+	d.repeat(func() {
+		emit(StreamPart{Kind: StreamMasterID, Text: d.EncodedString()})
+		emit(StreamPart{Kind: StreamListpack, Text: d.EncodedString()})
+	})
+	// The stored length and first ID are skipped: both follow from the nodes, and Redis loads files in which the length
+	// is wrong.
 	d.Length()
-	if last = d.streamID(); t != TypeStream5 {
+	info := StreamPart{Kind: StreamInfo, ID: d.streamID()}
+	if t != TypeStream5 {
 		d.streamID()
-		maxDeleted, entriesAdded = d.streamID(), d.Length()
+		info.MaxDeleted, info.Count = d.streamID(), d.Length()
 	}
-	return last, maxDeleted, entriesAdded
+	emit(info)
+	d.repeat(func() { d.streamGroup(t, emit) })
+	if t >= TypeStream86 {
+		d.streamProducers(emit)
+	}
 }
 
-// StreamGroup reads the header of a consumer group. TypeStream5 doesn't have entriesRead.
-func (d *Decoder) StreamGroup(t Type) (name EncodedString, lastDelivered StreamID, entriesRead uint64) {
-	if name, lastDelivered = d.EncodedString(), d.streamID(); t != TypeStream5 {
-		entriesRead = d.Length()
+func (d *Decoder) streamGroup(t Type, emit func(StreamPart)) {
+	list := func(kind StreamPartKind, item func() StreamPart) {
+		n := d.count()
+		emit(StreamPart{Kind: kind, Count: n})
+		for ; n > 0 && d.Err == nil; n-- {
+			emit(item())
+		}
 	}
-	return name, lastDelivered, entriesRead
+	owned := func() StreamPart { return StreamPart{Kind: StreamOwned, ID: d.rawStreamID()} }
+
+	group := StreamPart{Kind: StreamGroup, Text: d.EncodedString(), ID: d.streamID()}
+	if t != TypeStream5 {
+		group.Count = d.Length()
+	}
+	emit(group)
+	list(StreamPendingList, func() StreamPart {
+		return StreamPart{Kind: StreamPending, ID: d.rawStreamID(), MS: d.Uint(8), Count: d.Length()}
+	})
+	emit(StreamPart{Kind: StreamPendingEnd})
+	d.repeat(func() {
+		consumer := StreamPart{Kind: StreamConsumer, Text: d.EncodedString(), MS: d.Uint(8)}
+		consumer.ActiveMS = consumer.MS // Before Redis 7.2, the active time is the seen time.
+		if t >= TypeStream72 {
+			consumer.ActiveMS = d.Uint(8)
+		}
+		emit(consumer)
+		list(StreamOwnedList, owned)
+		emit(StreamPart{Kind: StreamConsumerEnd})
+	})
+	if t == TypeStream88 {
+		list(StreamReleasedList, owned)
+	}
+	emit(StreamPart{Kind: StreamGroupEnd})
 }
 
-// StreamPending reads an entry of a group's pending entries list.
-func (d *Decoder) StreamPending() (id StreamID, deliveredMS, deliveries uint64) {
-	return d.RawStreamID(), d.Uint(8), d.Length()
-}
-
-// StreamConsumer reads the header of a consumer. Before Redis 7.2, the active time is the seen time.
-func (d *Decoder) StreamConsumer(t Type) (name EncodedString, seenMS, activeMS uint64) {
-	if name, seenMS = d.EncodedString(), d.Uint(8); t < TypeStream72 {
-		return name, seenMS, seenMS
-	}
-	return name, seenMS, d.Uint(8)
-}
-
-// StreamProducers reads the state of idempotent XADD, which Atoll doesn't keep, and reports whether it has any
-// idempotency IDs. It passes each string to visit.
-func (d *Decoder) StreamProducers(t Type, visit func(EncodedString)) (hasIDs bool) {
-	if t < TypeStream86 {
-		return false
-	}
+func (d *Decoder) streamProducers(emit func(StreamPart)) {
 	d.Length() // how long IDs are kept
 	d.Length() // how many are kept
-	d.Repeat(func() {
-		visit(d.EncodedString())
-		d.Repeat(func() {
-			visit(d.EncodedString())
+	d.repeat(func() {
+		emit(StreamPart{Kind: StreamProducer, Text: d.EncodedString()})
+		d.repeat(func() {
+			emit(StreamPart{Kind: StreamIdempotencyID, Text: d.EncodedString()})
 			d.streamID()
-			hasIDs = true
 		})
 	})
 	d.Length()
 	d.Length()
-	return hasIDs
 }
 
-func (r *Reader) skipStream(t Type) {
-	d := &r.dec
-	d.Repeat(d.skipPair)
-	d.StreamInfo(t)
-	d.Repeat(func() {
-		d.StreamGroup(t)
-		d.Repeat(func() { d.StreamPending() })
-		d.Repeat(func() {
-			d.StreamConsumer(t)
-			d.Repeat(func() { d.RawStreamID() })
-		})
-		if t == TypeStream88 {
-			d.Repeat(func() {
-				d.RawStreamID()
-				r.changed = "stream whose entries released by XNACK get a consumer"
-			})
-		}
-	})
-	if d.StreamProducers(t, func(EncodedString) {}) {
-		r.lost = "idempotency ids of a stream"
-	}
-}
+func (d *Decoder) streamID() StreamID { return StreamID{d.Length(), d.Length()} }
+
+// rawStreamID reads an ID of 16 bytes.
+func (d *Decoder) rawStreamID() StreamID { return StreamID{d.BigEndian(8), d.BigEndian(8)} }
