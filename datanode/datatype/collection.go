@@ -141,7 +141,7 @@ func (c *collection) Len() int64 {
 		return int64(c.row.Count)
 	}
 	n, err := packedCount(c.packed)
-	c.check(err)
+	check(err)
 	return int64(n)
 }
 
@@ -155,8 +155,6 @@ func (c *collection) fits(count, size int) bool {
 func (c *collection) Spread() bool { return c.row.Spread }
 
 // check panics with store.Damage if err, an error from decoding stored data, is not nil.
-func (c *collection) check(err error) { check(err) }
-
 func check(err error) {
 	if err != nil {
 		panic(store.Damage{Err: fmt.Errorf("%w: %w", store.ErrDamage, err)})

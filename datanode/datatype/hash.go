@@ -54,7 +54,7 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 			return w.data, true
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 	return nil, false
 }
 
@@ -82,7 +82,7 @@ func (h *Hash) put(field, value []byte) bool {
 	}
 	h.edit()
 	p, created, err := putPair(h.packed, h.timed, field, value)
-	h.check(err)
+	check(err)
 	h.edited(p)
 	h.spreadLarge()
 	return created
@@ -113,7 +113,7 @@ func (h *Hash) spreadLarge() {
 			h.addTime(w.field, w.ms)
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 }
 
 // Delete removes a field and reports whether it was there.
@@ -126,7 +126,7 @@ func (h *Hash) Delete(field []byte) bool {
 	}
 	h.edit()
 	p, _, err := cutPair(h.packed, h.timed, field)
-	h.check(err)
+	check(err)
 	h.edited(p)
 	return true
 }
@@ -196,7 +196,7 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 			return
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 }
 
 // EachBehind is like Each, but starts after the field last, which needn't exist any more. A nil last means all fields.

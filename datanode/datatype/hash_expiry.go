@@ -31,7 +31,7 @@ func (h *Hash) openTimed() {
 		h.hasExpired = true
 	default: // Repack into new memory, because values that were read must stay valid until the transaction ends.
 		p, err := repack(h.packed, true, true, now)
-		h.check(err)
+		check(err)
 		h.expired = countPacked(h.packed) - countPacked(p)
 		h.packed = p
 	}
@@ -64,10 +64,10 @@ func (h *Hash) updateExpiryBounds() {
 	if !r.Spread {
 		var err error
 		r.NextMS, r.LastMS, err = packedTimes(h.packed)
-		h.check(err)
+		check(err)
 		if r.NextMS == 0 {
 			h.packed, err = repack(h.packed, true, false, 0)
-			h.check(err)
+			check(err)
 		}
 		return
 	}
@@ -103,7 +103,7 @@ func (h *Hash) Time(field []byte) (ms int64, ok bool) {
 			return w.ms, true
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 	return 0, false
 }
 
@@ -159,7 +159,7 @@ func (h *Hash) setPackedTime(field []byte, ms int64) {
 			return
 		}
 		p, err := repack(h.packed, false, true, 0)
-		h.check(err)
+		check(err)
 		h.edited(p)
 		h.timed, h.editable = true, true
 	}
@@ -172,7 +172,7 @@ func (h *Hash) setPackedTime(field []byte, ms int64) {
 			return
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 }
 
 // timeOf returns the name of the row that maps a field to its expiry.
@@ -213,7 +213,7 @@ func (h *Hash) time(field []byte) int64 {
 
 func (h *Hash) readTime(v []byte) int64 {
 	if len(v) < timeBytes {
-		h.check(errCorrupt)
+		check(errCorrupt)
 	}
 	return int64(binary.BigEndian.Uint64(v))
 }
@@ -254,7 +254,7 @@ func (h *Hash) expiryBound(last bool) int64 {
 	for name := range h.fieldsAt(store.Bounds{Reverse: last}) {
 		return h.readTime(name[1:])
 	}
-	h.check(errCorrupt)
+	check(errCorrupt)
 	return 0
 }
 
@@ -286,7 +286,7 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 			return
 		}
 	}
-	h.check(w.err)
+	check(w.err)
 }
 
 // eachTimed calls fn for the unexpired fields after last, with their expiries. It merges the field rows with the expiry
@@ -323,7 +323,7 @@ func (s Space) NextField(key []byte) int64 {
 		h := Hash{collection: collection{Space: s, key: key, row: row, packed: row.Data}}
 		h.openTimed()
 		next, _, err := packedTimes(h.packed)
-		h.check(err)
+		check(err)
 		return next
 	}
 	for name := range s.Tx.Subs(s.DB, key, row.Version, store.SubTime, store.Bounds{From: appendTimeAt(nil, s.Tx.Now()+1)}) {

@@ -74,7 +74,7 @@ func (l *List) Index(index int64) ([]byte, bool) {
 func (l *List) element(i int64) []byte {
 	value, ok := l.getSub(store.SubMember, l.name(i))
 	if !ok {
-		l.check(errCorrupt)
+		check(errCorrupt)
 	}
 	return value
 }
@@ -88,7 +88,7 @@ func (l *List) seek(i int64) items {
 		}
 		i--
 	}
-	l.check(errCorrupt)
+	check(errCorrupt)
 	return w
 }
 
@@ -111,7 +111,7 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 				return
 			}
 			if !w.next() {
-				l.check(errCorrupt)
+				check(errCorrupt)
 			}
 		}
 	}
@@ -153,7 +153,7 @@ func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byt
 	}
 	for name, value := range l.Tx.Subs(l.DB, l.key, l.row.Version, store.SubMember, b) {
 		if len(name) != indexSize || binary.BigEndian.Uint64(name) != l.row.Head+uint64(i) {
-			l.check(errCorrupt)
+			check(errCorrupt)
 		}
 		if !fn(i, value) {
 			return
@@ -162,7 +162,7 @@ func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byt
 		n--
 	}
 	if n != 0 {
-		l.check(errCorrupt) // the key row counts more elements than there are
+		check(errCorrupt) // the key row counts more elements than there are
 	}
 }
 
@@ -174,11 +174,11 @@ func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	for w.next() {
 		index = append(index, int32(w.start))
 	}
-	l.check(w.err)
+	check(w.err)
 	l.Buf.index = index
 	for i := from + n - 1; i >= from; i-- {
 		value, _, err := readChunk(l.packed, int(index[i]))
-		l.check(err)
+		check(err)
 		if !fn(i, value) {
 			return
 		}
@@ -191,7 +191,7 @@ func (l *List) edit() {
 		w := walkItems(l.packed)
 		for w.next() {
 		}
-		l.check(w.err)
+		check(w.err)
 	}
 	l.collection.edit()
 }
@@ -242,7 +242,7 @@ func (l *List) spread() {
 	for w.next() {
 		l.append(w.data)
 	}
-	l.check(w.err)
+	check(w.err)
 }
 
 // Pop removes the first element, or the last, and returns it, valid until the next change.
@@ -331,7 +331,7 @@ func (l *List) Set(index int64, value []byte) bool {
 	}
 	size, ok := l.sizeSub(l.name(i))
 	if !ok {
-		l.check(errCorrupt)
+		check(errCorrupt)
 	}
 	l.putSub(store.SubMember, l.name(i), value, size)
 	return true

@@ -41,7 +41,7 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 // member returns the member that a row's name ends with.
 func (c *collection) member(rowName []byte) []byte {
 	if len(rowName) < hashPrefixSize {
-		c.check(errCorrupt)
+		check(errCorrupt)
 	}
 	return rowName[hashPrefixSize:]
 }
@@ -74,7 +74,7 @@ func (c *collection) RandomMember(random func(int64) int64) []byte {
 	for member := range c.sampleFrom(from, random(min(randomSteps, int64(c.row.Count))), 1) {
 		return append([]byte{}, member...)
 	}
-	c.check(errCorrupt)
+	check(errCorrupt)
 	return nil
 }
 

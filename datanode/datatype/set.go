@@ -33,7 +33,7 @@ func (s *Set) find(w *items, member []byte) bool {
 			return true
 		}
 	}
-	s.check(w.err)
+	check(w.err)
 	return false
 }
 
@@ -75,7 +75,7 @@ func (s *Set) spread() {
 		s.putSub(store.SubMember, s.rowName(w.data), nil, 0)
 		s.row.Count++
 	}
-	s.check(w.err)
+	check(w.err)
 }
 
 // Delete removes a member and reports whether it was there.
@@ -111,7 +111,7 @@ func (s *Set) Each(fn func(member []byte) bool) {
 			return
 		}
 	}
-	s.check(w.err)
+	check(w.err)
 }
 
 // EachBehind is like Each, but starts after the member last, which needn't exist any more. A nil last means all

@@ -119,7 +119,7 @@ func (c *mergeCursor) readRows() {
 		if c.of.row.Type == store.TypeZSet {
 			var err error
 			score, err = decodeScore(value)
-			c.of.check(err)
+			check(err)
 		}
 		c.of.member(name) // This checks that the name has a hash prefix.
 		c.add(name, score)
@@ -136,13 +136,13 @@ func (c *mergeCursor) readPacked() {
 		for w.next() {
 			c.add(c.of.rowName(w.member), w.score)
 		}
-		c.of.check(w.err)
+		check(w.err)
 	} else {
 		w := walkItems(c.of.packed)
 		for w.next() {
 			c.add(c.of.rowName(w.data), 1)
 		}
-		c.of.check(w.err)
+		check(w.err)
 	}
 	slices.SortFunc(c.read, func(a, b mergeItem) int { return bytes.Compare(a.name, b.name) })
 }

@@ -66,10 +66,10 @@ func (s Space) Stream(key []byte) (st Stream, err error) {
 		return st, err
 	}
 	if !st.row.Spread {
-		st.check(errCorrupt)
+		check(errCorrupt)
 	}
 	st.StreamInfo, err = readStreamInfo(st.row.Data)
-	st.check(err)
+	check(err)
 	return st, nil
 }
 
@@ -189,7 +189,7 @@ func (f *Fields) Next() []byte {
 
 func (s *Stream) fieldsOf(value []byte) Fields {
 	f, err := readFields(value)
-	s.check(err)
+	check(err)
 	return f
 }
 
@@ -242,7 +242,7 @@ func (s *Stream) eachRow(from, to StreamID, reverse bool, fn func(id StreamID, v
 	b := store.Bounds{From: s.Buf.from, To: s.Buf.to, Reverse: reverse}
 	for name, value := range s.Tx.Subs(s.DB, s.key, s.row.Version, store.SubEntry, b) {
 		if len(name) != streamIDSize {
-			s.check(errCorrupt)
+			check(errCorrupt)
 		}
 		if !fn(streamIDOf(name), value) {
 			return

@@ -91,7 +91,7 @@ func (s *Stream) Group(name []byte) (*Group, bool) {
 
 func (s *Stream) groupOf(name, value []byte) *Group {
 	info, err := readGroup(value)
-	s.check(err)
+	check(err)
 	return &Group{s: s, name: name, GroupInfo: info, size: 1 + store.SubSize(name, value)}
 }
 
@@ -258,7 +258,7 @@ func (g *Group) Consumer(name []byte) (*Consumer, bool) {
 // consumerOf decodes a consumer's row, or returns the Consumer that this command has already loaded.
 func (g *Group) consumerOf(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
-	g.s.check(err)
+	check(err)
 	if c := g.consumers[info.number]; c != nil {
 		return c
 	}
@@ -281,11 +281,11 @@ func (g *Group) owner(number uint64) *Consumer {
 	}
 	name, ok := g.s.getSub(store.SubGroup, binary.BigEndian.AppendUint64(g.rowName(numberTag), number))
 	if !ok {
-		g.s.check(errCorrupt)
+		check(errCorrupt)
 	}
 	value, ok := g.s.getSub(store.SubGroup, append(g.rowName(consumerTag), name...))
 	if !ok {
-		g.s.check(errCorrupt)
+		check(errCorrupt)
 	}
 	return g.consumerOf(name, value)
 }
@@ -329,7 +329,7 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	c.Each(StreamID{}, func(id StreamID) bool {
 		p, ok := g.Get(id)
 		if !ok {
-			g.s.check(errCorrupt)
+			check(errCorrupt)
 		}
 		g.remove(g.pendingName(id), p.size)
 		if few {
@@ -369,7 +369,7 @@ func (g *Group) EachConsumer(fn func(c *Consumer) bool) {
 	b := store.Bounds{From: appendMember(nil, g.number, consumerTag), To: appendMember(nil, g.number, consumerTag+1)}
 	for name, value := range g.s.Tx.Subs(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, b) {
 		info, err := readConsumer(value)
-		g.s.check(err)
+		check(err)
 		if !fn(&Consumer{g: g, Name: name[memberPrefix+1:], ConsumerInfo: info}) {
 			return
 		}

@@ -43,7 +43,7 @@ func (g *Group) Get(id StreamID) (Pending, bool) {
 		return Pending{}, false
 	}
 	p, err := readPending(value)
-	g.s.check(err)
+	check(err)
 	return p, true
 }
 
@@ -104,9 +104,9 @@ func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID
 	lower, upper := from.appendName(prefix[:n:n]), append(to.appendName(prefix[:n:n]), 0)
 	for name, value := range g.s.Tx.Subs(g.s.DB, g.s.key, g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper, Reverse: reverse}) {
 		p, err := readPending(value)
-		g.s.check(err)
+		check(err)
 		if len(name) != pendingName {
-			g.s.check(errCorrupt)
+			check(errCorrupt)
 		}
 		if !fn(streamIDOf(name[n:]), p) {
 			return
@@ -124,7 +124,7 @@ func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
 	lower, upper := from.appendName(prefix[:n:n]), append(MaxStreamID.appendName(prefix[:n:n]), 0)
 	for name := range c.g.s.Tx.Subs(c.g.s.DB, c.g.s.key, c.g.s.row.Version, store.SubGroup, store.Bounds{From: lower, To: upper}) {
 		if len(name) != ownedName {
-			c.g.s.check(errCorrupt)
+			check(errCorrupt)
 		}
 		if !fn(streamIDOf(name[n:])) {
 			return

@@ -26,7 +26,7 @@ func (z *ZSet) Score(member []byte) (float64, bool) {
 			return 0, false
 		}
 		score, err := decodeScore(v)
-		z.check(err)
+		check(err)
 		return score, true
 	}
 	w, ok := z.find(member)
@@ -41,7 +41,7 @@ func (z *ZSet) find(member []byte) (scores, bool) {
 			return w, true
 		}
 	}
-	z.check(w.err)
+	check(w.err)
 	return scores{}, false
 }
 
@@ -60,7 +60,7 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 		z.edited(cutPacked(z.packed, w.start, w.at, 1))
 	}
 	p, err := putScore(z.packed, member, score)
-	z.check(err)
+	check(err)
 	z.edited(p)
 	if n, _ := packedCount(p); !z.fits(n, len(p)) {
 		z.spread()
@@ -119,7 +119,7 @@ func (z *ZSet) spread() {
 	for w.next() {
 		z.Append(w.member, w.score)
 	}
-	z.check(w.err)
+	check(w.err)
 }
 
 // Delete removes a member and reports whether it was there.
@@ -174,7 +174,7 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
 	for name, v := range z.members(z.rowsAfter(last)) {
 		score, err := decodeScore(v)
-		z.check(err)
+		check(err)
 		if !fn(z.member(name), score) {
 			return
 		}

@@ -29,7 +29,7 @@ func (z *ZSet) indexPacked() int {
 	for w.next() {
 		index = append(index, int32(w.start))
 	}
-	z.check(w.err)
+	check(w.err)
 	z.Buf.index = append(index, int32(len(z.packed)))
 	return len(index)
 }
@@ -38,19 +38,19 @@ func (z *ZSet) indexPacked() int {
 func (z *ZSet) element(i int) (member []byte, score float64) {
 	at := int(z.Buf.index[i])
 	score, err := decodeScore(z.packed[at : at+scoreSize])
-	z.check(err)
+	check(err)
 	member, _, err = readChunk(z.packed, at+scoreSize)
-	z.check(err)
+	check(err)
 	return member, score
 }
 
 // splitName parses a row name of the form score|member.
 func (z *ZSet) splitName(name []byte) (member []byte, score float64) {
 	if len(name) < scoreSize {
-		z.check(errCorrupt)
+		check(errCorrupt)
 	}
 	score, err := decodeScore(name[:scoreSize])
-	z.check(err)
+	check(err)
 	return name[scoreSize:], score
 }
 
@@ -216,7 +216,7 @@ func (z *ZSet) nameAt(dst []byte, rank int64) []byte {
 	if min(rank, back) >= shallow {
 		name := z.ranks().At(rank)
 		if name == nil {
-			z.check(errCorrupt) // the key row counts more members than there are
+			check(errCorrupt) // the key row counts more members than there are
 		}
 		return append(dst, name...)
 	}
@@ -230,7 +230,7 @@ func (z *ZSet) nameAt(dst []byte, rank int64) []byte {
 		}
 		rank--
 	}
-	z.check(errCorrupt)
+	check(errCorrupt)
 	return dst
 }
 
