@@ -80,16 +80,6 @@ func (b *Buffers) Trim() {
 	}
 }
 
-// get returns a key's row. It returns ErrWrongType if the key exists with a type other than t.
-func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error) {
-	ok = s.Tx.Read(s.DB, key, &row)
-	s.countLookup(key, ok)
-	if ok && row.Type != t {
-		return store.Row{}, false, ErrWrongType
-	}
-	return row, ok, nil
-}
-
 // collection is the state that all types except strings share. A small collection is "packed": all elements are in the
 // key's row. A large one is "spread": each element has one or more rows of its own, called sub rows.
 type collection struct {

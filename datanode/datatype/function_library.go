@@ -67,9 +67,7 @@ type Library struct {
 // none.
 type Libraries struct{ space Space }
 
-const (
-	libraryForm = 1
-)
+const libraryForm = 1
 
 // Libraries returns the namespace's libraries. Only an exclusive transaction may modify them.
 func (s Space) Libraries() Libraries {

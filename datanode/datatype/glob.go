@@ -72,10 +72,7 @@ func globClass(pattern []byte, p int, c byte) (int, bool) {
 			match = match || pattern[p] == c
 			p++
 		case p+2 < len(pattern) && pattern[p+1] == '-':
-			low, high := pattern[p], pattern[p+2]
-			if low > high {
-				low, high = high, low
-			}
+			low, high := min(pattern[p], pattern[p+2]), max(pattern[p], pattern[p+2])
 			match = match || c >= low && c <= high
 			p += 3
 		default:

@@ -49,10 +49,8 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 		return value, ok
 	}
 	w := walkPairs(h.packed, h.timed)
-	for w.next() {
-		if string(w.field) == string(field) {
-			return w.data, true
-		}
+	if w.find(field) {
+		return w.data, true
 	}
 	check(w.err)
 	return nil, false
@@ -101,7 +99,7 @@ func (h *Hash) setSub(field, value []byte) bool {
 
 // spreadLarge converts a hash from a single row to one row per field, if it has outgrown the limits for a single row.
 func (h *Hash) spreadLarge() {
-	if n, _ := packedCount(h.packed); h.fits(n, len(h.packed)) {
+	if h.fits(countPacked(h.packed), len(h.packed)) {
 		return
 	}
 	h.startSpread()

@@ -98,10 +98,8 @@ func (h *Hash) Time(field []byte) (ms int64, ok bool) {
 		return ms, true
 	}
 	w := walkPairs(h.packed, h.timed)
-	for w.next() {
-		if string(w.field) == string(field) {
-			return w.ms, true
-		}
+	if w.find(field) {
+		return w.ms, true
 	}
 	check(w.err)
 	return 0, false
@@ -164,13 +162,10 @@ func (h *Hash) setPackedTime(field []byte, ms int64) {
 		h.timed, h.editable = true, true
 	}
 	w := walkPairs(h.packed, true)
-	for w.next() {
-		if string(w.field) == string(field) {
-			h.edit()
-			h.edited(w.setTime(h.packed, ms))
-			h.spreadLarge()
-			return
-		}
+	if w.find(field) {
+		h.edit()
+		h.edited(w.setTime(h.packed, ms))
+		h.spreadLarge()
 	}
 	check(w.err)
 }
@@ -338,12 +333,6 @@ func CountFields(r store.Row) int {
 		return int(r.Count)
 	}
 	return countPacked(r.Data)
-}
-
-// countPacked is packedCount for data that is validated elsewhere.
-func countPacked(p []byte) int {
-	n, _ := packedCount(p)
-	return n
 }
 
 // DropFields stops after it has collected dropFields fields or dropBytes bytes, to keep its transaction small.

@@ -33,10 +33,7 @@ func (when Condition) holds(at, old int64) bool {
 // past deletes the key.
 func (s Space) Expire(key []byte, at int64, when Condition) bool {
 	row, ok := s.Tx.Get(s.DB, key)
-	if !ok {
-		return false
-	}
-	if !when.holds(at, row.ExpireMS) {
+	if !ok || !when.holds(at, row.ExpireMS) {
 		return false
 	}
 	if at <= s.Tx.Now() {
@@ -92,14 +89,10 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if row.Spread && row.Type == store.TypeString && !s.spreads(to, int64(row.Length), 0) {
 		row = store.Row{Type: store.TypeString, ExpireMS: row.ExpireMS, Data: s.assemble(from, &row)}
 	}
-	s.copyRow(from, row, db, to)
-	return true
-}
-
-func (s Space) copyRow(from []byte, row store.Row, db store.DB, to []byte) {
 	s.copySubs(s, from, &row, db, to)
 	s.notifyWrite(db, to, true)
 	s.Tx.Put(db, to, row)
+	return true
 }
 
 // copySubs copies the per-element rows of the key from in src to the key to. The copies get a new version number, which

@@ -3,7 +3,6 @@ package datatype
 import (
 	"math"
 	"math/big"
-	"unsafe"
 )
 
 // Redis computes INCRBYFLOAT and HINCRBYFLOAT in x87 long doubles, and prints 17 decimal places. So 10.5 + 0.1 gives
@@ -105,8 +104,7 @@ func appendLongDouble(dst []byte, f *big.Float) []byte {
 	if dst[end-1] == '.' {
 		end--
 	}
-	text := dst[start:end]
-	if unsafe.String(unsafe.SliceData(text), len(text)) == "-0" {
+	if string(dst[start:end]) == "-0" {
 		return append(dst[:start], '0')
 	}
 	return dst[:end]

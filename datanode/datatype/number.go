@@ -72,26 +72,17 @@ func parseFloat(b []byte) (f float64, fits, ok bool) {
 
 // parseBound parses a range bound as leniently as Redis, which passes a C string to strtod. It ignores leading white
 // space and anything after a zero byte, accepts overflow and underflow, and reads an empty string as 0.
-func parseBound(b []byte) (float64, bool) {
-	if end := bytes.IndexByte(b, 0); end >= 0 {
-		b = b[:end]
+func parseBound(b []byte) (f float64, fits, ok bool) {
+	if b = cString(b); len(b) == 0 {
+		return 0, true, true
 	}
-	if len(b) == 0 {
-		return 0, true
-	}
-	f, _, ok := parseFloat(bytes.TrimLeft(b, " \t\n\v\f\r"))
-	return f, ok
+	return parseFloat(bytes.TrimLeft(b, " \t\n\v\f\r"))
 }
 
 // ParseLoose parses a number as SORT parses its weights. It is like parseBound, but rejects overflow and underflow.
 func ParseLoose(b []byte) (float64, bool) {
-	if end := bytes.IndexByte(b, 0); end >= 0 {
-		b = b[:end]
-	}
-	if len(b) == 0 {
-		return 0, true
-	}
-	return ParseFloat(bytes.TrimLeft(b, " \t\n\v\f\r"))
+	f, fits, ok := parseBound(b)
+	return f, fits && ok
 }
 
 // floatText converts a number from strtod's syntax to strconv's. It adds the exponent that Go requires in a hexadecimal

@@ -88,6 +88,12 @@ func packedCount(p []byte) (int, error) {
 	return int(binary.LittleEndian.Uint16(p)), nil
 }
 
+// countPacked is packedCount for data that is validated elsewhere.
+func countPacked(p []byte) int {
+	n, _ := packedCount(p)
+	return n
+}
+
 func setPackedCount(p []byte, count int) { binary.LittleEndian.PutUint16(p, uint16(count)) }
 
 // readChunk reads a length and that many bytes at offset at, and returns the offset behind them.
@@ -113,12 +119,14 @@ func appendChunk(dst, chunk []byte) []byte {
 	return append(dst, chunk...)
 }
 
-func chunkSize(n int) int {
+func chunkSize(n int) int { return uvarintSize(uint64(n)) + n }
+
+func uvarintSize(u uint64) int {
 	size := 1
-	for u := uint64(n); u >= 0x80; u >>= 7 {
+	for ; u >= 0x80; u >>= 7 {
 		size++
 	}
-	return size + n
+	return size
 }
 
 // splice resizes the range p[from:to] to room bytes, and returns the resulting slice. The caller fills in the range.
@@ -213,6 +221,16 @@ func (w *pairs) next() bool {
 	return true
 }
 
+// find advances to field, and reports whether it is there.
+func (w *pairs) find(field []byte) bool {
+	for w.next() {
+		if string(w.field) == string(field) {
+			return true
+		}
+	}
+	return false
+}
+
 // scores walks a packed sorted set from front to back without allocating.
 type scores struct {
 	p        []byte
@@ -257,19 +275,13 @@ func (w *scores) next() bool {
 // place and may grow it. An existing field keeps its expiry.
 func putPair(p []byte, timed bool, field, value []byte) (packed []byte, created bool, err error) {
 	w := walkPairs(p, timed)
-	for w.next() {
-		if string(w.field) == string(field) {
-			from := w.at - chunkSize(len(w.data))
-			room := chunkSize(len(value))
-			p = splice(p, from, w.at, room)
-			appendChunk(p[from:from:from+room], value)
-			return p, false, nil
-		}
+	if w.find(field) {
+		return setItem(p, w.at-chunkSize(len(w.data)), w.at, value), false, nil
 	}
 	if w.err != nil {
 		return p, false, w.err
 	}
-	n, _ := packedCount(p)
+	n := countPacked(p)
 	if n == packedCountMax {
 		return p, false, errCorrupt // Limits keeps the count far below this.
 	}
@@ -284,13 +296,8 @@ func putPair(p []byte, timed bool, field, value []byte) (packed []byte, created 
 // cutPair removes a field from the packed hash in p.
 func cutPair(p []byte, timed bool, field []byte) (packed []byte, removed bool, err error) {
 	w := walkPairs(p, timed)
-	for w.next() {
-		if string(w.field) == string(field) {
-			p = splice(p, w.start, w.at, 0)
-			n, _ := packedCount(p)
-			setPackedCount(p, n-1)
-			return p, true, nil
-		}
+	if w.find(field) {
+		return cutPacked(p, w.start, w.at, 1), true, nil
 	}
 	return p, false, w.err
 }
@@ -309,7 +316,7 @@ func putScore(p, member []byte, score float64) ([]byte, error) {
 	if w.err != nil {
 		return p, w.err
 	}
-	n, _ := packedCount(p)
+	n := countPacked(p)
 	if n == packedCountMax {
 		return p, errCorrupt // Limits keeps the count far below this.
 	}
@@ -322,7 +329,7 @@ func putScore(p, member []byte, score float64) ([]byte, error) {
 
 // cutPacked removes count elements, which lie in p[from:to], from a packed collection.
 func cutPacked(p []byte, from, to, count int) []byte {
-	n, _ := packedCount(p)
+	n := countPacked(p)
 	p = splice(p, from, to, 0)
 	setPackedCount(p, n-count)
 	return p

@@ -13,19 +13,10 @@ func readTime(p []byte, at int) (ms int64, next int, err error) {
 	return int64(v), at + width, nil
 }
 
-// timeSize returns the length of an expiry's uvarint encoding.
-func timeSize(ms int64) int {
-	size := 1
-	for u := uint64(ms); u >= 0x80; u >>= 7 {
-		size++
-	}
-	return size
-}
-
 // setTime changes the expiry of the iterator's current element in p. It invalidates the iterator.
 func (w *pairs) setTime(p []byte, ms int64) []byte {
-	room := timeSize(ms)
-	p = splice(p, w.start, w.start+timeSize(w.ms), room)
+	room := uvarintSize(uint64(ms))
+	p = splice(p, w.start, w.start+uvarintSize(uint64(w.ms)), room)
 	binary.PutUvarint(p[w.start:w.start+room], uint64(ms))
 	return p
 }

@@ -3,7 +3,7 @@ package datatype
 // putItems inserts values at offset at of p, the single-row encoding of a list. It reverses their order if reverse is
 // set. It modifies p in place and may grow it.
 func putItems(p []byte, at int, reverse bool, values ...[]byte) []byte {
-	n, _ := packedCount(p)
+	n := countPacked(p)
 	room := itemsSize(values)
 	p = splice(p, at, at, room)
 	end := at + room

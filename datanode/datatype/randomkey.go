@@ -46,10 +46,7 @@ func (s Space) firstKey(from, prefix []byte) (key []byte, alone bool) {
 		if key != nil {
 			return key, false
 		}
-		key = bytes.Clone(k)
-		if key == nil {
-			key = []byte{}
-		}
+		key = append([]byte{}, k...) // Not nil, even for the empty key.
 	}
 	return key, key != nil
 }

@@ -48,12 +48,8 @@ func (s *Set) Add(member []byte) bool {
 
 // Append adds a member that must not be in the set yet.
 func (s *Set) Append(member []byte) {
-	n := 0
-	if !s.row.Spread {
-		n, _ = packedCount(s.packed)
-		if !s.fits(n+1, len(s.packed)+chunkSize(len(member))) {
-			s.spread()
-		}
+	if !s.row.Spread && !s.fits(countPacked(s.packed)+1, len(s.packed)+chunkSize(len(member))) {
+		s.spread()
 	}
 	if s.row.Spread {
 		s.row.Count++
@@ -63,7 +59,7 @@ func (s *Set) Append(member []byte) {
 	}
 	s.edit()
 	p := appendChunk(s.packed, member)
-	setPackedCount(p, n+1)
+	setPackedCount(p, countPacked(p)+1)
 	s.edited(p)
 }
 

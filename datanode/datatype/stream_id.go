@@ -112,10 +112,8 @@ func ParseNewStreamID(b []byte) (id StreamID, auto, ok bool) {
 
 // cString is what C sees of a string: up to the first zero byte.
 func cString(b []byte) []byte {
-	if before, _, ok := bytes.Cut(b, []byte{0}); ok {
-		return before
-	}
-	return b
+	before, _, _ := bytes.Cut(b, []byte{0})
+	return before
 }
 
 // parseIDNumber parses one half of an ID as Redis does, with the rules of strtoull for anything but a plain integer.

@@ -9,7 +9,7 @@ import (
 
 // String returns the string at key. It is valid until the key is written.
 func (s Space) String(key []byte) (value []byte, ok bool, err error) {
-	row, ok, err := s.get(key, store.TypeString)
+	row, ok, err := s.StringRow(key)
 	if row.Spread {
 		return s.assemble(key, &row), ok, err
 	}
@@ -17,8 +17,15 @@ func (s Space) String(key []byte) (value []byte, ok bool, err error) {
 }
 
 // StringRow returns the row of the string at key, for callers that only need its expiry or a range of it. Pass the row
-// to Parts to read the bytes.
-func (s Space) StringRow(key []byte) (store.Row, bool, error) { return s.get(key, store.TypeString) }
+// to Parts to read the bytes. The error is ErrWrongType.
+func (s Space) StringRow(key []byte) (row store.Row, ok bool, err error) {
+	ok = s.Tx.Read(s.DB, key, &row)
+	s.countLookup(key, ok)
+	if ok && row.Type != store.TypeString {
+		return store.Row{}, false, ErrWrongType
+	}
+	return row, ok, nil
+}
 
 // Equal reports whether the string at key equals value. row is the key's row. If the lengths differ, nothing more is
 // read. A long string is only read up to the first difference.
@@ -64,7 +71,7 @@ func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 // Append appends suffix to the string at key, and returns the new length. It creates a missing key, and keeps the
 // expiry of an existing one.
 func (s Space) Append(key, suffix []byte) (int64, error) {
-	row, ok, err := s.get(key, store.TypeString)
+	row, ok, err := s.StringRow(key)
 	if err != nil {
 		return 0, err
 	}
@@ -93,7 +100,7 @@ func (s Space) mayGrow(row *store.Row, to int64) error {
 // SetRange overwrites the string at key starting at offset, and returns the new length. A shorter string is zero-padded
 // first. An empty value changes nothing.
 func (s Space) SetRange(key []byte, offset int64, value []byte) (int64, error) {
-	row, _, err := s.get(key, store.TypeString)
+	row, _, err := s.StringRow(key)
 	if err != nil {
 		return 0, err
 	}
@@ -130,7 +137,7 @@ func Range(n, start, end int64) (from, to int64) {
 
 // Increment adds delta to the integer at key. A missing key counts as 0. The key keeps its expiry.
 func (s Space) Increment(key []byte, delta int64) (int64, error) {
-	row, ok, err := s.get(key, store.TypeString)
+	row, ok, err := s.StringRow(key)
 	if err != nil {
 		return 0, err
 	}
@@ -166,7 +173,7 @@ func add(text []byte, there bool, delta int64) (int64, error) {
 // IncrementFloat adds increment to the number at key, in long double arithmetic like Redis. It returns the sum as text,
 // valid until the next change.
 func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
-	row, ok, err := s.get(key, store.TypeString)
+	row, ok, err := s.StringRow(key)
 	if err != nil {
 		return nil, err
 	}

@@ -62,7 +62,7 @@ func (z *ZSet) Set(member []byte, score float64) bool {
 	p, err := putScore(z.packed, member, score)
 	check(err)
 	z.edited(p)
-	if n, _ := packedCount(p); !z.fits(n, len(p)) {
+	if !z.fits(countPacked(p), len(p)) {
 		z.spread()
 	}
 	return !ok

@@ -64,10 +64,8 @@ func ParseScoreRange(low, high []byte) (r ScoreRange, err error) {
 }
 
 func parseScoreBound(b []byte) (score float64, open, ok bool) {
-	if len(b) > 0 && b[0] == '(' {
-		open, b = true, b[1:]
-	}
-	score, ok = parseBound(b)
+	b, open = bytes.CutPrefix(b, []byte("("))
+	score, _, ok = parseBound(b)
 	return score, open, ok
 }
 
