@@ -14,11 +14,7 @@ import (
 // preceding bytes, both in little endian. DUMP writes what Redis 7.0 can read, except that a hash with expiring fields
 // is written as Redis 7.4 does. RESTORE reads the encodings of Redis 2.4 to 8.12 and of Valkey up to 10, for the types
 // that Atoll has.
-const (
-	dumpFooter       = 10
-	dumpVersion      = 10 // The RDB version of Redis 7.0.
-	dumpVersionTimed = 12 // The RDB version of Redis 7.4, for a hash with expiring fields.
-)
+const dumpFooter = 10
 
 // AppendDumpSum appends the CRC64 of dump, which consists of a type byte, a value and a version.
 func AppendDumpSum(dst, dump []byte) []byte {
@@ -27,9 +23,9 @@ func AppendDumpSum(dst, dump []byte) []byte {
 
 // appendFooter appends the version and checksum to the dump in dst[start:].
 func appendFooter(dst []byte, start int) []byte {
-	version := uint16(dumpVersion)
+	version := uint16(rdb.Version)
 	if dst[start] == rdb.TypeHashTTL {
-		version = dumpVersionTimed
+		version = rdb.VersionTimed
 	}
 	dst = binary.LittleEndian.AppendUint16(dst, version)
 	return AppendDumpSum(dst, dst[start:])
@@ -286,7 +282,12 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 // restore writes the unexpired items of a dump to a key that doesn't exist.
 func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err error) {
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
-	spread := !c.fits(size.items, packedHeader+size.bytes)
+	// Lists and streams choose their layout as they grow. Members are added without a lookup, because measure has ruled
+	// out duplicates.
+	hasMembers := d.kind == store.TypeSet || d.kind == store.TypeHash || d.kind == store.TypeZSet
+	if hasMembers && !c.fits(size.items, packedHeader+size.bytes) {
+		c.startSpread()
+	}
 	switch d.kind {
 	case store.TypeString:
 		err = d.each(func(i *dumpItem) error {
@@ -302,15 +303,23 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 		l.Save()
 	case store.TypeSet:
 		set := Set{c}
-		err = d.restoreSet(&set, spread)
+		err = d.each(func(i *dumpItem) error {
+			if !i.expired(s.Tx.Now()) {
+				set.Append(i.name)
+			}
+			return nil
+		})
 		set.Save()
 	case store.TypeHash:
 		h := Hash{collection: c}
-		err = d.restoreHash(&h, spread)
+		err = d.restoreHash(&h)
 		h.Save()
 	case store.TypeZSet:
 		z := ZSet{c}
-		err = d.restoreZSet(&z, spread)
+		err = d.each(func(i *dumpItem) error {
+			z.Append(i.name, i.score)
+			return nil
+		})
 		z.Save()
 	case store.TypeStream:
 		st := Stream{collection: c}
@@ -320,29 +329,8 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 	return err
 }
 
-// If spread is set, the functions below write a row per element. They don't look for existing rows first, because
-// measure has ruled out duplicates.
-
-func (d *Dump) restoreSet(s *Set, spread bool) error {
-	if spread {
-		s.startSpread()
-	}
-	return d.each(func(i *dumpItem) error {
-		switch {
-		case i.expired(s.Tx.Now()):
-		case spread:
-			s.Append(i.name)
-		default:
-			s.Add(i.name)
-		}
-		return nil
-	})
-}
-
-func (d *Dump) restoreHash(h *Hash, spread bool) error {
-	if spread {
-		h.startSpread()
-	}
+func (d *Dump) restoreHash(h *Hash) error {
+	spread := h.Spread()
 	return d.each(func(i *dumpItem) error {
 		switch {
 		case i.expired(h.Tx.Now()):
@@ -359,20 +347,6 @@ func (d *Dump) restoreHash(h *Hash, spread bool) error {
 			h.addTime(i.name, i.ms)
 		default:
 			h.setTime(i.name, i.ms)
-		}
-		return nil
-	})
-}
-
-func (d *Dump) restoreZSet(z *ZSet, spread bool) error {
-	if spread {
-		z.startSpread()
-	}
-	return d.each(func(i *dumpItem) error {
-		if spread {
-			z.Append(i.name, i.score)
-		} else {
-			z.Set(i.name, i.score)
 		}
 		return nil
 	})

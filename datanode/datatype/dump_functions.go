@@ -17,7 +17,7 @@ func AppendLibraryDump(dst, code []byte) []byte {
 
 // EndLibraryDump appends the footer to the dump of functions in dst[start:].
 func EndLibraryDump(dst []byte, start int) []byte {
-	dst = binary.LittleEndian.AppendUint16(dst, dumpVersion)
+	dst = binary.LittleEndian.AppendUint16(dst, rdb.Version)
 	return AppendDumpSum(dst, dst[start:])
 }
 
