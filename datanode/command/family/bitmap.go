@@ -422,11 +422,7 @@ func bitfieldCommand(c *Ctx, w *dataCall) {
 		}
 		anyChanged = anyChanged || changed
 		told = told || changed || ok && !calls[i].get && longer
-		if ok {
-			c.Out.Int(n)
-		} else {
-			c.Out.Null()
-		}
+		c.Out.intOrNull(n, ok)
 	}
 	if anyChanged && whole {
 		edit.Save()

@@ -49,6 +49,13 @@ func (w *stringList) at(i int) []byte {
 	return w.bytes[from:w.ends[i]]
 }
 
+// bulks writes each string of list as a bulk string.
+func (r *Reply) bulks(list *stringList) {
+	for i := range list.len() {
+		r.Bulk(list.at(i))
+	}
+}
+
 // wordBytes is the memory that a command needs per collected string: its end offset, and possibly a score and a sort
 // index.
 const wordBytes = 24

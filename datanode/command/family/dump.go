@@ -17,11 +17,7 @@ func dumpCommand(c *Ctx, w *dataCall) {
 		w.Tx.Hold(n)
 		return c.Out.fits(n)
 	})
-	if ok {
-		c.Out.Bulk(dump)
-	} else {
-		c.Out.Null()
-	}
+	c.Out.bulkOrNull(dump, ok)
 }
 
 // restoreUnsent estimates, for the quota check, how many bytes RESTORE stores beyond the size of its payload, which may

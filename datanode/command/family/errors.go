@@ -33,14 +33,7 @@ const (
 	errTimeoutFloat  = Error("ERR timeout is not a float or out of range")
 	errTimeoutRange  = Error("ERR timeout is out of range")
 	errTimeoutMinus  = Error("ERR timeout is negative")
-	errWrongType     = Error("WRONGTYPE Operation against a key holding the wrong kind of value")
 	errNotFloat      = Error("ERR value is not a valid float")
-	errOverflow      = Error("ERR increment or decrement would overflow")
-	errNaN           = Error("ERR increment would produce NaN or Infinity")
-	errScoreNaN      = Error("ERR resulting score is not a number (NaN)")
-	errScoreRange    = Error("ERR min or max is not a float")
-	errLexRange      = Error("ERR min or max not valid string range item")
-	errTooLong       = Error("ERR string exceeds maximum allowed size (proto-max-bulk-len)")
 	errCursor        = Error("ERR invalid cursor")
 	errNoSuchKey     = Error("ERR no such key")
 	errOutOfRange    = Error("ERR value is out of range")
@@ -56,11 +49,6 @@ const (
 	errCountPositive = Error("ERR count should be greater than 0")
 	errLimitNegative = Error("ERR LIMIT can't be negative")
 	errDecrOverflow  = Error("ERR decrement would overflow")
-	errNotHLL        = Error("WRONGTYPE Key is not a valid HyperLogLog string value.")
-	errHLLCorrupt    = Error("INVALIDOBJ Corrupted HLL object detected")
-	errDump          = Error("ERR Bad data format")
-	errDumpFooter    = Error("ERR DUMP payload version or checksum are wrong")
-	errMemberTimes   = Error("ERR members of the set expire, which only fields of hashes do here; nothing was written")
 	errBusyKey       = Error("BUSYKEY Target key name already exists.")
 )
 
@@ -71,22 +59,22 @@ var failures = [...]struct {
 	err  error
 	text Error
 }{
-	{datatype.ErrWrongType, errWrongType},
+	{datatype.ErrWrongType, "WRONGTYPE Operation against a key holding the wrong kind of value"},
 	{datatype.ErrNotInteger, ErrNotInteger},
 	{datatype.ErrNotFloat, errNotFloat},
-	{datatype.ErrOverflow, errOverflow},
-	{datatype.ErrNaN, errNaN},
-	{datatype.ErrScoreNaN, errScoreNaN},
-	{datatype.ErrScoreRange, errScoreRange},
-	{datatype.ErrLexRange, errLexRange},
-	{datatype.ErrTooLong, errTooLong},
+	{datatype.ErrOverflow, "ERR increment or decrement would overflow"},
+	{datatype.ErrNaN, "ERR increment would produce NaN or Infinity"},
+	{datatype.ErrScoreNaN, "ERR resulting score is not a number (NaN)"},
+	{datatype.ErrScoreRange, "ERR min or max is not a float"},
+	{datatype.ErrLexRange, "ERR min or max not valid string range item"},
+	{datatype.ErrTooLong, "ERR string exceeds maximum allowed size (proto-max-bulk-len)"},
 	{datatype.ErrTooLongHere, ErrLimitValue},
-	{datatype.ErrNotHLL, errNotHLL},
-	{datatype.ErrHLLCorrupt, errHLLCorrupt},
+	{datatype.ErrNotHLL, "WRONGTYPE Key is not a valid HyperLogLog string value."},
+	{datatype.ErrHLLCorrupt, "INVALIDOBJ Corrupted HLL object detected"},
 	{datatype.ErrLongName, errLongName},
-	{datatype.ErrDump, errDump},
-	{datatype.ErrDumpFooter, errDumpFooter},
-	{datatype.ErrMemberTimes, errMemberTimes},
+	{datatype.ErrDump, "ERR Bad data format"},
+	{datatype.ErrDumpFooter, "ERR DUMP payload version or checksum are wrong"},
+	{datatype.ErrMemberTimes, "ERR members of the set expire, which only fields of hashes do here; nothing was written"},
 }
 
 // ErrorText returns the error reply for err. An Error is its own reply, and known errors have fixed texts. Any other

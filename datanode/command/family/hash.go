@@ -82,15 +82,7 @@ func hsetnxCommand(c *Ctx, w *dataCall) {
 
 func hgetCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
-		replyField(c, &h, c.Args[2])
-	}
-}
-
-func replyField(c *Ctx, h *datatype.Hash, field []byte) {
-	if value, ok := h.Get(field); ok {
-		c.Out.Bulk(value)
-	} else {
-		c.Out.Null()
+		c.Out.bulkOrNull(h.Get(c.Args[2]))
 	}
 }
 
@@ -104,7 +96,7 @@ func hmgetCommand(c *Ctx, w *dataCall) {
 		if c.Out.Overflowed() {
 			return // Repeated fields can make the reply arbitrarily large.
 		}
-		replyField(c, &h, field)
+		c.Out.bulkOrNull(h.Get(field))
 	}
 }
 

@@ -205,7 +205,7 @@ func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, cha
 		if seen[string(field)] {
 			c.Out.Null()
 		} else {
-			replyField(c, h, field)
+			c.Out.bulkOrNull(h.Get(field))
 		}
 		if c.Out.Overflowed() {
 			return false

@@ -306,11 +306,7 @@ func lindexCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if value, there := l.Index(index); there {
-		c.Out.Bulk(value)
-	} else {
-		c.Out.Null()
-	}
+	c.Out.bulkOrNull(l.Index(index))
 }
 
 func lsetCommand(c *Ctx, w *dataCall) {

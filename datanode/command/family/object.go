@@ -29,19 +29,8 @@ func objectEncodingCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// objectRefcountCommand always replies 1 for an existing key, because values on disk are never shared.
-func objectRefcountCommand(c *Ctx, w *dataCall) { replyIfThere(c, w, 1) }
-
-// objectIdletimeCommand always replies 0 for an existing key, because access times aren't stored.
-func objectIdletimeCommand(c *Ctx, w *dataCall) { replyIfThere(c, w, 0) }
-
-func replyIfThere(c *Ctx, w *dataCall, n int64) {
-	if w.Exists(c.Args[2]) {
-		c.Out.Int(n)
-	} else {
-		c.Out.Null()
-	}
-}
+func objectRefcountCommand(c *Ctx, w *dataCall) { c.Out.intOrNull(1, w.Exists(c.Args[2])) }
+func objectIdletimeCommand(c *Ctx, w *dataCall) { c.Out.intOrNull(0, w.Exists(c.Args[2])) }
 
 func objectFreqCommand(c *Ctx, w *dataCall) {
 	if !w.Exists(c.Args[2]) {

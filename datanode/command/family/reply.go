@@ -325,6 +325,22 @@ func (r *Reply) Null() {
 	r.buf = redcon.AppendNull(r.buf)
 }
 
+func (r *Reply) bulkOrNull(b []byte, ok bool) {
+	if ok {
+		r.Bulk(b)
+	} else {
+		r.Null()
+	}
+}
+
+func (r *Reply) intOrNull(n int64, ok bool) {
+	if ok {
+		r.Int(n)
+	} else {
+		r.Null()
+	}
+}
+
 // NullArray writes the absent array: *-1 in RESP2, _ in RESP3.
 func (r *Reply) NullArray() {
 	if r.proto >= 3 {
@@ -385,15 +401,7 @@ func (r *Reply) head(kind byte, n int) {
 // whose length is known only after their elements are written.
 func (r *Reply) insertArray(at, n int) { r.insert(at, '*', n) }
 
-// insertMap is insertArray for a map of n pairs.
-func (r *Reply) insertMap(at, n int) {
-	if r.proto >= 3 {
-		r.insert(at, '%', n)
-		return
-	}
-	r.insert(at, '*', 2*n)
-}
-
+// insert is like insertArray for any kind of aggregate.
 func (r *Reply) insert(at int, kind byte, n int) {
 	end := len(r.buf)
 	r.head(kind, n)
@@ -414,16 +422,7 @@ func (r *Reply) PutBefore(at, end int) {
 // Double writes a number as Redis 7.0 does: 17 significant digits, a bulk string in RESP2.
 func (r *Reply) Double(f float64) {
 	var b [32]byte
-	text := AppendDouble(b[:0], f)
-	if r.proto < 3 {
-		r.Bulk(text)
-		return
-	}
-	if r.fits(len(text)) {
-		r.buf = append(r.buf, ',')
-		r.buf = append(r.buf, text...)
-		r.buf = append(r.buf, '\r', '\n')
-	}
+	r.double(AppendDouble(b[:0], f))
 }
 
 // Decimal writes a number without an exponent and with up to 17 decimal places. In RESP2 it is a bulk string.
@@ -433,6 +432,10 @@ func (r *Reply) Decimal(f float64) {
 	if string(text) == "-0" {
 		text = text[1:]
 	}
+	r.double(text)
+}
+
+func (r *Reply) double(text []byte) {
 	if r.proto < 3 {
 		r.Bulk(text)
 		return

@@ -27,17 +27,11 @@ func keysCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	c.Out.Array(w.found.len())
-	for i := range w.found.len() {
-		c.Out.Bulk(w.found.at(i))
-	}
+	c.Out.bulks(&w.found)
 }
 
 func randomkeyCommand(c *Ctx, w *dataCall) {
-	if key, ok := w.RandomKey(c.Env.random); ok {
-		c.Out.Bulk(key)
-	} else {
-		c.Out.Null()
-	}
+	c.Out.bulkOrNull(w.RandomKey(c.Env.random))
 }
 
 // scanDefault is the default COUNT of the SCAN commands.
@@ -142,9 +136,7 @@ func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.Array(2)
 	c.Out.BulkInt(cursor)
 	c.Out.Array(w.found.len())
-	for i := range w.found.len() {
-		c.Out.Bulk(w.found.at(i))
-	}
+	c.Out.bulks(&w.found)
 }
 
 // reply replies with the scan's results and a cursor that continues after last, or with an error if the pattern took

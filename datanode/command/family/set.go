@@ -157,9 +157,7 @@ func spopCommand(c *Ctx, w *dataCall) {
 	case count == 0:
 		c.Out.Null()
 	}
-	for i := range w.found.len() {
-		c.Out.Bulk(w.found.at(i))
-	}
+	c.Out.bulks(&w.found)
 }
 
 // popInto moves count random members into w.found, and reports whether they fit in a reply.

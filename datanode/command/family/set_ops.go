@@ -93,9 +93,7 @@ func replySets(c *Ctx, w *dataCall, operation setOperation) {
 	}
 	operation(sets, func(member []byte) bool { return c.collect(w, member) })
 	c.Out.Set(w.found.len())
-	for i := range w.found.len() {
-		c.Out.Bulk(w.found.at(i))
-	}
+	c.Out.bulks(&w.found)
 }
 
 func sinterstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, intersect, "sinterstore") }

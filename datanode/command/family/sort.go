@@ -26,10 +26,7 @@ type sortPattern struct {
 
 // parsePattern parses a pattern as Redis does, which searches for "*" and "->" only up to the first zero byte.
 func parsePattern(p []byte) sortPattern {
-	text := p
-	if before, _, ok := bytes.Cut(p, []byte{0}); ok {
-		text = before
-	}
+	text, _, _ := bytes.Cut(p, []byte{0})
 	star := bytes.IndexByte(text, '*')
 	switch {
 	case string(text) == "#":
@@ -280,13 +277,7 @@ func sortCommand(c *Ctx, w *dataCall) {
 	}
 	c.Out.Array(int(shown))
 	walk(func(element []byte) bool {
-		o.values(element, func(value []byte, ok bool) {
-			if ok {
-				c.Out.Bulk(value)
-			} else {
-				c.Out.Null()
-			}
-		})
+		o.values(element, c.Out.bulkOrNull)
 		return !c.Out.Overflowed() && o.fits()
 	})
 	if !o.fits() {

@@ -258,7 +258,5 @@ func (o *claim) auto(c *Ctx, w *dataCall, from datatype.StreamID, count int64) {
 	c.Out.streamID(next)
 	c.Out.PutBefore(start, end)
 	c.Out.Array(w.found.len())
-	for i := range w.found.len() {
-		c.Out.Bulk(w.found.at(i))
-	}
+	c.Out.bulks(&w.found)
 }

@@ -35,17 +35,9 @@ func (r *Reply) idField(name string, id datatype.StreamID) {
 // groupCounts writes a group's entries-read and lag fields.
 func groupCounts(c *Ctx, g *datatype.Group) {
 	c.Out.BulkString("entries-read")
-	if read := g.Read(); read != datatype.ReadUnknown {
-		c.Out.Int(read)
-	} else {
-		c.Out.Null()
-	}
+	c.Out.intOrNull(g.Read(), g.Read() != datatype.ReadUnknown)
 	c.Out.BulkString("lag")
-	if lag, ok := g.Lag(); ok {
-		c.Out.Int(lag)
-	} else {
-		c.Out.Null()
-	}
+	c.Out.intOrNull(g.Lag())
 }
 
 func xinfoGroupsCommand(c *Ctx, w *dataCall) {

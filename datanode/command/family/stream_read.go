@@ -287,7 +287,7 @@ func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	if c.Out.Proto() < 3 {
 		c.Out.insertArray(start, streams)
 	} else {
-		c.Out.insertMap(start, streams)
+		c.Out.insert(start, '%', streams)
 	}
 	return true
 }

@@ -73,11 +73,7 @@ func delifeqCommand(c *Ctx, w *dataCall) { c.removeWhen(w, condition{whenEqual, 
 // removeWhen deletes the key in Args[1] if it meets the condition, and replies with the number of keys deleted.
 func (c *Ctx) removeWhen(w *dataCall, when condition) {
 	meets, err := w.meets(c.Args[1], when)
-	if err != nil {
-		c.Fail(err)
-		return
-	}
-	c.Out.Int(bit(meets && w.RemoveKey(c.Args[1])))
+	c.replyInt(bit(meets && w.RemoveKey(c.Args[1])), err)
 }
 
 // delexUses returns the key flags of a DELEX call for COMMAND GETKEYSANDFLAGS. DELEX reads the value only if it has a
