@@ -100,8 +100,10 @@ func (c *Ctx) parseRange(at int) (r bitRange, ok bool) {
 			return r, false
 		}
 	}
-	if !r.unit(c, at+2) {
-		return r, false
+	if n > 2 {
+		if r.bits, ok = c.either(at+2, "BIT", "BYTE"); !ok {
+			return r, false
+		}
 	}
 	if n > 1 {
 		if r.end, ok = c.integer(at + 1); !ok {
@@ -109,16 +111,6 @@ func (c *Ctx) parseRange(at int) (r bitRange, ok bool) {
 		}
 	}
 	return r, true
-}
-
-// unit parses the optional BIT or BYTE argument, or replies with an error.
-func (r *bitRange) unit(c *Ctx, at int) bool {
-	r.bits = at < len(c.Args) && is(c.Args[at], "BIT")
-	if at < len(c.Args) && !r.bits && !is(c.Args[at], "BYTE") {
-		c.fail(ErrSyntax)
-		return false
-	}
-	return true
 }
 
 // within returns the first and the last bit of the range in a string of n bytes. If the range is empty, first is
@@ -164,12 +156,8 @@ func bitcountCommand(c *Ctx, w *dataCall) {
 }
 
 func bitposCommand(c *Ctx, w *dataCall) {
-	bit, ok := c.integer(2)
+	bit, ok := c.integerIn(2, 0, 1, "ERR The bit argument must be 1 or 0.")
 	if !ok {
-		return
-	}
-	if bit != 0 && bit != 1 {
-		c.fail("ERR The bit argument must be 1 or 0.")
 		return
 	}
 	r, ok := c.parseRange(3)

@@ -129,3 +129,43 @@ func (c *Ctx) integer(i int) (int64, bool) {
 	}
 	return n, ok
 }
+
+// integerIn is like integer, but replies with outside if the integer isn't between low and high, both included.
+func (c *Ctx) integerIn(i int, low, high int64, outside Error) (int64, bool) {
+	n, ok := c.integer(i)
+	if ok && (n < low || n > high) {
+		c.fail(outside)
+		return 0, false
+	}
+	return n, ok
+}
+
+// integerAtLeast parses an integer that must not be less than least, or replies with e. Unlike integerIn, it
+// also replies with e if the argument is no integer.
+func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
+	n, ok := datatype.ParseInt(c.Args[at])
+	if !ok || n < least {
+		c.fail(e)
+		return 0, false
+	}
+	return n, true
+}
+
+// popCount parses the optional count after the key of a command such as LPOP, or replies with an error. The default is 1.
+func (c *Ctx) popCount() (count int64, counted, ok bool) {
+	if len(c.Args) == 2 {
+		return 1, false, true
+	}
+	count, ok = c.integerAtLeast(2, 0, errNotPositive)
+	return count, true, ok
+}
+
+// either reports whether Args[at] is the word a rather than b, or replies with an error if it is neither.
+func (c *Ctx) either(at int, a, b string) (isA, ok bool) {
+	isA = is(c.Args[at], a)
+	if !isA && !is(c.Args[at], b) {
+		c.fail(ErrSyntax)
+		return false, false
+	}
+	return isA, true
+}

@@ -1,6 +1,8 @@
 package family
 
 import (
+	"math"
+
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -48,23 +50,13 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 			o.absolute = true
 		case is(arg, "IDLETIME") && more && !o.frequency:
 			i++
-			n, ok := c.integer(i)
-			if !ok {
-				return false
-			}
-			if n < 0 {
-				c.fail("ERR Invalid IDLETIME value, must be >= 0")
+			if _, ok := c.integerIn(i, 0, math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0"); !ok {
 				return false
 			}
 			o.idle = true
 		case is(arg, "FREQ") && more && !o.idle:
 			i++
-			n, ok := c.integer(i)
-			if !ok {
-				return false
-			}
-			if n < 0 || n > 255 {
-				c.fail("ERR Invalid FREQ value, must be >= 0 and <= 255")
+			if _, ok := c.integerIn(i, 0, 255, "ERR Invalid FREQ value, must be >= 0 and <= 255"); !ok {
 				return false
 			}
 			o.frequency = true
@@ -86,12 +78,8 @@ func restoreCommand(c *Ctx, w *dataCall) {
 		c.fail(errBusyKey)
 		return
 	}
-	at, ok := c.integer(2)
+	at, ok := c.integerIn(2, 0, math.MaxInt64, "ERR Invalid TTL value, must be >= 0")
 	if !ok {
-		return
-	}
-	if at < 0 {
-		c.fail("ERR Invalid TTL value, must be >= 0")
 		return
 	}
 	d, err := datatype.OpenDump(c.Args[3])

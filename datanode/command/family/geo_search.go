@@ -2,6 +2,7 @@ package family
 
 import (
 	"cmp"
+	"math"
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -99,12 +100,8 @@ func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 	if g.form == geoSearchStore {
 		key, g.target, g.stores = c.Args[2], c.Args[1], true
 	}
-	space := w.Space
-	if c.Spec.Flags&FlagReadOnly == 0 {
-		space = w.reading(c)
-	}
 	var err error
-	if g.source, err = space.ZSet(key); err != nil {
+	if g.source, err = w.reading(c).ZSet(key); err != nil {
 		c.Fail(err)
 		return false
 	}
@@ -214,10 +211,7 @@ func (g *geoSearch) option(c *Ctx, at int) (words int, ok bool) {
 	case is(arg, "DESC"):
 		g.ascending, g.descending = false, true
 	case is(arg, "COUNT") && left >= 1:
-		if g.count, ok = c.integer(at + 1); ok && g.count <= 0 {
-			c.fail("ERR COUNT must be > 0")
-			ok = false
-		}
+		g.count, ok = c.integerIn(at+1, 1, math.MaxInt64, "ERR COUNT must be > 0")
 		return 2, ok
 	case g.form == geoSearching || g.form == geoSearchStore:
 		return g.searchOption(c, at)
@@ -268,7 +262,6 @@ type geoHit struct {
 
 // nearer sorts hits by ascending distance, and farther by descending distance. Hits at equal distance stay in the order
 // of discovery.
-
 func nearer(a, b geoHit) int {
 	return cmp.Or(cmp.Compare(a.distance, b.distance), cmp.Compare(a.number, b.number))
 }

@@ -1,6 +1,10 @@
 package family
 
-import "github.com/atolldb/atoll/datanode/datatype"
+import (
+	"math"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+)
 
 func hashExpireSpecs() []Spec {
 	return []Spec{
@@ -55,18 +59,9 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	when, next := datatype.Condition(0), 4
-	switch arg := c.Args[3]; {
-	case is(arg, "NX"):
-		when = datatype.IfAbsent
-	case is(arg, "XX"):
-		when = datatype.IfPresent
-	case is(arg, "GT"):
-		when = datatype.IfGreater
-	case is(arg, "LT"):
-		when = datatype.IfLess
-	default:
-		next = 3
+	when, next := expireCondition(c.Args[3]), 3
+	if when != 0 {
+		next++
 	}
 	fields, ok := c.fields(next, errFieldsNone)
 	if !ok {
@@ -84,25 +79,13 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 
 // fieldTime parses the fields' expiry time and returns it in Unix milliseconds, or replies with an error.
 func (c *Ctx) fieldTime(i int, unit expireUnit) (at int64, ok bool) {
-	if at, ok = c.integer(i); !ok {
+	if at, ok = c.integerIn(i, 0, math.MaxInt64, "ERR invalid expire time, must be >= 0"); !ok {
 		return 0, false
 	}
-	if at < 0 {
-		c.fail("ERR invalid expire time, must be >= 0")
-		return 0, false
+	if at, ok = c.unixMS(at, unit); ok && at > datatype.FieldTimeMax {
+		return 0, c.failExpiry()
 	}
-	after, scale := int64(0), int64(1)
-	if unit == expireEX || unit == expirePX {
-		after = c.Tx.Now()
-	}
-	if unit == expireEX || unit == expireEXAT {
-		scale = 1000
-	}
-	if at > (datatype.FieldTimeMax-after)/scale {
-		c.failExpiry()
-		return 0, false
-	}
-	return after + at*scale, true
+	return at, ok
 }
 
 func httlCommand(c *Ctx, w *dataCall)         { replyFieldTimes(c, w, c.Tx.Now(), 1000) }

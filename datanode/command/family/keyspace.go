@@ -1,8 +1,6 @@
 package family
 
 import (
-	"math"
-
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -52,22 +50,30 @@ func typeCommand(c *Ctx, w *dataCall) {
 	c.Out.Simple(datatype.TypeName(row.Type))
 }
 
+// expireCondition returns the condition that an option of EXPIRE or HEXPIRE names, or 0.
+func expireCondition(arg []byte) datatype.Condition {
+	switch {
+	case is(arg, "NX"):
+		return datatype.IfAbsent
+	case is(arg, "XX"):
+		return datatype.IfPresent
+	case is(arg, "GT"):
+		return datatype.IfGreater
+	case is(arg, "LT"):
+		return datatype.IfLess
+	}
+	return 0
+}
+
 // parseConditions parses the options NX, XX, GT and LT of EXPIRE, or replies with an error.
 func parseConditions(c *Ctx) (when datatype.Condition, ok bool) {
 	for _, arg := range c.Args[3:] {
-		switch {
-		case is(arg, "NX"):
-			when |= datatype.IfAbsent
-		case is(arg, "XX"):
-			when |= datatype.IfPresent
-		case is(arg, "GT"):
-			when |= datatype.IfGreater
-		case is(arg, "LT"):
-			when |= datatype.IfLess
-		default:
+		option := expireCondition(arg)
+		if option == 0 {
 			c.Out.Error("ERR Unsupported option " + string(arg))
 			return 0, false
 		}
+		when |= option
 	}
 	const exclusive = datatype.IfPresent | datatype.IfGreater | datatype.IfLess
 	switch {
@@ -95,21 +101,9 @@ func expire(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	if unit == expireEX || unit == expireEXAT {
-		if at > math.MaxInt64/1000 || at < math.MinInt64/1000 {
-			c.failExpiry()
-			return
-		}
-		at *= 1000
+	if at, ok = c.unixMS(at, unit); ok {
+		c.Out.Int(bit(w.Expire(c.Args[1], at, when)))
 	}
-	if unit == expireEX || unit == expirePX {
-		if at > math.MaxInt64-c.Tx.Now() {
-			c.failExpiry()
-			return
-		}
-		at += c.Tx.Now()
-	}
-	c.Out.Int(bit(w.Expire(c.Args[1], at, when)))
 }
 
 func persistCommand(c *Ctx, w *dataCall) { c.Out.Int(bit(w.Persist(c.Args[1]))) }

@@ -3,6 +3,7 @@ package family
 import (
 	"bytes"
 	"math"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -77,17 +78,13 @@ func lpopCommand(c *Ctx, w *dataCall) { pop(c, w, true) }
 func rpopCommand(c *Ctx, w *dataCall) { pop(c, w, false) }
 
 func pop(c *Ctx, w *dataCall, front bool) {
-	count, counted := int64(0), len(c.Args) > 2
 	if len(c.Args) > 3 {
 		c.failArity()
 		return
 	}
-	if counted {
-		var ok bool
-		if count, ok = datatype.ParseInt(c.Args[2]); !ok || count < 0 {
-			c.fail(errNotPositive)
-			return
-		}
+	count, counted, ok := c.popCount()
+	if !ok {
+		return
 	}
 	l, ok := openList(c, w)
 	switch {
@@ -127,79 +124,68 @@ func take(c *Ctx, l *datatype.List, front bool, count int64) {
 	}
 }
 
-// listEnd reads LEFT or RIGHT, or replies with an error.
-func (c *Ctx) listEnd(at int) (front, ok bool) {
-	switch {
-	case is(c.Args[at], "LEFT"):
-		return true, true
-	case is(c.Args[at], "RIGHT"):
-		return false, true
-	}
-	c.fail(ErrSyntax)
-	return false, false
-}
-
-// integerAtLeast parses an integer that must not be less than least, or replies with e.
-func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
-	n, ok := datatype.ParseInt(c.Args[at])
-	if !ok || n < least {
-		c.fail(e)
-		return 0, false
-	}
-	return n, true
-}
-
 func lmpopCommand(c *Ctx, w *dataCall) { lmpop(c, w, 1, nil) }
 
 // lmpop pops from the first list that isn't empty. Args[first] is the number of keys. If timeout is not nil and all
 // lists are empty, the command blocks.
 func lmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
-	n, ok := c.integerAtLeast(first, 1, errNumKeys)
+	o, ok := parseMultiPop(c, first, "LEFT", "RIGHT", timeout)
 	if !ok {
 		return
 	}
-	if n > int64(len(c.Args)-first-2) {
-		c.fail(ErrSyntax)
-		return
-	}
-	at := first + 1 + int(n)
-	front, ok := c.listEnd(at)
-	if !ok {
-		return
-	}
-	count := int64(1)
-	switch rest := c.Args[at+1:]; {
-	case len(rest) == 0:
-	case len(rest) == 1 || !is(rest[0], "COUNT"):
-		c.fail(ErrSyntax)
-		return
-	default:
-		if count, ok = c.integerAtLeast(at+2, 1, errCountPositive); !ok {
-			return
-		}
-		if len(rest) > 2 {
-			c.fail(ErrSyntax)
-			return
-		}
-	}
-	on := On{Keys: c.Args[first+1 : at], Type: store.TypeList, None: (*Reply).NullArray}
-	if timeout != nil {
-		if on.Timeout, ok = c.seconds(timeout); !ok {
-			return
-		}
-	}
-	l, key, ok := firstList(c, w, on.Keys)
+	l, key, ok := firstList(c, w, o.keys)
 	switch {
 	case !ok:
 	case key != nil:
 		c.Out.Array(2)
 		c.Out.Bulk(key)
-		take(c, &l, front, count)
+		take(c, &l, o.front, o.count)
 	case timeout != nil:
-		c.Client.Block(on)
+		c.Client.Block(On{Keys: o.keys, Type: store.TypeList, Timeout: o.timeout, None: (*Reply).NullArray})
 	default:
 		c.Out.NullArray()
 	}
+}
+
+// multiPop holds the arguments of LMPOP, ZMPOP and their blocking forms.
+type multiPop struct {
+	keys    [][]byte
+	front   bool
+	count   int64
+	timeout time.Duration
+}
+
+// parseMultiPop parses the arguments from the number of keys in Args[first] on, and timeout unless it is nil, or replies
+// with an error. front and back are the command's words for the two ends of a collection.
+func parseMultiPop(c *Ctx, first int, front, back string, timeout []byte) (o multiPop, ok bool) {
+	n, ok := c.integerAtLeast(first, 1, errNumKeys)
+	if !ok {
+		return o, false
+	}
+	if n > int64(len(c.Args)-first-2) {
+		c.fail(ErrSyntax)
+		return o, false
+	}
+	at := first + 1 + int(n)
+	o = multiPop{keys: c.Args[first+1 : at], count: 1}
+	if o.front, ok = c.either(at, front, back); !ok {
+		return o, false
+	}
+	rest := c.Args[at+1:]
+	if len(rest) >= 2 && is(rest[0], "COUNT") {
+		if o.count, ok = c.integerAtLeast(at+2, 1, errCountPositive); !ok {
+			return o, false
+		}
+		rest = rest[2:]
+	}
+	if len(rest) > 0 {
+		c.fail(ErrSyntax)
+		return o, false
+	}
+	if timeout != nil {
+		o.timeout, ok = c.seconds(timeout)
+	}
+	return o, ok
 }
 
 // firstList opens the first of the lists that isn't empty, or replies with an error; key is nil if there is none.
@@ -223,13 +209,15 @@ func firstList(c *Ctx, w *dataCall, keys [][]byte) (l datatype.List, key []byte,
 	return l, nil, true
 }
 
-func lmoveCommand(c *Ctx, w *dataCall) {
-	from, ok := c.listEnd(3)
+func lmoveCommand(c *Ctx, w *dataCall) { lmove(c, w, nil) }
+
+func lmove(c *Ctx, w *dataCall, timeout []byte) {
+	from, ok := c.either(3, "LEFT", "RIGHT")
 	if !ok {
 		return
 	}
-	if to, ok := c.listEnd(4); ok {
-		move(c, w, from, to, nil)
+	if to, ok := c.either(4, "LEFT", "RIGHT"); ok {
+		move(c, w, from, to, timeout)
 	}
 }
 
@@ -383,9 +371,8 @@ func ltrimCommand(c *Ctx, w *dataCall) {
 }
 
 func linsertCommand(c *Ctx, w *dataCall) {
-	behind := is(c.Args[2], "AFTER")
-	if !behind && !is(c.Args[2], "BEFORE") {
-		c.fail(ErrSyntax)
+	behind, ok := c.either(2, "AFTER", "BEFORE")
+	if !ok {
 		return
 	}
 	l, ok := openList(c, w)
@@ -445,12 +432,9 @@ func parsePos(c *Ctx) (o posOptions, ok bool) {
 			c.fail(ErrSyntax)
 			return o, false
 		case is(arg, "RANK"):
-			rank, ok := c.integer(at + 1)
+			rank, ok := c.integerIn(at+1, -math.MaxInt64, math.MaxInt64, errCountRange)
 			switch {
 			case !ok:
-				return o, false
-			case rank == math.MinInt64:
-				c.fail(errCountRange)
 				return o, false
 			case rank == 0:
 				c.fail("ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list")

@@ -3,7 +3,6 @@ package family
 import "github.com/atolldb/atoll/datanode/store"
 
 // listBlockSpecs returns the blocking list commands.
-
 func listBlockSpecs() []Spec {
 	const pops = FlagWrite | FlagBlocking
 	return []Spec{
@@ -36,15 +35,7 @@ func bpop(c *Ctx, w *dataCall, front bool) {
 	}
 }
 
-func blmoveCommand(c *Ctx, w *dataCall) {
-	from, ok := c.listEnd(3)
-	if !ok {
-		return
-	}
-	if to, ok := c.listEnd(4); ok {
-		move(c, w, from, to, c.Args[5])
-	}
-}
+func blmoveCommand(c *Ctx, w *dataCall) { lmove(c, w, c.Args[5]) }
 
 func brpoplpushCommand(c *Ctx, w *dataCall) { move(c, w, false, true, c.Args[3]) }
 

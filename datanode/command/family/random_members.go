@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// randomOptions holds the arguments after the key of HRANDFIELD and ZRANDMEMBER.
+// randomOptions holds the arguments after the key of HRANDFIELD, SRANDMEMBER and ZRANDMEMBER.
 type randomOptions struct {
 	count   int64
 	counted bool // A count was given, so the reply is an array.
@@ -18,14 +18,11 @@ func parseRandom(c *Ctx, word string) (o randomOptions, ok bool) {
 		return randomOptions{count: 1}, true
 	}
 	o.counted = true
-	if o.count, ok = c.integer(2); !ok {
+	if o.count, ok = c.integerIn(2, -math.MaxInt64, math.MaxInt64, errCountRange); !ok {
 		return o, false
 	}
 	o.with = len(c.Args) == 4 && is(c.Args[3], word)
 	switch {
-	case o.count == math.MinInt64:
-		c.fail(errCountRange)
-		return o, false
 	case len(c.Args) > 3 && !o.with:
 		c.fail(ErrSyntax)
 		return o, false

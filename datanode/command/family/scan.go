@@ -2,6 +2,7 @@ package family
 
 import (
 	"bytes"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -65,11 +66,7 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 			c.fail(ErrSyntax)
 			return o, false
 		case is(arg, "COUNT"):
-			if o.count, ok = c.integer(at); !ok {
-				return o, false
-			}
-			if o.count < 1 {
-				c.fail(ErrSyntax)
+			if o.count, ok = c.integerIn(at, 1, math.MaxInt64, ErrSyntax); !ok {
 				return o, false
 			}
 		case is(arg, "MATCH"):
@@ -291,7 +288,7 @@ func scanCollection(c *Ctx, w *dataCall, s scanTarget, each func(last []byte, fn
 		return
 	}
 	if !s.spread {
-		o.count = 1<<63 - 1
+		o.count = math.MaxInt64
 	}
 	last = o.scan(c, w, func(visit func(name, value []byte, row store.Row) bool) {
 		each(last, func(name, value []byte) bool { return visit(name, value, store.Row{}) })

@@ -124,18 +124,13 @@ func smoveCommand(c *Ctx, w *dataCall) {
 }
 
 func spopCommand(c *Ctx, w *dataCall) {
-	counted := len(c.Args) > 2
-	count := int64(1)
 	if len(c.Args) > 3 {
 		c.fail(ErrSyntax)
 		return
 	}
-	if counted {
-		var ok bool
-		if count, ok = datatype.ParseInt(c.Args[2]); !ok || count < 0 {
-			c.fail(errNotPositive)
-			return
-		}
+	count, counted, ok := c.popCount()
+	if !ok {
+		return
 	}
 	s, ok := openSet(c, w)
 	if !ok {
@@ -192,21 +187,13 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 }
 
 func srandmemberCommand(c *Ctx, w *dataCall) {
-	o := randomOptions{count: 1}
-	switch {
-	case len(c.Args) > 3:
+	if len(c.Args) > 3 {
 		c.fail(ErrSyntax)
 		return
-	case len(c.Args) == 3:
-		o.counted = true
-		var ok bool
-		if o.count, ok = c.integer(2); !ok {
-			return
-		}
-		if o.count == math.MinInt64 {
-			c.fail(errCountRange)
-			return
-		}
+	}
+	o, ok := parseRandom(c, "")
+	if !ok {
+		return
 	}
 	s, ok := openSet(c, w)
 	if !ok {

@@ -136,12 +136,8 @@ func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 			}
 		case more > 0 && is(arg, "LIMIT"):
 			o.at++
-			n, ok := c.integer(o.at)
+			n, ok := c.integerIn(o.at, 0, math.MaxInt64, errTrimLimit)
 			if !ok {
-				return false
-			}
-			if n < 0 {
-				c.fail(errTrimLimit)
 				return false
 			}
 			o.Limit, o.limited = uint64(n), true
@@ -178,11 +174,7 @@ func (o *streamAddOptions) parseTrim(c *Ctx) bool {
 		o.Before, ok = c.exactID(o.at)
 		return ok
 	}
-	n, ok := c.integer(o.at)
-	if ok && n < 0 {
-		c.fail(errTrimMaxlen)
-		return false
-	}
+	n, ok := c.integerIn(o.at, 0, math.MaxInt64, errTrimMaxlen)
 	o.Length = uint64(n)
 	return ok
 }
@@ -364,16 +356,11 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 			c.fail(ErrSyntax)
 			return
 		case is(c.Args[i], "ENTRIESADDED"):
-			n, ok := c.integer(i + 1)
+			n, ok := c.integerIn(i+1, 0, math.MaxInt64, "ERR entries_added must be positive")
 			if !ok {
 				return
 			}
-			if n < 0 {
-				c.fail("ERR entries_added must be positive")
-				return
-			}
-			u := uint64(n)
-			added = &u
+			added = new(uint64(n))
 		case is(c.Args[i], "MAXDELETEDID"):
 			if deleted, ok = c.exactID(i + 1); !ok {
 				return
@@ -411,8 +398,6 @@ func xsetidCommand(c *Ctx, w *dataCall) {
 
 // cText returns an argument up to its first zero byte, which is how Redis' C code sees it.
 func cText(b []byte) string {
-	if i := bytes.IndexByte(b, 0); i >= 0 {
-		b = b[:i]
-	}
-	return string(b)
+	before, _, _ := bytes.Cut(b, []byte{0})
+	return string(before)
 }

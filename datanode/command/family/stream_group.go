@@ -1,6 +1,8 @@
 package family
 
 import (
+	"math"
+
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -59,11 +61,7 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 		case is(c.Args[i], "ENTRIESREAD") && i+1 < len(c.Args):
 			i++
 			var ok bool
-			if o.read, ok = c.integer(i); !ok {
-				return false
-			}
-			if o.read < datatype.ReadUnknown {
-				c.fail(errGroupRead)
+			if o.read, ok = c.integerIn(i, datatype.ReadUnknown, math.MaxInt64, errGroupRead); !ok {
 				return false
 			}
 		default:

@@ -186,9 +186,9 @@ func (c *Ctx) blockTime(at int) (int64, bool) {
 	case !ok:
 		c.fail("ERR timeout is not an integer or out of range")
 	case n < 0:
-		c.fail("ERR timeout is negative")
+		c.fail(errTimeoutMinus)
 	case n > math.MaxInt64-c.Tx.Clock():
-		c.fail("ERR timeout is out of range")
+		c.fail(errTimeoutRange)
 	default:
 		return n, true
 	}

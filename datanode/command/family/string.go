@@ -109,12 +109,8 @@ func setrangeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 }
 
 func setrangeCommand(c *Ctx, w *dataCall) {
-	offset, ok := c.integer(2)
+	offset, ok := c.integerIn(2, 0, math.MaxInt64, errOffset)
 	if !ok {
-		return
-	}
-	if offset < 0 {
-		c.fail(errOffset)
 		return
 	}
 	n, err := w.SetRange(c.Args[1], offset, c.Args[3])
@@ -195,11 +191,9 @@ func msetexCommand(c *Ctx, w *dataCall) {
 		c.fail(ErrSyntax)
 		return
 	}
-	var at int64
-	if o.expire != expireNone {
-		if at, ok = c.expiry(o.expireArg, o.expire); !ok {
-			return
-		}
+	at, ok := c.expiry(o.expireArg, o.expire)
+	if !ok {
+		return
 	}
 	for i := 0; i < len(pairs) && (o.absent || o.present); i += 2 {
 		if w.Exists(pairs[i]) != o.present {
@@ -360,20 +354,30 @@ func parseSetOptions(args [][]byte, at int, set bool) (o setOptions, ok bool) {
 	return o, true
 }
 
-// expiry reads the time in Args[i] as Unix milliseconds, or replies with an error.
+// expiry reads the time in Args[i] as Unix milliseconds, or replies with an error. It returns 0 for expireNone.
 func (c *Ctx) expiry(i int, unit expireUnit) (int64, bool) {
+	if unit == expireNone {
+		return 0, true
+	}
 	n, ok := c.integer(i)
 	if !ok {
 		return 0, false
 	}
-	seconds, relative := unit == expireEX || unit == expireEXAT, unit == expireEX || unit == expirePX
-	switch {
-	case n <= 0, seconds && n > math.MaxInt64/1000:
+	if n <= 0 {
 		return 0, c.failExpiry()
-	case seconds:
+	}
+	return c.unixMS(n, unit)
+}
+
+// unixMS converts an expiry time to Unix milliseconds, or replies with an error if that overflows.
+func (c *Ctx) unixMS(n int64, unit expireUnit) (int64, bool) {
+	if unit == expireEX || unit == expireEXAT {
+		if n > math.MaxInt64/1000 || n < math.MinInt64/1000 {
+			return 0, c.failExpiry()
+		}
 		n *= 1000
 	}
-	if relative {
+	if unit == expireEX || unit == expirePX {
 		if n > math.MaxInt64-c.Tx.Now() {
 			return 0, c.failExpiry()
 		}
@@ -416,11 +420,9 @@ func setCommand(c *Ctx, w *dataCall) {
 		c.fail(ErrSyntax)
 		return
 	}
-	var expire int64
-	if o.expire != expireNone {
-		if expire, ok = c.expiry(o.expireArg, o.expire); !ok {
-			return
-		}
+	expire, ok := c.expiry(o.expireArg, o.expire)
+	if !ok {
+		return
 	}
 	var old store.Row
 	there := false
@@ -482,11 +484,9 @@ func getexCommand(c *Ctx, w *dataCall) {
 		c.Out.Null()
 		return
 	}
-	var at int64
-	if o.expire != expireNone {
-		if at, ok = c.expiry(o.expireArg, o.expire); !ok {
-			return
-		}
+	at, ok := c.expiry(o.expireArg, o.expire)
+	if !ok {
+		return
 	}
 	replyPart(c, space, key, &row, 0, datatype.StringLen(&row))
 	switch {

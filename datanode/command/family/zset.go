@@ -210,25 +210,16 @@ func zcardCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-func zcountCommand(c *Ctx, w *dataCall) {
-	r, err := datatype.ParseScoreRange(c.Args[2], c.Args[3])
-	if err != nil {
-		c.Fail(err)
-		return
-	}
-	if z, ok := openZSet(c, w); ok {
-		c.Out.Int(z.Count(z.ByScore(r)))
-	}
-}
+func zcountCommand(c *Ctx, w *dataCall)    { zcount(c, w, byScore) }
+func zlexcountCommand(c *Ctx, w *dataCall) { zcount(c, w, byLex) }
 
-func zlexcountCommand(c *Ctx, w *dataCall) {
-	r, err := datatype.ParseLexRange(c.Args[2], c.Args[3])
-	if err != nil {
-		c.Fail(err)
+func zcount(c *Ctx, w *dataCall, kind rangeKind) {
+	b, ok := parseBounds(c, 2, kind, false)
+	if !ok {
 		return
 	}
 	if z, ok := openZSet(c, w); ok {
-		c.Out.Int(z.Count(z.ByLex(r)))
+		c.Out.Int(z.Count(b.span(&z, false)))
 	}
 }
 
@@ -279,17 +270,13 @@ func popEvent(reverse bool) string {
 }
 
 func zpop(c *Ctx, w *dataCall, reverse bool) {
-	count, counted := int64(1), len(c.Args) > 2
 	if len(c.Args) > 3 {
 		c.fail(ErrSyntax)
 		return
 	}
-	if counted {
-		var ok bool
-		if count, ok = datatype.ParseInt(c.Args[2]); !ok || count < 0 {
-			c.fail(errNotPositive)
-			return
-		}
+	count, counted, ok := c.popCount()
+	if !ok {
+		return
 	}
 	z, ok := openZSet(c, w)
 	if !ok {

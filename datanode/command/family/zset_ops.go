@@ -191,8 +191,7 @@ func (o *zsetOperation) options(c *Ctx, at int, stores bool) bool {
 			o.withScores = true
 		case o.counts && is(arg, "LIMIT") && left >= 1:
 			var ok bool
-			if o.limit, ok = datatype.ParseInt(c.Args[at+1]); !ok || o.limit < 0 {
-				c.fail(errLimitNegative)
+			if o.limit, ok = c.integerAtLeast(at+1, 0, errLimitNegative); !ok {
 				return false
 			}
 			at++
@@ -333,7 +332,7 @@ func zintercardCommand(c *Ctx, w *dataCall) {
 }
 
 func zrangestoreCommand(c *Ctx, w *dataCall) {
-	o := rangeOptions{limit: -1, stores: true}
+	o := rangeOptions{stores: true}
 	if !o.parse(c, 5, true) {
 		return
 	}

@@ -5,8 +5,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// zsetPopSpecs returns ZMPOP and the blocking sorted set commands.
-
+// zsetPopSpecs returns the blocking sorted set commands.
 func zsetPopSpecs() []Spec {
 	const pops = FlagWrite | FlagFast | FlagBlocking
 	return []Spec{
@@ -44,54 +43,25 @@ func zmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 1, nil) }
 
 // zmpop pops from the first sorted set that isn't empty. Args[first] is the number of keys. If timeout is not nil and
 // all sets are empty, the command blocks.
-func zmpop(c *Ctx, w *dataCall, first int64, timeout []byte) {
-	n, ok := c.integerAtLeast(int(first), 1, errNumKeys)
+func zmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
+	o, ok := parseMultiPop(c, first, "MIN", "MAX", timeout)
 	if !ok {
 		return
 	}
-	if n >= int64(len(c.Args))-first-1 {
-		c.fail(ErrSyntax)
-		return
-	}
-	keys, rest := c.Args[first+1:first+1+n], c.Args[first+1+n:]
-	reverse := is(rest[0], "MAX")
-	if !reverse && !is(rest[0], "MIN") {
-		c.fail(ErrSyntax)
-		return
-	}
-	count, counted := int64(1), false
-	for rest = rest[1:]; len(rest) > 0; rest = rest[2:] {
-		if counted || len(rest) == 1 || !is(rest[0], "COUNT") {
-			c.fail(ErrSyntax)
-			return
-		}
-		if count, counted = datatype.ParseInt(rest[1]); !counted || count <= 0 {
-			c.fail(errCountPositive)
-			return
-		}
-	}
-	on := On{Keys: keys, Type: store.TypeZSet, None: (*Reply).NullArray}
-	if timeout != nil {
-		if on.Timeout, ok = c.seconds(timeout); !ok {
-			return
-		}
-	}
-	z, key, ok := firstZSet(c, w, keys)
+	z, key, ok := firstZSet(c, w, o.keys)
 	switch {
 	case !ok:
-		return
-	case key == nil && timeout != nil:
-		c.Client.Block(on)
-		return
-	case key == nil:
+	case key != nil:
+		count := min(o.count, z.Len())
+		c.Out.Array(2)
+		c.Out.Bulk(key)
+		c.Out.Array(int(count))
+		popMembers(c, &z, !o.front, count, true)
+	case timeout != nil:
+		c.Client.Block(On{Keys: o.keys, Type: store.TypeZSet, Timeout: o.timeout, None: (*Reply).NullArray})
+	default:
 		c.Out.NullArray()
-		return
 	}
-	count = min(count, z.Len())
-	c.Out.Array(2)
-	c.Out.Bulk(key)
-	c.Out.Array(int(count))
-	popMembers(c, &z, reverse, count, true)
 }
 
 // firstZSet opens the first of the sorted sets that isn't empty, or replies with an error; key is nil if there is none.

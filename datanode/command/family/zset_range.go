@@ -34,26 +34,27 @@ type rangeOptions struct {
 	offset, limit int64
 }
 
-func zrangeCommand(c *Ctx, w *dataCall) { zrange(c, w, rangeOptions{limit: -1}, true) }
+func zrangeCommand(c *Ctx, w *dataCall) { zrange(c, w, rangeOptions{}, true) }
 func zrevrangeCommand(c *Ctx, w *dataCall) {
-	zrange(c, w, rangeOptions{limit: -1, reverse: true}, false)
+	zrange(c, w, rangeOptions{reverse: true}, false)
 }
 func zrangebyscoreCommand(c *Ctx, w *dataCall) {
-	zrange(c, w, rangeOptions{limit: -1, kind: byScore}, false)
+	zrange(c, w, rangeOptions{kind: byScore}, false)
 }
 func zrangebylexCommand(c *Ctx, w *dataCall) {
-	zrange(c, w, rangeOptions{limit: -1, kind: byLex}, false)
+	zrange(c, w, rangeOptions{kind: byLex}, false)
 }
 func zrevrangebyscoreCommand(c *Ctx, w *dataCall) {
-	zrange(c, w, rangeOptions{limit: -1, kind: byScore, reverse: true}, false)
+	zrange(c, w, rangeOptions{kind: byScore, reverse: true}, false)
 }
 func zrevrangebylexCommand(c *Ctx, w *dataCall) {
-	zrange(c, w, rangeOptions{limit: -1, kind: byLex, reverse: true}, false)
+	zrange(c, w, rangeOptions{kind: byLex, reverse: true}, false)
 }
 
 // parse parses the options from Args[at] on, or replies with an error. If free is true, BYSCORE, BYLEX and REV are
 // allowed too.
 func (o *rangeOptions) parse(c *Ctx, at int, free bool) bool {
+	o.limit = -1
 	kind, reverse := free, free
 	for i := at; i < len(c.Args); i++ {
 		switch arg := c.Args[i]; {
