@@ -21,7 +21,6 @@ func hllSpecs() []Spec {
 
 // pfaddUnsent returns how much a HyperLogLog can grow, for the quota check. A HyperLogLog never exceeds the size of its
 // dense encoding, however many elements are added.
-
 func pfaddUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	row, _ := tx.Get(tx.DB(db), args[1])
 	return 0, datatype.HLLGrowth(row)
@@ -81,16 +80,14 @@ func pfcountCommand(c *Ctx, w *dataCall) {
 	n, ok := h.Cached()
 	if !ok {
 		if n, err = h.Count(); err == nil && c.Flags&FlagWrite != 0 {
-			noteCount(w, c.Args[1], n)
+			cacheCount(w, c.Args[1], n)
 		}
 	}
 	c.replyInt(int64(n), err)
 }
 
-func noteCount(w *dataCall, key []byte, n uint64) {
-	space := w.Space
-	space.Looks = nil // The lookup has already been counted.
-	if h, err := space.EditHLL(key); err == nil {
+func cacheCount(w *dataCall, key []byte, n uint64) {
+	if h, err := w.uncounted().EditHLL(key); err == nil {
 		h.SetCached(n)
 		h.Save()
 	}

@@ -208,7 +208,6 @@ func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value
 
 // hscanCommand implements HSCAN. A hash that is stored in a single row is returned in one call. A larger hash is
 // scanned in a stable order.
-
 func hscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
 	if !ok {

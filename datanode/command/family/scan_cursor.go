@@ -1,6 +1,7 @@
 package family
 
 import (
+	"cmp"
 	"container/list"
 	"math/rand/v2"
 	"sync"
@@ -70,11 +71,7 @@ func (t *Cursors) add(p position) uint64 {
 	t.open[number] = t.fresh.PushBack(&cursor{number: number, position: p})
 	t.bytes += len(p.last)
 	for len(t.open) > cursorsMax || t.bytes > cursorBytesMax && len(t.open) > 1 {
-		oldest := t.used.Front()
-		if oldest == nil {
-			oldest = t.fresh.Front()
-		}
-		t.drop(oldest)
+		t.drop(cmp.Or(t.used.Front(), t.fresh.Front()))
 	}
 	return number
 }

@@ -1,9 +1,6 @@
 package family
 
 import (
-	"math"
-	"slices"
-
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -215,39 +212,22 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
 // openSets opens the sets at some keys, or replies with an error.
 func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
 	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.reading(c)
-	var repeated seenKeys
+	seen := map[string]bool{}
 	for i, key := range keys {
 		set, err := space.Set(key)
 		if err != nil {
 			c.Fail(err)
 			return nil, false
 		}
-		// Skip repeated keys, except a repeat of the first, which SDIFF subtracts from itself.
-		if i == 0 || len(keys) == 2 || !repeated.addSeen(key) {
-			sets = append(sets, set)
+		// Skip repeated keys, so that naming a key a million times doesn't give a million sets. One repeat of the first
+		// key stays, because SDIFF subtracts it from itself.
+		if i > 0 && len(keys) > 2 {
+			if seen[string(key)] {
+				continue
+			}
+			seen[string(key)] = true
 		}
+		sets = append(sets, set)
 	}
 	return sets, true
-}
-
-// seenKeys is the set of keys that a command has named so far. It is used to skip duplicates, so that repeating a key a
-// million times doesn't open a million sets.
-type seenKeys map[string]struct{}
-
-// addSeen adds the key, and reports whether it was already in the set.
-func (r *seenKeys) addSeen(key []byte) bool {
-	if _, ok := (*r)[string(key)]; ok {
-		return true
-	}
-	if *r == nil {
-		*r = seenKeys{}
-	}
-	(*r)[string(key)] = struct{}{}
-	return false
-}
-
-// bySize returns the sets with the smallest first.
-func bySize(sets []datatype.Set) []datatype.Set {
-	slices.SortStableFunc(sets, func(a, b datatype.Set) int { return int(min(max(a.Len()-b.Len(), -1), 1)) })
-	return sets
 }

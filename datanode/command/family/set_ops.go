@@ -1,6 +1,9 @@
 package family
 
 import (
+	"cmp"
+	"slices"
+
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -23,7 +26,7 @@ type setOperation func(sets []datatype.Set, fn func(member []byte) bool)
 // intersect iterates over the smallest set, and looks each member up in the other sets. A lookup costs at most one
 // read.
 func intersect(sets []datatype.Set, fn func(member []byte) bool) {
-	sets = bySize(sets)
+	slices.SortStableFunc(sets, func(a, b datatype.Set) int { return cmp.Compare(a.Len(), b.Len()) })
 	sets[0].Each(func(member []byte) bool {
 		for i := range sets[1:] {
 			if !sets[1+i].Has(member) {
@@ -134,7 +137,6 @@ func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
 // storeAll and the next two functions estimate, for the quota check, how much SUNIONSTORE, SINTERSTORE and SDIFFSTORE
 // add. The upper bounds are the size of all sources, of the smallest source, and of the first source. One new key is
 // counted if the destination doesn't exist.
-
 func storeAll(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, key := range args[2:] {
 		bytes += storedBytes(tx, db, key)

@@ -216,7 +216,7 @@ func xautoclaimCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(c.Tx.Clock()), retries: -1, justID: justID}
-	cl.auto(c, w, from, count)
+	cl.claimIdle(c, w, from, count)
 	g.Save()
 	s.Save()
 }
@@ -224,22 +224,22 @@ func xautoclaimCommand(c *Ctx, w *dataCall) {
 // autoClaimUnit is the size of a stream id. Redis divides the largest integer by it to get the maximum COUNT.
 const autoClaimUnit = 16
 
-// auto claims up to count pending entries that have been idle long enough, starting at the id from.
-func (o *claim) auto(c *Ctx, w *dataCall, from datatype.StreamID, count int64) {
-	looks := count * autoClaimScanFactor
+// claimIdle claims up to count pending entries that have been idle long enough, starting at the id from.
+func (o *claim) claimIdle(c *Ctx, w *dataCall, from datatype.StreamID, count int64) {
+	scans := count * autoClaimScanFactor
 	if count > math.MaxInt64/autoClaimScanFactor {
-		looks = math.MaxInt64
+		scans = math.MaxInt64
 	}
 	now := c.Tx.Clock()
 	var next datatype.StreamID
 	c.Out.Array(3)
 	start, n := c.Out.Len(), 0
 	o.g.EachPending(from, datatype.MaxStreamID, false, func(id datatype.StreamID, p datatype.Pending) bool {
-		if looks == 0 || count == 0 || c.Out.Overflowed() {
+		if scans == 0 || count == 0 || c.Out.Overflowed() {
 			next = id
 			return false
 		}
-		looks--
+		scans--
 		f, there := o.s.Get(id)
 		switch {
 		case !there:

@@ -1,6 +1,10 @@
 package family
 
-import "github.com/atolldb/atoll/datanode/datatype"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+)
 
 const errLCSMemory = Error("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
 
@@ -65,16 +69,11 @@ func lcsCommand(c *Ctx, w *dataCall) {
 		c.Out.Bulk(text)
 		return
 	}
-	shown := matches[:0]
-	for _, m := range matches {
-		if int64(m.Length) >= o.least {
-			shown = append(shown, m)
-		}
-	}
+	matches = slices.DeleteFunc(matches, func(m datatype.Match) bool { return int64(m.Length) < o.least })
 	c.Out.Map(2)
 	c.Out.BulkString("matches")
-	c.Out.Array(len(shown))
-	for _, m := range shown {
+	c.Out.Array(len(matches))
+	for _, m := range matches {
 		if o.withLength {
 			c.Out.Array(3)
 		} else {
