@@ -1,7 +1,6 @@
 package raftfsm
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 )
@@ -54,7 +53,12 @@ var codeNames = map[Code]string{
 }
 
 // String returns the code's name, as used in error messages and the admin API.
-func (c Code) String() string { return cmp.Or(codeNames[c], fmt.Sprintf("code(%d)", uint8(c))) }
+func (c Code) String() string {
+	if name, ok := codeNames[c]; ok {
+		return name
+	}
+	return fmt.Sprintf("code(%d)", uint8(c))
+}
 
 // Error says why the state machine refused a command. A refused command stays in the Raft log, but changes nothing.
 type Error struct {

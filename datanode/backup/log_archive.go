@@ -265,7 +265,9 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	}
 	for limit := s.limit(); s.next.first <= limit; { // read once, or steady writes would never let the step end
 		if err := s.store(ctx, limit); err != nil {
-			s.began = !errors.Is(err, replog.ErrGone) // Begin again if retention or a truncation has removed the entries.
+			if errors.Is(err, replog.ErrGone) {
+				s.began = false // Begin again, because retention or a truncation has removed the entries.
+			}
 			return gap, err
 		}
 	}

@@ -326,7 +326,7 @@ func canShareBatch(plan []planned, all int) (write, ok bool) {
 // Order sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
 func (b *Batcher) Order() {
 	if len(b.groups) > 1 {
-		slices.SortStableFunc(b.groups, func(a, b batchGroup) int { return a.commands - b.commands })
+		slices.SortStableFunc(b.groups, func(x, y batchGroup) int { return x.commands - y.commands })
 	}
 }
 

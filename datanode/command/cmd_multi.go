@@ -211,7 +211,7 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 func (s *Session) queue(cmd *command, c *redcon.Command) {
 	t := &s.multi
 	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
-		size := argumentMemory(c.Args, 0)
+		size := argumentsSize(c.Args, 0)
 		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
 		if !s.reserve(held) {
 			t.aborted = true

@@ -277,6 +277,6 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 // noteRemoteWatch counts the keys of a WATCH that the primary has accepted.
 func (s *Session) noteRemoteWatch(args [][]byte) {
 	s.primary.watches += len(args) - 1
-	s.primary.bytes += argumentMemory(args[1:], waiterOverhead)
+	s.primary.bytes += argumentsSize(args[1:], waiterOverhead)
 	s.activity.watchedKeys.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }

@@ -164,7 +164,7 @@ func (f *ForwardedSession) charge(args [][]byte) bool {
 	}
 	err := f.refusal
 	if err == nil {
-		err = s.forwarded.memory.Reach(s.multi.held() + argumentMemory(args, overhead))
+		err = s.forwarded.memory.Reach(s.multi.held() + argumentsSize(args, overhead))
 	}
 	switch {
 	case err == nil:

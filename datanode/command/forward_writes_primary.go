@@ -131,7 +131,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}
 	s.chargeNamespace()
-	if err := s.forwarded.memory.Reach(argumentMemory(args, queuedArgOverhead)); err != nil {
+	if err := s.forwarded.memory.Reach(argumentsSize(args, queuedArgOverhead)); err != nil {
 		return errorReply(err), false
 	}
 	return ForwardReply{}, true

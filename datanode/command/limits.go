@@ -314,7 +314,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 		sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
 		keys = int64(len(sc.positions))
 	}
-	bytes = int64(argumentMemory(args[1:], argumentOverhead))
+	bytes = int64(argumentsSize(args[1:], argumentOverhead))
 	if cmd.Unsent != nil {
 		made, more := cmd.Unsent(&sc.tx, db, args)
 		keys, bytes = keys+made, bytes+more

@@ -100,8 +100,8 @@ func (s *Session) makeRoomForError() {
 	}
 }
 
-// argumentMemory returns the total size of args, plus overhead bytes for each argument.
-func argumentMemory(args [][]byte, overhead int) (n int) {
+// argumentsSize returns the total size of args, plus overhead bytes for each argument.
+func argumentsSize(args [][]byte, overhead int) (n int) {
 	for _, a := range args {
 		n += len(a) + overhead
 	}

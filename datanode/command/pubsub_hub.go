@@ -275,7 +275,7 @@ type encodedMessage struct {
 func (o *encodedMessage) in(proto int32) *message {
 	i := bit(proto >= 3)
 	if o.resp[i] == nil {
-		sizeMax := 16 + argumentMemory(o.parts[:o.n], partOverhead)
+		sizeMax := 16 + argumentsSize(o.parts[:o.n], partOverhead)
 		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, sizeMax), proto, o.parts[:o.n]...))
 	}
 	return o.resp[i]

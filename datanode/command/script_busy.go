@@ -77,7 +77,7 @@ func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) 
 	for _, l := range ls.list {
 		if l.isFunction() {
 			words := l.script.outer.Args
-			if err := memory.Grow(argumentMemory(words, headerBytes)); err != nil {
+			if err := memory.Grow(argumentsSize(words, headerBytes)); err != nil {
 				return "", nil, 0, err
 			}
 			args = make([]string, len(words))

@@ -205,7 +205,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		h.trace.add(c, p.cmd, args)
 	}
 	if s.ns.rules != nil {
-		h.cost.add(ScriptCost{1, uint64(argumentMemory(args, 0)), uint64(max(out.Len()-from, 0))})
+		h.cost.add(ScriptCost{1, uint64(argumentsSize(args, 0)), uint64(max(out.Len()-from, 0))})
 	}
 	if c.Tx.Size() > store.MaxTxBytes {
 		return store.ErrTooLarge

@@ -16,7 +16,7 @@ func (c *ScriptCost) add(more ScriptCost) {
 // chargeScript charges the cost of the commands that the current script has called. reply is the size of the script's
 // own reply, in bytes.
 func (c *Ctx) chargeScript(called ScriptCost, reply int) {
-	called.InBytes -= min(called.InBytes, uint64(argumentMemory(c.Args, 0)))
+	called.InBytes -= min(called.InBytes, uint64(argumentsSize(c.Args, 0)))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	// A replica has forwarded the script. It gets the cost with the reply, and applies the rate limits.
 	if s := c.Session; s.registry == nil {

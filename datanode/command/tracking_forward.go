@@ -136,7 +136,7 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 		return
 	}
 	keys, remembers := r.Outcome.GetKeys(), c.remembers(i)
-	c.bytes += argumentMemory(keys.GetRead(), queuedArgOverhead) + argumentMemory(keys.GetOverwritten(), queuedArgOverhead) + argumentMemory(keys.GetWritten(), queuedArgOverhead)
+	c.bytes += argumentsSize(keys.GetRead(), queuedArgOverhead) + argumentsSize(keys.GetOverwritten(), queuedArgOverhead) + argumentsSize(keys.GetWritten(), queuedArgOverhead)
 	switch {
 	case r.Outcome == nil || keys.GetIncomplete() || c.bytes > trackedCallBytesMax:
 		c.unknown = c.unknown || remembers

@@ -26,7 +26,7 @@ func (n *invalidation) in(proto int32) *message {
 	if n.resp[i] != nil {
 		return n.resp[i]
 	}
-	b := make([]byte, 0, 64+argumentMemory(n.keys, partOverhead))
+	b := make([]byte, 0, 64+argumentsSize(n.keys, partOverhead))
 	if proto >= 3 {
 		b = redcon.AppendBulkString(append(b, ">2\r\n"...), "invalidate")
 	} else {

@@ -38,7 +38,7 @@ func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	if d == nil || n.index == 0 {
 		return false
 	}
-	table, size := &d.tracker.of.tracking.table, argumentMemory(n.keys, trackedKeyOverhead)
+	table, size := &d.tracker.of.tracking.table, argumentsSize(n.keys, trackedKeyOverhead)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if a := table.account; d.closed || !d.concerns(n) || d.bytes+size > keyReportBytesMax || a.deferred.Load() > a.memory.Load()/deferredShare {

@@ -173,27 +173,3 @@ func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 	}
 	return int(taken)
 }
-
-// rawSyscallBytes is the size up to which a read or write takes only microseconds, so that it can be a raw system call.
-const rawSyscallBytes = 64 << 10
-
-// transfer reads from or writes to a non-blocking socket. call is SYS_READ or SYS_WRITE. A small transfer bypasses the
-// Go scheduler, which saves about 5% of the cost of a GET. That is safe because it can't block, and so delays a GC
-// pause only by microseconds.
-func transfer(call uintptr, fd int, b []byte) (int, error) {
-	if len(b) == 0 {
-		return 0, nil
-	}
-	start := unsafe.Pointer(unsafe.SliceData(b))
-	var r uintptr
-	var errno syscall.Errno
-	if len(b) <= rawSyscallBytes {
-		r, _, errno = syscall.RawSyscall(call, uintptr(fd), uintptr(start), uintptr(len(b)))
-	} else {
-		r, _, errno = syscall.Syscall(call, uintptr(fd), uintptr(start), uintptr(len(b)))
-	}
-	if errno != 0 {
-		return -1, errno
-	}
-	return int(r), nil
-}

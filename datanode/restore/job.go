@@ -102,7 +102,7 @@ func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
 	case n == nil:
 		return 0, status.Errorf(codes.NotFound, "there was no namespace %s at that time", name)
 	case o.target != nil && o.target.Name == name && o.target.ID != n.ID:
-		return 0, status.Errorf(codes.FailedPrecondition, "the namespace that was %s at that time is another one than today's: give into, the name of a new one", name)
+		return 0, status.Errorf(codes.FailedPrecondition, "the namespace that was %s at that time is not the one that has this name now: set into to the name of a new namespace", name)
 	}
 	return n.ID, nil
 }

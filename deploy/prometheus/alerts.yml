@@ -130,7 +130,7 @@ groups:
           severity: warning
         annotations:
           summary: 'the clocks of {{ $labels.node }} and of the metadata leader {{ $labels.instance }} are {{ $value }} s apart'
-          action: 'Set the one that is wrong, and see why its time isn''t synchronised. Keys and tokens expire by the primary''s clock; deleted namespaces are kept for delete-grace by the metadata leader''s, and until the data nodes'' clocks agree.'
+          action: 'Correct the clock that is wrong, and see why its time isn''t synchronised. Keys and tokens expire by the primary''s clock; deleted namespaces are kept for delete-grace by the metadata leader''s, and until the data nodes'' clocks agree.'
       - alert: AtollCertificateEnds
         expr: '(atoll_tls_not_after_seconds{certificate!="authority"} - time()) / (atoll_tls_not_after_seconds - atoll_tls_not_before_seconds) < 0.2'
         for: 1h

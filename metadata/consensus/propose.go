@@ -219,7 +219,7 @@ func checkGrace(p raftfsm.Proposal) *raftfsm.Error {
 	if err == nil {
 		return nil
 	}
-	return &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "the clock of the metadata node that received this request differs from the leader's, by which " + err.Error()}
+	return &raftfsm.Error{Code: raftfsm.CodePrecondition, Message: "the clock of the metadata node that received this request differs from the leader's: " + err.Error()}
 }
 
 // ProposeInTerm makes one attempt to commit a command, and only if this node is the leader in the given Raft term.

@@ -52,7 +52,7 @@ func (c *Controller) step(ctx context.Context, term uint64) {
 func (c *Controller) endGraces(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	ids, slow := graceOver(state, time.Now(), reports)
 	if slow.node != "" && c.slowClock != slow.node {
-		c.log.Warn("the purge of deleted namespaces is delayed: a data node's clock is behind this node's; set the one that is wrong",
+		c.log.Warn("the purge of deleted namespaces is delayed: a data node's clock is behind this node's; correct the clock that is wrong",
 			"node_id", slow.node, "behind", slow.by.Round(time.Second))
 	}
 	c.slowClock = slow.node

@@ -156,10 +156,10 @@ func (t *thread) compare(op operation, x, y Value) (bool, error) {
 	if x.isNumber() && y.isNumber() {
 		return x.float() <= y.float(), nil
 	}
-	if holds, ok, err := t.ordered(eventLessEqual, x, y); ok || err != nil {
+	if holds, ok, err := t.callComparison(eventLessEqual, x, y); ok || err != nil {
 		return holds, err
 	}
-	if holds, ok, err := t.ordered(eventLess, y, x); ok || err != nil {
+	if holds, ok, err := t.callComparison(eventLess, y, x); ok || err != nil {
 		return !holds, err
 	}
 	return false, t.compareFault(x, y)
@@ -174,14 +174,14 @@ func (t *thread) less(x, y Value) (bool, error) {
 		a, b := unlike(x.text(), y.text())
 		return a < b, nil
 	}
-	if holds, ok, err := t.ordered(eventLess, x, y); ok || err != nil {
+	if holds, ok, err := t.callComparison(eventLess, x, y); ok || err != nil {
 		return holds, err
 	}
 	return false, t.compareFault(x, y)
 }
 
-// ordered calls the comparison metamethod that both values share. ok is false if they share none.
-func (t *thread) ordered(e event, x, y Value) (holds, ok bool, err error) {
+// callComparison calls the comparison metamethod that both values share. ok is false if they share none.
+func (t *thread) callComparison(e event, x, y Value) (holds, ok bool, err error) {
 	if x.Kind() != y.Kind() {
 		return false, false, nil
 	}
@@ -200,7 +200,7 @@ func (t *thread) equal(x, y Value) (bool, error) {
 	if x.bits != y.bits || x.bits != tagTable && x.bits != tagUserdata {
 		return false, nil
 	}
-	holds, _, err := t.ordered(eventEqual, x, y)
+	holds, _, err := t.callComparison(eventEqual, x, y)
 	return holds, err
 }
 

@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -178,7 +177,10 @@ func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi
 }
 
 func (a *adminCall) printRestored(out restoreResult) error {
-	of := *cmp.Or(out.At, &out.BegunAt)
+	of := out.BegunAt
+	if out.At != nil {
+		of = *out.At
+	}
 	t := cli.Row([]string{"NAMESPACE", "DATA OF", "KEYS", "TOKEN"}, out.Into, of, out.Keys, secretOf(out.Token))
 	if err := a.print(out, t); err != nil || out.Refused == 0 {
 		return err
