@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -117,6 +118,51 @@ func TestPruneAfterTruncation(t *testing.T) {
 	}
 	if names, err := fs.List("links"); err != nil || len(names) != len(files.segs) {
 		t.Errorf("%d segments are in use, and the files are %q, %v", len(files.segs), names, err)
+	}
+}
+
+// A power failure must not leave links to segments that the log has lost. Their entries would be replayed, and would
+// hide the new entries with the same indexes.
+func TestLinksAfterPowerFailure(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	l := newTestLog(t, fs)
+	must(t, fs.MkdirAll("links", 0o755))
+	must(t, diskfile.SyncDir(fs, ""))
+	appendN(t, l, 100, 100)
+	must(t, l.Sync())
+	appendN(t, l, 200, 100)
+	must(t, l.Link("links"))
+	appendN(t, l, 100, 100)
+	// The kernel writes back the content of the linked files, but not the log's directory.
+	names, err := fs.List("links")
+	must(t, err)
+	for _, name := range names {
+		f, err := fs.OpenReadWrite(fs.PathJoin("links", name), vfs.WriteCategoryUnspecified)
+		must(t, err)
+		must(t, errors.Join(f.Sync(), f.Close()))
+	}
+	crashed := fs.CrashClone(vfs.CrashCloneCfg{})
+	must(t, l.Close())
+
+	l, err = Open(testOptions(crashed))
+	must(t, err)
+	defer func() { must(t, l.Close()) }()
+	survived := l.State().Last
+	want := func(i uint64) []byte {
+		if i > survived {
+			return []byte("new")
+		}
+		return payloadOf(i, 100)
+	}
+	if _, last := readFiles(t, crashed, 0, func(i uint64) []byte { return payloadOf(i, 100) }); last != survived {
+		t.Errorf("the links end at entry %d, and the log at %d", last, survived)
+	}
+	for i := survived + 1; i <= survived+100; i++ { // These entries are smaller, so they reuse fewer segment numbers.
+		must(t, l.Append(record(i, 2, "", []byte("new"))))
+	}
+	must(t, l.Link("links"))
+	if _, last := readFiles(t, crashed, 0, want); last != survived+100 {
+		t.Errorf("after new entries the links end at entry %d, and the log at %d", last, survived+100)
 	}
 }
 

@@ -22,14 +22,26 @@ type links struct {
 // Link hard-links the log's segments into dir, which must exist. From then on, retention links each segment before it
 // removes it. Call Link again to link the segments that were started since. An empty dir turns linking off, and leaves
 // the existing links.
+//
+// Link fsyncs the log before it links a new segment. Otherwise a power failure could drop that segment from the log
+// while its link survives, and the link's lost entries would hide the new entries with the same indexes.
 func (l *Log) Link(dir string) error {
+	l.mu.Lock()
+	fresh := slices.ContainsFunc(l.segs, isFresh)
+	l.mu.Unlock()
+	if fresh && dir != "" {
+		if err := l.Sync(); err != nil {
+			return err
+		}
+	}
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
 	if dir != l.links.dir {
 		l.links.dir, l.links.made = dir, make(map[uint64]bool)
 	}
 	l.mu.Lock()
-	segs, closed := slices.Clone(l.segs), l.closed
+	// A segment that the fsync didn't cover is left to the next call.
+	segs, closed := slices.DeleteFunc(slices.Clone(l.segs), isFresh), l.closed
 	l.mu.Unlock()
 	if closed {
 		return ErrClosed
@@ -37,7 +49,9 @@ func (l *Log) Link(dir string) error {
 	return l.links.link(l.opts.FS, segs)
 }
 
-// add links a segment that is about to be removed.
+func isFresh(s *segment) bool { return s.fresh }
+
+// add links a segment that is about to be removed. Retention only removes segments that are fsynced.
 func (k *links) add(fs vfs.FS, s *segment) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
