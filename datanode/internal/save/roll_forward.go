@@ -81,7 +81,7 @@ type Replayed struct {
 	Purged     []uint64     // The ids of the namespaces in View whose data was permanently deleted.
 }
 
-// ErrForked means that the stored log has a different entry at the save's last index. Either a failover lost the save's
+// ErrForked means that the archived log has a different entry at the save's last index. Either a failover lost the save's
 // last entries, or a data directory was restored from a copy.
 var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNotRestorable)
 
