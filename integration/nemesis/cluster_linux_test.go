@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	diskSize = 512 << 20 // of a machine, in memory
+	diskSize = 512 << 20 // bytes of each machine's in-memory disk
 
-	readyWait = 3 * time.Minute // the longest that a test waits for what should take a second: a busy machine is no failure
+	readyWait = 3 * time.Minute // limit for waits that normally take a second; long, so that a busy machine doesn't fail a test
 	stopWait  = 60 * time.Second
 	pollEvery = 20 * time.Millisecond
 )
@@ -36,21 +36,21 @@ type process struct {
 	program string
 	args    []string
 
-	dead   sync.Mutex // held while its disk is harmed; taken before mu
-	mu     sync.Mutex // faults and checks come at any time
-	env    []string   // of the next start
-	token  string     // to join with; it stays for all starts, since the first one may meet a full disk or be killed
+	dead   sync.Mutex // held while a fault damages the process's files; acquired before mu
+	mu     sync.Mutex // guards the fields below, since faults and checks run concurrently
+	env    []string   // extra environment variables for the next start
+	token  string     // join token; passed to every start, since the first may meet a full disk or be killed
 	cmd    *exec.Cmd
 	exit   chan struct{} // closed when the process has ended
 	wanted bool          // it was started, and the test hasn't ended it
-	log    string        // file
+	log    string        // path of the log file
 	disk   disk
 }
 
 func (p *process) id() string  { return fmt.Sprintf("%s-%d", p.kind, p.on.number) }
 func (p *process) dir() string { return filepath.Join(p.on.disk, p.kind) }
 
-// start starts the process, unless it runs.
+// start starts the process, unless it is already running.
 func (p *process) start() {
 	p.dead.Lock()
 	defer p.dead.Unlock()
@@ -78,8 +78,8 @@ func (p *process) start() {
 	}
 	exit := make(chan struct{})
 	p.cmd, p.exit, p.env = cmd, exit, nil
-	go func() { // ends with the process, which the cleanup ends
-		_ = cmd.Wait() // stop looks at the state
+	go func() { // The cleanup kills the process, which ends this goroutine.
+		_ = cmd.Wait() // stop checks cmd.ProcessState instead.
 		close(exit)
 	}()
 }
@@ -96,7 +96,8 @@ func (p *process) runs() bool {
 	}
 }
 
-// signal sends a signal. It returns the process that got it, and what is closed at that one's end; nil if none ran.
+// signal sends a signal. It returns the signalled command and a channel that is closed when the command exits, or nil for both if the
+// process isn't running.
 func (p *process) signal(s syscall.Signal) (*exec.Cmd, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -112,15 +113,15 @@ func (p *process) signal(s syscall.Signal) (*exec.Cmd, <-chan struct{}) {
 	return p.cmd, p.exit
 }
 
-// kill ends the process at once.
+// kill sends SIGKILL and waits for the exit.
 func (p *process) kill() {
 	if cmd, exit := p.signal(syscall.SIGKILL); cmd != nil {
 		<-exit
 	}
 }
 
-// stop asks the process to end, and reports one that doesn't. Another fault may kill the process meanwhile, or have started it so lately that the signal
-// itself ends it.
+// stop sends SIGTERM, and fails the test if the process doesn't exit cleanly. Death by SIGKILL or SIGTERM is accepted: another fault may
+// kill the process meanwhile, or may have started it so recently that it has no signal handler yet.
 func (p *process) stop() {
 	cmd, exit := p.signal(syscall.SIGTERM)
 	if cmd == nil {
@@ -138,7 +139,7 @@ func (p *process) stop() {
 	}
 }
 
-// whileDead kills the process, and lets no other fault start it before harm has returned.
+// whileDead kills the process and calls harm. No other fault can restart the process until harm has returned.
 func (p *process) whileDead(harm func()) {
 	p.dead.Lock()
 	defer p.dead.Unlock()
@@ -146,14 +147,14 @@ func (p *process) whileDead(harm func()) {
 	harm()
 }
 
-// next gives the process variables for its next start alone.
+// next sets environment variables for the next start only.
 func (p *process) next(env ...string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.env = env
 }
 
-// silent keeps what the clients' library would print of each refused connection.
+// silent is a go-redis logger that discards the messages about refused connections.
 type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
@@ -165,7 +166,7 @@ type cluster struct {
 	net      *network
 	meta     []*process
 	data     []*process
-	token    string // the admin's
+	token    string // admin token
 	admins   []*adminapi.Client
 	began    time.Time
 }
@@ -206,7 +207,7 @@ func newCluster(t *testing.T, dataArgs ...string) *cluster {
 	return c
 }
 
-// begin starts all nodes for the first time, one after the other, and returns when each of them serves.
+// begin starts the nodes for the first time, one at a time, and returns when all of them serve.
 func (c *cluster) begin(first string) {
 	c.t.Helper()
 	c.meta[0].start()
@@ -245,10 +246,10 @@ func (c *cluster) serving(ctx context.Context, p *process) error {
 	return r.Ping(ctx).Err()
 }
 
-// redis returns a client of one data node which tries nothing twice: who checks has to know each attempt.
+// redis returns a client of one data node. It never retries, because the history must record every attempt.
 func (c *cluster) redis(machine int, token string) *redis.Client { return c.redisOn(machine, token, 0) }
 
-// redisOn is redis for another database than the first.
+// redisOn is like redis, but selects a database.
 func (c *cluster) redisOn(machine int, token string, db int) *redis.Client {
 	return redis.NewClient(&redis.Options{
 		Addr: addressOf(machine) + ":6379", Password: token, DB: db, MaxRetries: -1, DisableIdentity: true, Protocol: 2,
@@ -256,7 +257,7 @@ func (c *cluster) redisOn(machine int, token string, db int) *redis.Client {
 	})
 }
 
-// admin runs a request of the admin API on whichever metadata node answers it.
+// admin tries an admin API request on each metadata node until it succeeds.
 func (c *cluster) admin(ctx context.Context, f func(context.Context, *adminapi.Client) error) error {
 	var failures error
 	for _, a := range c.admins {
@@ -286,7 +287,7 @@ func (c *cluster) group(ctx context.Context) (g adminapi.Group, err error) {
 	return g, err
 }
 
-// wait polls a condition that has to come true.
+// wait polls f until it returns nil, and fails the test after readyWait.
 func (c *cluster) wait(what string, f func(context.Context) error) {
 	c.t.Helper()
 	if err := c.within(readyWait, f); err != nil {
@@ -294,7 +295,7 @@ func (c *cluster) wait(what string, f func(context.Context) error) {
 	}
 }
 
-// within polls a condition until it is true, and returns why it isn't when the time is over.
+// within polls f until it returns nil. If limit passes first, it returns f's last errors.
 func (c *cluster) within(limit time.Duration, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), limit)
 	defer cancel()

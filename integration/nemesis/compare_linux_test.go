@@ -64,7 +64,7 @@ func (c *cluster) awaitComparisons() {
 	c.t.Logf("ranges compared since each node's start: %v", slices.Sorted(maps.Values(first)))
 }
 
-// metrics returns a data node's series.
+// metrics scrapes a data node's metrics, and returns the values by series name.
 func (p *process) metrics(ctx context.Context) (map[string]float64, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addressOf(p.on.number)+metricsPort+"/metrics", nil)
 	if err != nil {

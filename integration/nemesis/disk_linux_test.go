@@ -20,11 +20,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A data node's fsyncs ask the test first, through the kernel's seccomp notifications. So the test can make them slow, and knows how much of each file is on
-// the disk for certain. A power cut is a killed process, and files that lose what was written later. That holds for files that only grow, as all of a data node
-// do; where something was overwritten, the newer bytes have reached the disk.
+// A data node's fsyncs are intercepted through seccomp user notifications. This lets the test delay them, and tells it how much of each
+// file is durable. A power cut is simulated by killing the process and truncating the data written since each file's last fsync. That is
+// accurate for append-only files, which all of a data node's files are. Bytes overwritten in place would always survive.
 
-// execVariable holds the program that the test binary, started again, becomes once its fsyncs ask.
+// execVariable names the environment variable with the path of the program. If it is set, the test binary installs the seccomp filter and
+// then execs that program.
 const execVariable = "ATOLL_NEMESIS_EXEC"
 
 func TestMain(m *testing.M) {
@@ -35,9 +36,9 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// becomeWatched hands the descriptor of the notifications to the parent, and goes on as the program.
+// becomeWatched installs the seccomp filter, sends the notification descriptor to the parent, and execs the program.
 func becomeWatched(program string) error {
-	runtime.LockOSThread() // the filter is this thread's, which becomes the program's first
+	runtime.LockOSThread() // The filter applies to this thread, which becomes the program's main thread.
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: 0}, // the system call's number
 		{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.SYS_FSYNC, Jt: 2},
@@ -64,7 +65,7 @@ func becomeWatched(program string) error {
 	return syscall.Exec(program, os.Args, os.Environ())
 }
 
-// disk is what the test knows and decides of the fsyncs of one process.
+// disk delays and records the fsyncs of one process.
 type disk struct {
 	delay  atomic.Int64 // nanoseconds that each fsync takes
 	mu     sync.Mutex
@@ -88,7 +89,7 @@ type answer struct {
 	flags uint32
 }
 
-// start starts a program whose fsyncs ask.
+// start starts a program with its fsyncs intercepted.
 func (d *disk) start(cmd *exec.Cmd, start func()) error {
 	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -138,20 +139,21 @@ func (d *disk) answer(fd int) {
 		}
 		n := notice{}
 		if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SECCOMP_IOCTL_NOTIF_RECV, uintptr(unsafe.Pointer(&n))); errno != 0 {
-			continue // who asked is gone
+			continue // the calling thread has exited
 		}
 		answering.Go(func() {
 			if wait := time.Duration(d.delay.Load()); wait > 0 {
-				time.Sleep(wait) // the fault itself
+				time.Sleep(wait) // simulates the slow disk
 			}
 			d.note(n)
 			a := answer{id: n.id, flags: unix.SECCOMP_USER_NOTIF_FLAG_CONTINUE}
-			_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&a))) // who asked may be gone
+			// This fails if the calling thread has exited.
+			_, _, _ = unix.Syscall(unix.SYS_IOCTL, uintptr(fd), unix.SECCOMP_IOCTL_NOTIF_SEND, uintptr(unsafe.Pointer(&a)))
 		})
 	}
 }
 
-// note remembers how much of a file is about to be on the disk.
+// note records the file size that the intercepted fsync is about to make durable.
 func (d *disk) note(n notice) {
 	var at unix.Stat_t
 	if err := unix.Stat(fmt.Sprintf("/proc/%d/fd/%d", n.pid, n.args[0]), &at); err != nil {
@@ -165,7 +167,7 @@ func (d *disk) note(n notice) {
 	d.synced[at.Ino] = max(d.synced[at.Ino], at.Size)
 }
 
-// losePages takes what wasn't fsynced from the files below a directory, all of it or a part. The process has ended.
+// losePages truncates some or all of the unsynced data from each file below dir. The process must have exited.
 func (d *disk) losePages(dir string, rng *rand.Rand) (files int, bytes int64, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -1,7 +1,6 @@
-// Package nemesis runs a whole cluster of real processes on machines of its own, breaks these at random from a seed
-// while clients write and read, and holds what the clients were told against what is there afterwards.
+// Package nemesis runs a cluster of real processes on simulated machines, and injects random, seeded faults while clients write and read.
+// It then checks the replies that the clients received against the final data.
 //
-// A machine is a network namespace with an address, a disk in memory and a boot id. The test is the wire between the
-// machines: it hands each packet on, late, or not at all. It runs in a network namespace of its own too, so that nothing
-// it sends can leave the machines.
+// A machine is a network namespace with an address, an in-memory disk and a boot id. The test routes the packets between the machines, and
+// can delay or drop each packet. The test runs in its own network namespace too, so that no traffic can leave the simulated network.
 package nemesis

@@ -14,19 +14,19 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// trouble is one fault under way: where it strikes, and for how long.
+// trouble is a fault in progress, with its target and duration.
 type trouble struct {
 	*cluster
-	ctx    context.Context // ends when the round's time for faults is over
+	ctx    context.Context // ends when the round's fault phase is over
 	rng    *rand.Rand
-	victim int // machine, the primary's more often than not
+	victim int // number of the target machine, usually the primary's
 	long   time.Duration
 }
 
-// fault breaks something, waits, and mends it. What several faults break is mended for good at the round's end.
+// fault breaks something, waits, and repairs it. Overlapping faults may leave damage, which heal repairs at the end of the round.
 type fault struct {
 	name  string
-	disk  bool // a disk loses what it had: only one of a round's faults may be so
+	disk  bool // the fault loses data on a disk; a round has at most one such fault
 	begin func(*trouble)
 }
 
@@ -34,7 +34,7 @@ const (
 	skew     = "start a node with another time"
 	lostTail = "let the primary write alone, then stop its machine's processes"
 
-	failoverTime = 7 * time.Second // for an election of the metadata leader, and then of a primary
+	failoverTime = 7 * time.Second // enough to elect a metadata leader, and then a primary
 )
 
 var faults = []fault{
@@ -161,7 +161,7 @@ var faults = []fault{
 	}},
 	{"move the primary", false, func(f *trouble) {
 		target := f.data[f.rng.IntN(size)].id()
-		_ = f.admin(f.ctx, func(ctx context.Context, a *adminapi.Client) error { // it may be refused
+		_ = f.admin(f.ctx, func(ctx context.Context, a *adminapi.Client) error { // may be refused
 			_, err := a.Promote(ctx, 1, adminapi.Promote{Target: target})
 			return err
 		})
@@ -179,10 +179,10 @@ var faults = []fault{
 	}},
 }
 
-// wait lets the fault last.
+// wait sleeps for the duration of the fault.
 func (f *trouble) wait() { retry.Sleep(f.ctx, f.long) }
 
-// pause stops processes for as long as the fault lasts.
+// pause suspends processes with SIGSTOP for the duration of the fault.
 func (f *trouble) pause(processes ...*process) {
 	for _, p := range processes {
 		p.signal(syscall.SIGSTOP)
@@ -198,7 +198,7 @@ func (f *trouble) nodeOn(list []*process) *process { return list[f.victim-1] }
 func (f *trouble) cut(from, to int)  { f.net.set(from, to, link{cut: true}) }
 func (f *trouble) mend(from, to int) { f.net.set(from, to, link{}) }
 
-// losePages takes what the killed data node hasn't fsynced.
+// losePages discards data that the killed data node hasn't fsynced.
 func (f *trouble) losePages() {
 	p := f.nodeOn(f.data)
 	files, bytes, err := p.disk.losePages(p.dir(), f.rng)
@@ -208,24 +208,24 @@ func (f *trouble) losePages() {
 	f.t.Logf("%s lost %d bytes of %d files", p.id(), bytes, files)
 }
 
-// alone cuts the machine off from everybody.
+// alone partitions the machine from the other machines and from the clients.
 func (f *trouble) alone() {
 	f.each(func(other int) { f.cut(f.victim, other); f.cut(other, f.victim) }, clients)
 }
 
-// gone takes the machine away: nothing there answers any more, and nothing refuses.
+// gone simulates a lost machine: its nodes are killed and its packets dropped, so connections time out instead of being refused.
 func (f *trouble) gone() {
 	f.alone()
 	f.nodeOn(f.data).kill()
 	f.nodeOn(f.meta).kill()
 }
 
-// back connects the machine with everybody.
+// back restores the machine's links to the other machines and to the clients.
 func (f *trouble) back() {
 	f.each(func(other int) { f.mend(f.victim, other); f.mend(other, f.victim) }, clients)
 }
 
-// each calls a function for the other machines of the cluster, and for those besides.
+// each calls call for every machine except the victim, and then for the machines in more.
 func (f *trouble) each(call func(other int), more ...int) {
 	for _, m := range f.machines {
 		if m.number != f.victim {
@@ -237,7 +237,7 @@ func (f *trouble) each(call func(other int), more ...int) {
 	}
 }
 
-// leader returns the metadata leader's process, or any metadata node where none is known.
+// leader returns the metadata leader's process, or the first metadata node if no leader is known.
 func (c *cluster) leader() *process {
 	leader := c.meta[0]
 	_ = c.admin(c.t.Context(), func(ctx context.Context, a *adminapi.Client) error {
@@ -250,7 +250,7 @@ func (c *cluster) leader() *process {
 	return leader
 }
 
-// invite lets a node join with an empty disk, as its operator does.
+// invite creates a join token for the node, as an operator would, so that the node can join with an empty disk.
 func (c *cluster) invite(p *process) {
 	if err := c.within(readyWait, func(ctx context.Context) error {
 		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
@@ -269,7 +269,7 @@ func (c *cluster) invite(p *process) {
 
 const filler = "filler"
 
-// fill leaves no room on a disk.
+// fill writes a file that takes all free space on a disk.
 func fill(disk string) error {
 	f, err := os.OpenFile(filepath.Join(disk, filler), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
@@ -290,7 +290,7 @@ func (c *cluster) free(machine int) {
 	}
 }
 
-// heal mends all that faults may have left.
+// heal repairs the links, frees the disks, and resumes or restarts every process.
 func (c *cluster) heal() {
 	c.net.heal()
 	for _, m := range c.machines {

@@ -7,7 +7,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// TestHistories: what a store may answer passes, and each thing that it may not is found.
+// TestHistories checks that the history checkers accept legal histories and detect each kind of violation.
 func TestHistories(t *testing.T) {
 	at := func(call, end int, s step) step {
 		s.key, s.call, s.end = "k", time.Duration(call), time.Duration(end)

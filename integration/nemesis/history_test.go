@@ -10,30 +10,31 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Every key holds a text to which clients add words that are nobody else's. So each read tells all writes before it, and a lost one is missing for ever.
+// kind is the type of a step. Every key holds a string (its "text") to which clients append unique words. Each read therefore shows all
+// earlier writes in order, and a lost write stays missing.
 type kind string
 
 const (
 	adds     kind = "add"     // APPEND
-	replaces kind = "replace" // SET with IFEQ: adds a word too, where the text is the one that its client has read
-	reads    kind = "read"    // through any node, from the primary
-	looks    kind = "look"    // on one node, which may be behind
+	replaces kind = "replace" // SET with IFEQ: appends a word if the text is still what the client last read
+	reads    kind = "read"    // a read that the primary answers, sent through any node
+	looks    kind = "look"    // a local read on one node, which may be stale
 )
 
-// step is one attempt of a client to do something with a key.
+// step is one attempted operation of a client on a key.
 type step struct {
 	client    int
-	node      int // machine that was asked
+	node      int // number of the machine that received the request
 	kind      kind
 	key       string
-	word      string // that it adds
-	old       string // the text that replaces expects
+	word      string // the word that a write appends
+	old       string // the text that a replaces step expects
 	call, end time.Duration
 
-	unknown bool   // it may have been done, or may be done at any time from now on
-	text    string // that was read
-	length  int    // of the text, that an added word was answered with
-	done    bool   // the text was replaced
+	unknown bool   // the write may have taken effect, or may take effect at any later time
+	text    string // result of a read
+	length  int    // reply to APPEND: the new length of the text
+	done    bool   // a replaces step succeeded
 }
 
 func (s step) String() string {
@@ -49,7 +50,7 @@ func (s step) String() string {
 	return fmt.Sprintf("%s -> %q", out, s.text)
 }
 
-// write reports whether the step adds a word that was acknowledged.
+// acknowledged reports whether the step is a write that the server confirmed.
 func (s step) acknowledged() bool {
 	return !s.unknown && (s.kind == adds || s.kind == replaces && s.done)
 }
@@ -73,8 +74,8 @@ var text = porcupine.Model{
 	},
 }
 
-// linearizable checks the history of one key. It leaves out what a single node has shown, and writes of unknown outcome that nobody has ever seen: these
-// are the same as writes that are done after the last read, and would only make the search long.
+// linearizable checks the history of one key. It omits local reads, which may be stale. It also omits writes of unknown outcome that no
+// read has seen: they are equivalent to writes after the last read, and would only slow the search.
 func linearizable(history []step, limit time.Duration) porcupine.CheckResult {
 	var seen strings.Builder
 	for _, s := range history {
@@ -95,7 +96,7 @@ func linearizable(history []step, limit time.Duration) porcupine.CheckResult {
 	return porcupine.CheckOperationsTimeout(text, operations, limit)
 }
 
-// undone returns the first look that has shown what the final text doesn't begin with: somebody has read a write that was then lost.
+// undone returns the first local read whose result is not a prefix of the final text. Such a read saw a write that was later lost.
 func undone(history []step, final string) (step, bool) {
 	i := slices.IndexFunc(history, func(s step) bool { return s.kind == looks && !strings.HasPrefix(final, s.text) })
 	if i < 0 {
@@ -114,9 +115,9 @@ func missing(history []step, final string) (list []step) {
 	return list
 }
 
-// survivors returns the steps that belong to the final text's line of history. In an async or local namespace, a
-// failover or a power cut may cut off the end of the log, together with what clients have read of it. The steps that
-// remain must still be linearizable. A step that saw or made a lost write is left out only if mayLose allows it.
+// survivors returns the steps that are consistent with the final text. In an async or local namespace, a failover or a power cut may
+// truncate the log, including writes that clients have already read. The remaining steps must still be linearizable. A step that saw or
+// made a lost write is omitted only if mayLose allows it.
 func survivors(history []step, final string, mayLose func(step) bool) (list []step) {
 	var lost []step
 	for _, s := range history {
@@ -158,7 +159,7 @@ func restsOnLost(s step, lost []step, final string) bool {
 // failoverAfter is the default of a group. A former primary's lease ends within this time after it was replaced.
 const failoverAfter = 3 * time.Second
 
-// span is a period in the time of histories.
+// span is a time interval, measured from the cluster's start.
 type span struct{ from, to time.Duration }
 
 // exposure lists the events of a round at which guarantee P4 lets async and local writes be lost.

@@ -28,13 +28,13 @@ func goodRound() ([]operation, state) {
 	}
 }
 
-// TestLedger: what a store may do passes, and each thing that it may not do is found.
+// TestLedger checks that violations accepts legal outcomes and detects each kind of illegal outcome.
 func TestLedger(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		async  bool // acknowledged operations may be lost
 		change func(ledger []operation, s *state)
-		want   string // how the only violation begins; empty: there is none
+		want   string // prefix of the only expected violation; empty if none is expected
 	}{
 		{"nothing wrong", false, func([]operation, *state) {}, ""},
 		{"a lost key", false, func(_ []operation, s *state) { delete(s.once, "once") }, "lost:"},

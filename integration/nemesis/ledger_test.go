@@ -41,7 +41,7 @@ const (
 // operation is one attempt of a client.
 type operation struct {
 	action    action
-	id        string // for take, of the job that it got; empty if it got none
+	id        string // for take, the id of the job that it received; empty if it received none
 	machine   int
 	call, end time.Duration
 	outcome   outcome
@@ -58,7 +58,7 @@ func (o operation) String() string {
 
 // state is the data that the operations of one round have left.
 type state struct {
-	once     map[string]string // values by id; each is its id
+	once     map[string]string // values by id; each value should equal its id
 	queue    []string          // the taken jobs, then the waiting ones
 	taken    int               // how many of queue are taken
 	applied  map[string]string // how often each transfer was executed, by id
@@ -151,7 +151,7 @@ func queueViolations(ledger []operation, s state, mustSurvive func(operation) bo
 			}
 		}
 	}
-	var latest operation // of the pushes so far, the one that began last
+	var latest operation // the push with the latest start time so far
 	for i, id := range s.queue {
 		o := pushes[id]
 		if o.outcome == succeeded && o.end < latest.call {

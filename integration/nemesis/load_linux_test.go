@@ -15,16 +15,16 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// tenant is a namespace with a durability, and what was done in it.
+// tenant is a namespace with its durability setting and the operations recorded in it.
 type tenant struct {
 	name, durability, token string
 
 	mu      sync.Mutex
-	history map[string][]step // by key, of this round
-	ledger  []operation       // of this round
+	history map[string][]step // this round's steps, by key
+	ledger  []operation       // this round's operations
 }
 
-// guaranteed says that an acknowledged write survives every failure of a single node.
+// guaranteed reports whether an acknowledged write survives any failure of a single node.
 func (t *tenant) guaranteed() bool { return t.durability == "replicated" || t.durability == "durable" }
 
 func (t *tenant) note(s step) {
@@ -35,12 +35,13 @@ func (t *tenant) note(s step) {
 
 const (
 	clientsOfTenant = 3
-	keysOfTenant    = 4  // at a time
-	wordsOfKey      = 60 // after which clients go on with another
-	unknownOfKey    = 4  // each makes the search in its history longer
+	keysOfTenant    = 4  // keys in use at a time
+	wordsOfKey      = 60 // writes to a key after which clients move on to a new key
+	unknownOfKey    = 4  // the same limit for writes of unknown outcome, since each slows the linearizability check
 )
 
-// worker is one client. It asks any node, and another one when that refuses or is silent, as Redis' libraries do; each attempt is a step of its own.
+// worker is one client. Like a Redis client library, it switches to a random node after an error or a timeout. Each attempt is recorded as
+// a separate step.
 type worker struct {
 	c      *cluster
 	t      *tenant
@@ -50,7 +51,7 @@ type worker struct {
 	nodes  []*redis.Client
 	node   int
 	words  int
-	last   map[string]string // what it has read last, by key
+	last   map[string]string // the text that it last read, by key
 }
 
 func (c *cluster) newWorker(t *tenant, number, round int, rng *rand.Rand) *worker {
@@ -62,11 +63,11 @@ func (c *cluster) newWorker(t *tenant, number, round int, rng *rand.Rand) *worke
 	return w
 }
 
-// run works until the context ends, and counts what was acknowledged.
+// run executes steps until the context ends.
 func (w *worker) run(ctx context.Context, pause time.Duration) {
 	defer func() {
 		for _, n := range w.nodes {
-			_ = n.Close() // nothing is under way
+			_ = n.Close() // no request is in flight
 		}
 	}()
 	for ctx.Err() == nil {
@@ -78,7 +79,7 @@ func (w *worker) run(ctx context.Context, pause time.Duration) {
 	}
 }
 
-// key chooses a key that isn't full.
+// key chooses a key that has reached neither wordsOfKey nor unknownOfKey.
 func (w *worker) key() string {
 	w.t.mu.Lock()
 	defer w.t.mu.Unlock()
@@ -100,7 +101,7 @@ func (w *worker) key() string {
 	}
 }
 
-// attempt does one step, and reports whether its node did it.
+// attempt executes and records one random step, and reports whether it succeeded.
 func (w *worker) attempt() bool {
 	s := step{client: w.number, node: w.node + 1, key: w.key()}
 	switch n := w.rng.IntN(10); {
@@ -139,7 +140,7 @@ func (w *worker) attempt() bool {
 
 // ask sends the step's command.
 func (w *worker) ask(s *step) (err error) {
-	ctx, node := context.Background(), w.nodes[w.node] // each command has its own time limits
+	ctx, node := context.Background(), w.nodes[w.node] // each command has its own timeouts
 	switch s.kind {
 	case adds:
 		var n int64
@@ -148,7 +149,7 @@ func (w *worker) ask(s *step) (err error) {
 	case replaces:
 		err = node.Do(ctx, "SET", s.key, s.old+s.word, "IFEQ", s.old).Err()
 		s.done = err == nil
-	case reads: // GETEX counts as a write, so that a replica passes it on
+	case reads: // GETEX counts as a write, so a replica forwards it to the primary.
 		s.text, err = node.Do(ctx, "GETEX", s.key).Text()
 	case looks:
 		err = w.look(ctx, node, s)
@@ -159,7 +160,7 @@ func (w *worker) ask(s *step) (err error) {
 	return err
 }
 
-// look reads what the node itself has. A primary's answer counts as a read: it has to be the newest.
+// look reads from the node's local data. If the node is the primary, the step becomes a reads step, which must be linearizable.
 func (w *worker) look(ctx context.Context, node *redis.Client, s *step) error {
 	pipe := node.Pipeline()
 	before, get, after := pipe.Do(ctx, "ROLE"), pipe.Get(ctx, s.key), pipe.Do(ctx, "ROLE")
@@ -178,7 +179,7 @@ func isMaster(role *redis.Cmd) bool {
 	return err == nil && len(fields) > 0 && fields[0] == "master"
 }
 
-// refused says that nothing has happened: the server says so, or was never reached.
+// refused reports whether err proves that the command had no effect: the server rejected it, or was never reached.
 func refused(err error) bool {
 	if reply, ok := errors.AsType[redis.Error](err); ok {
 		return !strings.HasPrefix(reply.Error(), "MAYBE")

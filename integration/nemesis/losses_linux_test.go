@@ -19,14 +19,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestLosses has the ways in which a cluster without failover lost acknowledged writes.
+// TestLosses runs scenarios in which a cluster without safe failover would lose acknowledged writes.
 func TestLosses(t *testing.T) {
 	if !apart(t) {
 		return
 	}
 	c := newCluster(t)
 	token := c.newTenant("acme", "async").token
-	c.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 10_000}) // so that a pause of the machine doesn't move the primary
+	c.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 10_000}) // so that a stall of the machine causes no failover
 	for _, l := range []struct {
 		name string
 		run  func(c *cluster, t *testing.T, token string)
@@ -40,7 +40,8 @@ func TestLosses(t *testing.T) {
 	}
 }
 
-// cutOffPrimary cuts the primary off from the other machines, but not from clients. Once another node has taken a write, the old primary answers none.
+// cutOffPrimary partitions the primary from the other machines, but not from clients. Once another node has accepted a write, the old
+// primary must not acknowledge any.
 func (c *cluster) cutOffPrimary(t *testing.T, token string) {
 	old := c.settledPrimary()
 	f := &trouble{cluster: c, ctx: t.Context(), victim: old.on.number}
@@ -73,8 +74,8 @@ func (c *cluster) cutOffPrimary(t *testing.T, token string) {
 
 func isPrimary(r *redis.Client) bool { return isMaster(r.Do(context.Background(), "ROLE")) }
 
-// onlyCopies has the primary acknowledge writes that no other node gets, and kills it. The others serve all the while, also when it comes back, and it keeps
-// a list of these writes.
+// onlyCopies kills the primary after it has acknowledged writes that were not replicated. The other nodes must serve reads throughout, also
+// while the old primary rejoins. Each of those writes must survive or appear in the old primary's lost-write lists.
 func (c *cluster) onlyCopies(t *testing.T, token string) {
 	c.wait("common write", func(ctx context.Context) error { return c.set(ctx, 1, token, "common") })
 	if _, err := c.copied(&tenant{token: token}, "before"); err != nil {
@@ -101,7 +102,7 @@ func (c *cluster) onlyCopies(t *testing.T, token string) {
 	f.each(func(other int) { reading.Go(func() { c.alwaysServes(ctx, t, other, token) }) })
 	c.wait("write without the old primary", func(ctx context.Context) error { return c.set(ctx, f.victim%size+1, token, "later") })
 	old.start()
-	if _, err := c.copied(&tenant{token: token}, "after"); err != nil { // until then the old primary may show its own history
+	if _, err := c.copied(&tenant{token: token}, "after"); err != nil { // until then the old primary may serve its diverged data
 		t.Fatal(err)
 	}
 	c.settledPrimary()
@@ -137,7 +138,7 @@ func (p *process) listed() (keys int, err error) {
 	return keys, nil
 }
 
-// count returns how many of n numbered keys a node has, by the first answer that the node gives.
+// count returns how many of n numbered keys a node has. It uses the node's first successful reply.
 func (c *cluster) count(machine int, token, prefix string, n int) int {
 	c.t.Helper()
 	keys := make([]string, n)
@@ -154,7 +155,8 @@ func (c *cluster) count(machine int, token, prefix string, n int) int {
 	return int(there)
 }
 
-// behind has one replica miss writes that the other one has, and loses the primary. An operator who accepts a loss doesn't get the one that is behind.
+// behind makes one replica miss writes that the other replica has, and then takes the primary down. Even with AcceptLoss, the lagging
+// replica must not be promoted.
 func (c *cluster) behind(t *testing.T, token string) {
 	old := c.settledPrimary()
 	f := &trouble{cluster: c, ctx: t.Context(), victim: old.on.number}
@@ -171,7 +173,7 @@ func (c *cluster) behind(t *testing.T, token string) {
 		return r.Get(ctx, "behind:133").Err()
 	})
 	f.gone()
-	c.heardAgain(better) // the leader refuses only for the sake of a node that is live
+	c.heardAgain(better) // the leader refuses the promotion only if the better node is live
 	promote := func(ctx context.Context, p adminapi.Promote, o ...adminapi.Option) error {
 		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
 			_, err := a.Promote(ctx, 1, p, o...)
@@ -190,7 +192,7 @@ func (c *cluster) behind(t *testing.T, token string) {
 		return nil
 	})
 	t.Log(refusal)
-	c.wait("promotion of the best node", func(ctx context.Context) error { // a request that has timed out may have had its effect
+	c.wait("promotion of the best node", func(ctx context.Context) error { // a timed-out request may have taken effect
 		return promote(ctx, adminapi.Promote{AcceptLoss: true}, adminapi.WithIdempotencyKey("the-promotion-of-the-best"))
 	})
 	c.wait("new primary", func(ctx context.Context) error { return c.set(ctx, better.on.number, token, "after") })
@@ -202,8 +204,8 @@ func (c *cluster) behind(t *testing.T, token string) {
 	c.settledPrimary()
 }
 
-// heardAgain waits until the metadata leader has a report of a data node that came after the call. If the node has reported through a machine that is gone,
-// it takes a while to find another one.
+// heardAgain waits until the metadata leader has received a new report from the data node. If the node was reporting through a machine that
+// is now down, it needs some time to find another metadata node.
 func (c *cluster) heardAgain(p *process) {
 	c.t.Helper()
 	since := time.Now()
@@ -235,7 +237,7 @@ func (c *cluster) set(ctx context.Context, machine int, token, key string) error
 	return r.Set(ctx, key, "x", 0).Err()
 }
 
-// alwaysServes reads a key that every node has, which may fail for no other reason than a busy machine.
+// alwaysServes keeps reading a key that every node has. It tolerates only TRYAGAIN and network errors, which a busy machine can cause.
 func (c *cluster) alwaysServes(ctx context.Context, t *testing.T, machine int, token string) {
 	r := c.redis(machine, token)
 	defer r.Close()

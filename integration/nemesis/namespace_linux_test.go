@@ -16,18 +16,19 @@ import (
 
 var keepLogs = flag.String("logs", "", "directory for the processes' logs, which stay; empty: they go with the test")
 
-// inside marks the process whose namespaces are its own.
+// inside names the environment variable that is set in the child process with its own Linux namespaces.
 const inside = "ATOLL_NEMESIS_INSIDE"
 
-// apart reports whether the test runs in namespaces of its own, for the network and for mounts. Else it has run the test again in a process that does.
+// apart reports whether the test is running in its own network and mount namespaces. If not, it reruns the test in a child process that has
+// them, waits for the child, and returns false.
 func apart(t *testing.T) bool {
 	t.Helper()
 	sizetest.LongOnly(t)
 	if os.Getenv(inside) != "" {
 		return true
 	}
-	path := buildProgram(t) // here, where there may be a network to get modules from
-	runtime.LockOSThread()  // Pdeathsig counts from the thread's end
+	path := buildProgram(t) // Build here: the child has no network to download modules from.
+	runtime.LockOSThread()  // Pdeathsig fires when the parent thread exits.
 	defer runtime.UnlockOSThread()
 	c := exec.CommandContext(t.Context(), os.Args[0], append(slices.Clone(os.Args[1:]), "-test.run=^"+t.Name()+"$", "-test.testlogfile=", "-test.v")...)
 	c.Env = append(os.Environ(), inside+"=1", "ATOLL_PROGRAM="+path)
@@ -46,7 +47,7 @@ func apart(t *testing.T) bool {
 	return false
 }
 
-// logDir returns where the processes' logs go: a directory that stays, if the test is told one.
+// logDir returns the directory for the processes' logs. It outlives the test only if -logs is set.
 func logDir(t testing.TB) string {
 	if *keepLogs == "" {
 		return t.TempDir()

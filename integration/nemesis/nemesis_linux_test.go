@@ -18,7 +18,7 @@ import (
 	auditlog "github.com/atolldb/atoll/rpc/audit"
 )
 
-// The nemesis, for as long as wanted:
+// To run the nemesis for a chosen time:
 //
 //	ATOLL_LONG=1 go test ./integration/nemesis -run TestNemesis -seed 0 -duration 3h -clocks -timeout 0 -v
 var (
@@ -29,8 +29,9 @@ var (
 	only     = flag.String("only", "", "only faults whose name contains this")
 )
 
-// TestNemesis breaks machines, processes and links of a cluster at random while clients of each durability work. After each round everything is mended, and
-// what the clients were told is held against what is there. Replicas compare their rows with the primary's all the time, and any difference fails.
+// TestNemesis injects random faults into a cluster's machines, processes and links while clients work at each durability level. After each
+// round it repairs everything, and checks the clients' replies against the final data. Replicas continuously compare their rows with the
+// primary's, and any difference fails the test.
 func TestNemesis(t *testing.T) {
 	if !apart(t) {
 		return
@@ -54,7 +55,7 @@ func TestNemesis(t *testing.T) {
 	}
 }
 
-// durabilities are what a namespace can choose.
+// durabilities lists all durability levels of a namespace.
 var durabilities = []string{"async", "local", "replicated", "durable"}
 
 // newTenants makes a namespace of each durability.
@@ -69,14 +70,14 @@ func (c *cluster) newTenants() (tenants []*tenant) {
 func (c *cluster) newTenant(name, durability string) *tenant {
 	c.t.Helper()
 	t := &tenant{name: name, durability: durability}
-	c.wait(name+" namespace", func(context.Context) (err error) { // the first minutes of a cluster promise less
+	c.wait(name+" namespace", func(context.Context) (err error) { // a new cluster may refuse at first
 		t.token, err = c.create(name, durability)
 		return err
 	})
 	return t
 }
 
-// create makes a namespace that every node knows.
+// create creates a namespace, waits up to 4 s for the nodes to apply it, and returns its token.
 func (c *cluster) create(name, durability string) (token string, err error) {
 	err = c.admin(c.t.Context(), func(ctx context.Context, a *adminapi.Client) error {
 		out, err := a.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name, Durability: durability, Token: &adminapi.CreateToken{}},
@@ -89,10 +90,10 @@ func (c *cluster) create(name, durability string) (token string, err error) {
 	return token, err
 }
 
-// now is the time of histories.
+// now returns the time since the cluster's start, which is the clock of all histories.
 func (c *cluster) now() time.Duration { return time.Since(c.began) }
 
-// round runs clients and faults, mends everything, and checks.
+// round runs clients and faults, repairs everything, and checks the results.
 func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var working sync.WaitGroup
@@ -150,7 +151,7 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	c.checkCopies()
 }
 
-// trouble lets one to three faults strike, and reports whether a disk loses something.
+// trouble runs one to three concurrent faults, and reports whether any of them loses data on a disk.
 func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), *longest+5*time.Second)
 	defer cancel()
@@ -158,7 +159,8 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 	defer under.Wait()
 	choice := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !strings.Contains(f.name, *only) || f.name == skew && !*clocks })
 	count := 1 + rng.IntN(3)
-	// Even a short run has a former primary that takes back its last writes while it runs. Another fault could kill it first.
+	// Every eighth round, including the first, runs only lostTail. So even a short test covers a former primary that rolls back its last
+	// writes without a restart. A concurrent fault could kill that primary first.
 	if at := slices.IndexFunc(choice, func(f fault) bool { return f.name == lostTail }); number%8 == 0 && at >= 0 {
 		choice, count = choice[at:at+1], 1
 	}
@@ -187,7 +189,7 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 // those made while no poll succeeds. The returned function lists when they happened; call it after the polling is over.
 func (c *cluster) watchPrimary(ctx context.Context, working *sync.WaitGroup) func() []span {
 	var changes []span
-	var revision uint64        // of the last record that was read
+	var revision uint64        // revision of the last audit record read
 	var polledAt time.Duration // when the last successful poll began
 	poll := func(ctx context.Context) error {
 		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
@@ -220,7 +222,7 @@ func (c *cluster) watchPrimary(ctx context.Context, working *sync.WaitGroup) fun
 	}
 }
 
-// writable waits until a write of a tenant is taken.
+// writable waits until a write to the tenant's namespace succeeds.
 func (c *cluster) writable(t *tenant) error {
 	return c.within(*recovery, func(ctx context.Context) error {
 		r := c.redis(c.machines[0].number, t.token)
@@ -229,7 +231,8 @@ func (c *cluster) writable(t *tenant) error {
 	})
 }
 
-// copied waits until every node has a new write, and returns the time up to which all of them have everything.
+// copied writes a marker and waits until every node has it. All writes acknowledged before the returned time are then on every node, unless
+// they were lost earlier.
 func (c *cluster) copied(t *tenant, mark string) (at time.Duration, err error) {
 	err = c.within(readyWait, func(ctx context.Context) error {
 		at = c.now()
@@ -296,7 +299,7 @@ func describe(history []step, final string) string {
 	return out.String() + "in the end " + final
 }
 
-// agreed returns what all nodes have in the end, which has to be the same.
+// agreed waits until all nodes have the same keys and values, and returns them. It fails the test if they don't converge.
 func (c *cluster) agreed(t *tenant) map[string]string {
 	var all []map[string]string
 	err := c.within(readyWait, func(ctx context.Context) error {

@@ -14,23 +14,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// mtu is as large as a packet may be: whole replies pass in one, so that the wire costs little.
+// mtu is large so that most replies fit into one packet, which keeps forwarding cheap.
 const mtu = 65000
 
-// clients is the number of the test's own machine; the cluster's begin behind it.
+// clients is the machine number of the test process. The cluster's machines are numbered from 1.
 const clients = 0
 
 func addressOf(machine int) string { return fmt.Sprintf("10.77.0.%d", machine+1) }
 
-// link is what happens to packets from one machine to another.
+// link describes the faults applied to packets from one machine to another.
 type link struct {
 	cut    bool
-	loss   float64 // share of the packets that are lost
+	loss   float64 // fraction of packets dropped
 	delay  time.Duration
-	jitter time.Duration // at most so much more; packets stay in their order
+	jitter time.Duration // maximum extra delay; packets are not reordered
 }
 
-// network is the wire: each machine has a device whose packets the test reads, and writes to the device of the machine that they are for.
+// network routes packets between machines. Each machine has a TUN device. The test reads each packet from the sender's device, and writes
+// it to the destination's device.
 type network struct {
 	devices []*os.File
 	links   [][]atomic.Pointer[link]
@@ -44,7 +45,7 @@ type packet struct {
 	at   time.Time
 }
 
-// newNetwork connects the test's own machine and so many others, whose namespaces it makes.
+// newNetwork creates a TUN device for the test process and for each machine, and starts routing between them.
 func newNetwork(t testing.TB, machines []*machine) *network {
 	t.Helper()
 	n := &network{done: make(chan struct{})}
@@ -87,7 +88,7 @@ func newNetwork(t testing.TB, machines []*machine) *network {
 	return n
 }
 
-// forward hands on what one machine sends.
+// forward routes the packets that one machine sends, and applies the link's faults.
 func (n *network) forward(from int) {
 	buffer := make([]byte, 1<<16)
 	for {
@@ -119,12 +120,12 @@ func (n *network) forward(from int) {
 		}
 		select {
 		case queue <- packet{append([]byte(nil), p...), at}:
-		default: // a full queue loses packets, as a router's does
+		default: // a full queue drops packets, as in a router
 		}
 	}
 }
 
-// deliver hands on what is late.
+// deliver sends a link's delayed packets when they are due.
 func (n *network) deliver(from, to int) {
 	for {
 		select {
@@ -143,13 +144,13 @@ func (n *network) deliver(from, to int) {
 	}
 }
 
-// write gives a packet to a machine. One that the machine doesn't take is lost.
+// write delivers a packet to a machine. A failed write counts as packet loss.
 func (n *network) write(to int, p []byte) { _, _ = n.devices[to].Write(p) }
 
 // set changes the link from one machine to another, in that direction only.
 func (n *network) set(from, to int, l link) { n.links[from][to].Store(&l) }
 
-// heal makes all links whole.
+// heal clears the faults of all links.
 func (n *network) heal() {
 	for from := range n.links {
 		for to := range n.links[from] {
@@ -158,7 +159,7 @@ func (n *network) heal() {
 	}
 }
 
-// openDevice makes the network device of the calling thread's namespace. Whoever opens it is the wire.
+// openDevice creates and configures a TUN device in the calling thread's network namespace. The returned file carries its packets.
 func openDevice(machine int) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -209,11 +210,11 @@ func changeDevice(fd int, request uint, device string, set func(*unix.Ifreq) err
 	return nil
 }
 
-// machine has namespaces of its own for the network and for mounts. They belong to a thread, which starts the machine's processes.
+// machine has its own network and mount namespaces. They belong to one OS thread, which starts the machine's processes.
 type machine struct {
 	t      testing.TB
 	number int
-	disk   string // a directory, mounted in memory
+	disk   string // a directory with a tmpfs mount
 	boot   string // file that the machine's processes read as the kernel's boot id
 	jobs   chan func()
 }
@@ -230,7 +231,7 @@ func newMachine(t testing.TB, number int) *machine {
 	ended := make(chan struct{})
 	go func() { // ends with the cleanup
 		defer close(ended)
-		runtime.LockOSThread() // for good: the thread ends with the goroutine, and its namespaces with that
+		runtime.LockOSThread() // never unlocked, so that the thread and its namespaces end with the goroutine
 		for job := range m.jobs {
 			job()
 		}

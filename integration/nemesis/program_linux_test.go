@@ -15,11 +15,11 @@ import (
 
 var clocks = flag.Bool("clocks", false, "put processes' clocks off, too: builds the program with a time package of its own, which takes minutes at first")
 
-// clockOffset is the variable by which a process is told how many seconds its clock is off.
+// clockOffset names the environment variable that sets a process's clock skew, in seconds.
 const clockOffset = "ATOLL_NEMESIS_CLOCK"
 
-// clockEdits are made to the standard library's time package for the program under test alone: the product has no trace of them, and the machine's clock
-// is left alone.
+// clockEdits patch the standard library's time package in the test build only. Neither the product's source nor the machine's clock
+// changes.
 var clockEdits = []struct{ old, new string }{
 	{"\tsec, nsec, mono := runtimeNow()\n\tif mono == 0 {", "\tsec, nsec, mono := runtimeNow()\n\tsec += nemesisOffset\n\tif mono == 0 {"},
 	{"var startNano int64 = runtimeNano() - 1", `var startNano int64 = runtimeNano() - 1
@@ -40,7 +40,7 @@ var nemesisOffset = func() (sec int64) {
 	{"import (", "import (\n\t\"syscall\""},
 }
 
-// buildProgram returns the path of the program. With -clocks it builds a program whose clock can be set off.
+// buildProgram returns the path of the atoll binary. With -clocks it builds a binary whose clock can be skewed.
 func buildProgram(t *testing.T) string {
 	t.Helper()
 	plain := programtest.Path(t) // This also tells Go's test cache about the program's sources.
@@ -50,14 +50,14 @@ func buildProgram(t *testing.T) string {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "atoll")
 	build := exec.Command("go", "build", "-o", path, "-overlay", writeOverlay(t, dir), "../../cmd/atoll")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as it is released
+	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as in a release build
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatal(fmt.Errorf("build atoll: %w\n%s", err, out))
 	}
 	return path
 }
 
-// writeOverlay writes the changed time package, and what tells the compiler of it.
+// writeOverlay writes the patched time.go and an overlay file for `go build -overlay`, and returns the overlay file's path.
 func writeOverlay(t *testing.T, dir string) string {
 	t.Helper()
 	root, err := exec.Command("go", "env", "GOROOT").Output()

@@ -14,13 +14,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// secret is the token of a namespace that was made while faults struck.
+// secret is the token of a namespace that was created during the faults.
 type secret struct {
 	namespace, id, text string
 	revoked             bool
 }
 
-// changeSecrets makes namespaces with tokens, and revokes every other of these, until the context ends. A change that was begun is brought to its end.
+// changeSecrets creates namespaces with tokens, and revokes every second token, until the context ends. A change in progress is completed
+// even after that.
 func (c *cluster) changeSecrets(ctx context.Context, round int) (made []*secret) {
 	for i := 0; ctx.Err() == nil; i++ {
 		s := &secret{namespace: fmt.Sprintf("made-%d-%d", round, i)}
@@ -44,7 +45,7 @@ func (c *cluster) changeSecrets(ctx context.Context, round int) (made []*secret)
 	return made
 }
 
-// change makes one change of the metadata, however often it has to be asked for.
+// change retries a metadata change with an idempotency key until it succeeds.
 func (c *cluster) change(what string, f func(context.Context, *adminapi.Client, adminapi.Option) error) {
 	if err := c.within(*longest+readyWait, func(ctx context.Context) error {
 		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
@@ -55,7 +56,8 @@ func (c *cluster) change(what string, f func(context.Context, *adminapi.Client, 
 	}
 }
 
-// checkSecrets holds what each data node lets in, and the namespaces that it lists, against the changes that were answered. Then it deletes the namespaces.
+// checkSecrets checks the tokens that each data node accepts, and the namespaces that it lists, against the acknowledged changes. Then it
+// deletes the namespaces.
 func (c *cluster) checkSecrets(round int, made []*secret) {
 	var names []string
 	c.change(fmt.Sprint("list the namespaces of round ", round), func(ctx context.Context, a *adminapi.Client, _ adminapi.Option) error {

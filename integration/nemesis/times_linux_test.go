@@ -16,15 +16,17 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// How long clients wait when the primary changes, on an idle machine:
+// To measure how long clients wait when the primary changes, run this on an idle machine:
 //
 //	ATOLL_LONG=1 go test ./integration/nemesis -run TestTimes -trials 200 -parallel 4 -timeout 0 -v
 var trials = flag.Int("trials", 0, "of each kind in TestTimes")
 
-// calm is the time between two trials. A primary that follows another one within failover_after (3 s) has to let the leases of the one before run out.
+// calm is the pause between two trials. A primary that takes over within failover_after (3 s) of the previous change must first wait for
+// the earlier primary's leases to expire.
 const calm = 4 * time.Second
 
-// TestTimes measures, and judges only whether writes go on at all: its times are worth something on an idle machine alone.
+// TestTimes logs how long failovers and switchovers take, and asserts only that writes resume. The times are meaningful only on an idle
+// machine.
 func TestTimes(t *testing.T) {
 	sizetest.LongOnly(t)
 	if *trials == 0 {
@@ -45,8 +47,8 @@ func TestTimes(t *testing.T) {
 	timeTrials(t, "moved", (*cluster).handover)
 }
 
-// timeTrials gives one kind of trial a cluster of its own, so that the kinds can wait side by side. A trial returns how long a client has waited, and how
-// many errors it has got that it should have been spared.
+// timeTrials runs one kind of trial on its own cluster, so that the kinds can run in parallel. A trial returns how long a client waited,
+// and how many errors it got that should not have occurred.
 func timeTrials(t *testing.T, name string, trial func(c *cluster, token string) (time.Duration, int)) {
 	t.Run(name, func(t *testing.T) {
 		t.Parallel()
@@ -89,8 +91,8 @@ func (c *cluster) settledPrimary() (primary *process) {
 	return primary
 }
 
-// outage breaks the primary, and returns how long a client of that node goes without a write. The client asks the next node when one refuses, or is
-// silent for half a second.
+// outage breaks the primary, and returns how long a client of that node cannot write. The client tries the next node after an error or a
+// timeout of half a second.
 func (f *trouble) outage(token string, begin func(*trouble)) time.Duration {
 	f.t.Helper()
 	var nodes []*redis.Client
@@ -121,7 +123,7 @@ func (f *trouble) outage(token string, begin func(*trouble)) time.Duration {
 	}
 }
 
-// handover moves the primary while a client of each node writes, and returns the longest time that a write took, and how many failed.
+// handover runs a switchover while one client per node writes. It returns the highest write latency and the number of failed writes.
 func (c *cluster) handover(token string) (longest time.Duration, failures int) {
 	c.t.Helper()
 	primary := c.settledPrimary()

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	ledgerDB    = 1 // database 0 has the texts
-	flushEvery  = 8 // rounds; the disks are small
+	ledgerDB    = 1 // database 0 holds the keys of the linearizability workload
+	flushEvery  = 8 // rounds between two FLUSHDBs; the disks are small
 	reportedMax = 10
 
 	transferScript = `redis.call('decrby', KEYS[1], ARGV[1]) redis.call('incrby', KEYS[2], ARGV[1]) return redis.call('hincrby', KEYS[3], ARGV[2], 1)`
@@ -44,7 +44,8 @@ func (r roundKeys) readAccounts() command {
 
 type command = []any
 
-// ledgerClient runs the ledger's workloads on one node, whatever happens to it: so a primary that is cut off has writes to lose. It repeats nothing.
+// ledgerClient runs the ledger's workloads. It stays with one node through all faults, so that a partitioned primary has writes to lose. It
+// never retries an operation.
 type ledgerClient struct {
 	c       *cluster
 	t       *tenant
@@ -53,7 +54,7 @@ type ledgerClient struct {
 	node    *redis.Client
 	keys    roundKeys
 	rng     *rand.Rand
-	count   int // of its operations
+	count   int // operations so far
 }
 
 func (c *cluster) newLedgerClient(t *tenant, name string, machine, round int, rng *rand.Rand) *ledgerClient {
@@ -73,7 +74,7 @@ func (l *ledgerClient) run(ctx context.Context, pause time.Duration) {
 	}
 }
 
-// runEach has one operation of each kind succeed, so that no check passes for lack of input.
+// runEach retries one operation of each kind until it succeeds, so that no check passes for lack of input.
 func (l *ledgerClient) runEach() {
 	defer l.node.Close()
 	for _, a := range actions {
@@ -107,9 +108,9 @@ func (l *ledgerClient) attempt(a action) (operation, error) {
 	return o, err
 }
 
-// send sends an operation's commands, and notes the replies in it.
+// send sends an operation's commands, and records the replies in o.
 func (l *ledgerClient) send(o *operation) error {
-	ctx, node, k := context.Background(), l.node, l.keys // each command has its own time limits
+	ctx, node, k := context.Background(), l.node, l.keys // each command has its own timeouts
 	switch o.action {
 	case setOnce, setWait:
 		commands := []command{{"SET", k.key("once:" + o.id), o.id, "NX"}}
