@@ -94,7 +94,7 @@ func TestClientSideCaching(t *testing.T) {
 	}
 }
 
-// changeCached changes a key in one of the ways in which keys change. n is a value that no key has had.
+// changeCached changes a key by a random method: a write, deletion, expiry, flush, script or transaction. n must be a new value.
 func changeCached(ctx context.Context, c *redis.Client, rng *rand.Rand, key string, n int) error {
 	switch way := rng.IntN(20); {
 	case way == 0:

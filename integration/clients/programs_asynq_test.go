@@ -54,7 +54,7 @@ type queue struct {
 	told chan string // Tasks report their progress here.
 }
 
-// handle does a task.
+// handle executes a task.
 func (q *queue) handle(ctx context.Context, task *asynq.Task) error {
 	payload := string(task.Payload())
 	switch task.Type() {

@@ -62,7 +62,7 @@ func TestProgramsGo(t *testing.T) {
 	}
 }
 
-// connect returns a client of one database, which ends with the test.
+// connect returns a client of one database. The test's cleanup closes it.
 func connect(t *testing.T, o *redis.Options, db int) *redis.Client {
 	own := *o
 	own.DB = db
@@ -135,8 +135,8 @@ func useRedsync(t *testing.T, o *redis.Options) {
 	}
 }
 
-// bucketScript takes a token from a bucket, by the server's clock. It answers whether there was one, the number of the call,
-// the time in microseconds, and what is left.
+// bucketScript takes a token from a token bucket, using the server's clock. It returns whether it got a token, the call's sequence number,
+// the time in microseconds, and the remaining tokens.
 const bucketScript = `
 local most, rate = tonumber(ARGV[1]), tonumber(ARGV[2])
 local clock = redis.call('TIME')

@@ -62,7 +62,7 @@ func startWorkerFor(t *testing.T, life time.Duration, env []string, args ...stri
 	w.cmd.Env = append(os.Environ(), env...)
 	w.cmd.Stdout, w.cmd.Stderr = log, log
 	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	w.cmd.Cancel = func() error { return syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL) } // its children too
+	w.cmd.Cancel = func() error { return syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL) } // kills the whole process group
 	if err := w.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// sumScript adds up the numbers in keys, and notes the sum in the first one.
+// sumScript adds ARGV[1] and the values of all keys, stores the sum in the first key, and publishes it.
 const sumScript = `
 local sum = tonumber(ARGV[1])
 for _, key in ipairs(KEYS) do sum = sum + (redis.call('GET', key) or 0) end
@@ -24,7 +24,7 @@ redis.call('SET', KEYS[1], sum)
 redis.call('PUBLISH', 'sums', sum)
 return sum`
 
-// useGoRedisScripts calls scripts in all the ways of go-redis.
+// useGoRedisScripts calls scripts through each of go-redis's script APIs.
 func useGoRedisScripts(t *testing.T, o *redis.Options) {
 	for _, protocol := range []int{2, 3} {
 		own := *o
@@ -43,7 +43,7 @@ func useGoRedisScripts(t *testing.T, o *redis.Options) {
 			}
 		}
 		sum := redis.NewScript(sumScript)
-		want(sum.Run(ctx, c, []string{"a", "b"}, 5), 5) // by EVALSHA, and then by EVAL
+		want(sum.Run(ctx, c, []string{"a", "b"}, 5), 5) // tries EVALSHA, then falls back to EVAL
 		if known, err := sum.Exists(ctx, c).Result(); err != nil || !slices.Equal(known, []bool{true}) {
 			t.Errorf("the script is known: %v, %v", known, err)
 		}
@@ -89,7 +89,7 @@ func useGoRedisScripts(t *testing.T, o *redis.Options) {
 	}
 }
 
-// useRueidisScripts calls scripts as rueidis does.
+// useRueidisScripts calls scripts through rueidis's Lua helpers.
 func useRueidisScripts(t *testing.T, o *redis.Options) {
 	c, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{o.Addr}, Username: o.Username, Password: o.Password, SelectDB: 4, DisableCache: true})
 	if err != nil {
@@ -119,7 +119,7 @@ func useRueidisScripts(t *testing.T, o *redis.Options) {
 	}
 }
 
-// useCLIScripts runs files with redis-cli.
+// useCLIScripts runs script files with redis-cli --eval.
 func useCLIScripts(t *testing.T, o *redis.Options) {
 	cluster.NeedProgram(t, "redis-cli")
 	host, port, err := net.SplitHostPort(o.Addr)

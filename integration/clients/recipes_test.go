@@ -52,7 +52,7 @@ func newRueidis(t *testing.T, s *cluster.Process, token string) rueidis.Client {
 	return r
 }
 
-// each runs f n times at once, and fails the test with the errors.
+// each runs n calls of f concurrently, and fails the test if any returns an error.
 func each(t *testing.T, n int, f func(i int) error) {
 	t.Helper()
 	errs := make([]error, n)
@@ -68,7 +68,7 @@ func each(t *testing.T, n int, f func(i int) error) {
 
 var errNotHeld = errors.New("the lock is another's")
 
-// lock acquires a lock that expires after most, and returns the function that releases it.
+// lock acquires a lock whose TTL is most, and returns the function that releases it.
 func lock(ctx context.Context, c *redis.Client, name string, most time.Duration) (unlock func() error, err error) {
 	holder := rand.Text()
 	for {
@@ -220,7 +220,7 @@ func useStream(t *testing.T, c *redis.Client) {
 	}
 }
 
-// useCache reads through a cache: many ask for the same few values, and all but the first find them.
+// useCache runs a read-through cache: many callers request the same few keys, and exactly one caller stores each value.
 func useCache(t *testing.T, r rueidis.Client) {
 	ctx := t.Context()
 	const values, callers = 10, 200

@@ -20,7 +20,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// askAt sends commands, whose words are separated by spaces, on a connection of their own.
+// askAt runs commands on a new connection and returns their replies. Each line is one command, with arguments separated by spaces.
 func askAt(addr string, lines ...string) ([]compare.Value, error) {
 	c, err := cluster.DialRaw(addr)
 	if err != nil {
@@ -59,7 +59,7 @@ func awaitClosed(t *testing.T, who string, c *cluster.RawClient) {
 	}
 }
 
-// awaitInstances waits until a subcommand of SENTINEL lists just these addresses as up.
+// awaitInstances waits until a SENTINEL subcommand lists exactly these addresses as up.
 func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string) {
 	p.T.Helper()
 	line := "SENTINEL " + subcommand
@@ -73,7 +73,7 @@ func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string)
 		}
 		var up []string
 		for _, i := range got[0].List {
-			if fields := i.List; !strings.Contains(fields[9].Text, "s_down") { // ip, port and flags are the second, third and fifth
+			if fields := i.List; !strings.Contains(fields[9].Text, "s_down") { // fields 3, 5 and 9 are ip, port and flags
 				up = append(up, net.JoinHostPort(fields[3].Text, fields[5].Text))
 			}
 		}
@@ -96,7 +96,7 @@ func TestDemotionClosesClients(t *testing.T) {
 	stays := openSession(t, forwards.RESPAddr, "AUTH "+token)
 	g.Meta.Promote(g.IDs[1])
 	awaitInstances(refuses, refuses.RESPAddr, "REPLICAS", forwards.RESPAddr)
-	cluster.WaitFor(t, func() bool { // it has noticed that it leads
+	cluster.WaitFor(t, func() bool { // wait until the node knows that it is the primary
 		_, err := refuses.Do(t.Context(), token, "SET", "k", "v")
 		return err == nil
 	})
@@ -109,7 +109,8 @@ func TestDemotionClosesClients(t *testing.T) {
 	}
 }
 
-// TestSentinelOffersServingReplicas asks a replica about the others: one that takes a full sync, and one that dies while it is in the in-sync set.
+// TestSentinelOffersServingReplicas checks that SENTINEL REPLICAS doesn't list a replica as up if it is in a full sync, or has died while
+// still in the in-sync set.
 func TestSentinelOffersServingReplicas(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -129,7 +130,7 @@ func TestSentinelOffersServingReplicas(t *testing.T) {
 		told = fmt.Sprint(got)
 	}
 
-	value := make([]byte, 16<<20) // minutes at the primary's rate
+	value := make([]byte, 16<<20) // takes minutes to copy at the primary's --sync-rate
 	_, _ = rand.Read(value)
 	cluster.Must(t, primary.Redis("").Set(t.Context(), "large", value, 0).Err())
 	loads := g.Meta.JoinData()
@@ -159,7 +160,7 @@ func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
 	client := openSession(t, primary.RESPAddr, "SET k v")
 	cluster.Must(t, g.Meta.Cmd.Process.Signal(syscall.SIGSTOP))
 	for _, n := range g.Nodes {
-		cluster.WaitFor(t, func() bool { // after 10 s
+		cluster.WaitFor(t, func() bool { // takes 10 s
 			got, err := askAt(n.RESPAddr, "SENTINEL CKQUORUM x")
 			return err == nil && strings.HasPrefix(got[0].Text, "NOQUORUM")
 		})

@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// The test's own machine and the far one each have an address for clients and one for the cluster.
+// The test's network namespace (near) and the second one (far) each have an address for clients and one for cluster traffic.
 const (
 	nearClients, farClients = "198.51.100.1", "198.51.100.2"
 	nearCluster, farCluster = "203.0.113.1", "203.0.113.2"
@@ -37,7 +37,7 @@ func inOwnNetwork(t *testing.T) bool {
 		cluster.Need(t, "namespaces", err)
 	}
 	args := append(slices.Clone(os.Args[1:]), "-test.run=^"+t.Name()+"$", "-test.count=1", "-test.testlogfile=", "-test.v")
-	runtime.LockOSThread() // Pdeathsig counts from the thread's end
+	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits.
 	defer runtime.UnlockOSThread()
 	var out strings.Builder
 	c := exec.CommandContext(t.Context(), os.Args[0], args...)
@@ -54,7 +54,7 @@ func inOwnNetwork(t *testing.T) bool {
 // farMachine is a second network namespace, connected to the test's own by a veth pair.
 type farMachine struct {
 	t   *testing.T
-	pid string // of a process in it
+	pid string // of a process in the namespace
 }
 
 func newFarMachine(t *testing.T) *farMachine {
@@ -76,7 +76,7 @@ func newFarMachine(t *testing.T) *farMachine {
 	return m
 }
 
-// enter begins a shell command that is to run on the machine.
+// enter returns the prefix that runs a shell command on the machine.
 func (m *farMachine) enter() string { return "nsenter --net --target " + m.pid + " " }
 
 func (m *farMachine) shell(line string) {
@@ -89,7 +89,7 @@ func (m *farMachine) shell(line string) {
 // program returns a script that runs a program on the machine.
 func (m *farMachine) program(path string) string {
 	script := filepath.Join(m.t.TempDir(), "far")
-	syscall.ForkLock.RLock() // a process that is forked while the file is open for writing keeps it from being executed
+	syscall.ForkLock.RLock() // A concurrent fork would inherit the writable descriptor, and executing the script would fail.
 	defer syscall.ForkLock.RUnlock()
 	cluster.Must(m.t, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec %s'%s' \"$@\"\n", m.enter(), path), 0o700))
 	return script

@@ -18,7 +18,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// handshakes are the commands that clients without a Sentinel password send to a Sentinel, one connection to a row, as their sources of August 2026 have it.
+// handshakes lists the commands that client libraries without a Sentinel password send to a Sentinel, according to their sources of August
+// 2026. Each row is one connection.
 var handshakes = map[string][]string{
 	"Lettuce":               {"HELLO 3", "CLIENT SETINFO lib-name Lettuce", "CLIENT SETINFO lib-ver 7.0.0", "SENTINEL get-master-addr-by-name mymaster"},
 	"Lettuce with RESP2":    {"PING", "CLIENT SETNAME app", "SENTINEL get-master-addr-by-name mymaster"},
@@ -35,7 +36,8 @@ var handshakes = map[string][]string{
 	"Redisson with RESP3":   {"HELLO 3", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"},
 }
 
-// TestSentinelFromAnotherMachine has clients without a Sentinel password connect to a primary on another machine, and leave it when it is cut off.
+// TestSentinelFromAnotherMachine checks that clients without a Sentinel password connect to a primary on another machine, and switch to the
+// new primary when the old one is partitioned from the cluster.
 func TestSentinelFromAnotherMachine(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -80,7 +82,7 @@ func startSentinelOn(t *testing.T, far *farMachine) string {
 	return addr
 }
 
-// replayHandshake requires no error, and replies of the same types as Redis' Sentinel gives.
+// replayHandshake sends a handshake to each address. It requires no errors, and the same reply types as from the Redis Sentinel at oracle.
 func replayHandshake(t *testing.T, name string, lines []string, oracle string, addrs ...string) {
 	t.Helper()
 	want, err := askAt(oracle, lines...)
@@ -89,7 +91,7 @@ func replayHandshake(t *testing.T, name string, lines []string, oracle string, a
 		got, err := askAt(addr, lines...)
 		cluster.Must(t, err)
 		for i, line := range lines {
-			newer := strings.HasPrefix(line, "CLIENT SETINFO") // than Redis 7.0
+			newer := strings.HasPrefix(line, "CLIENT SETINFO") // Redis 7.0 doesn't have this command
 			if got[i].Kind == '-' || got[i].Kind != want[i].Kind && !newer {
 				t.Errorf("%s at %s: %s is answered with\n%s\nand by Redis with\n%s", name, addr, line, got[i], want[i])
 			}
@@ -100,7 +102,7 @@ func replayHandshake(t *testing.T, name string, lines []string, oracle string, a
 // followFromCutOff partitions the primary from the cluster, while clients use it as their only or first Sentinel.
 func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentinels) {
 	old := g.Nodes[0]
-	if g.AwaitInSync() != 0 { // a stall has moved the primary
+	if g.AwaitInSync() != 0 { // a stall has caused a failover
 		g.Meta.PromoteWithRetries(g.IDs[0])
 		g.AwaitInSync()
 	}

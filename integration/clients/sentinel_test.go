@@ -28,7 +28,7 @@ import (
 
 var sentinelFailovers = flag.Int("sentinel.failovers", 0, "failovers that Sentinel's clients and workers go through, every other one by a kill; 0: three planned ones")
 
-// sentinelNodes is the size of the group. Kills need three nodes, since an in-sync set of two keeps its dead member.
+// sentinelNodes returns the size of the group. Kills need three nodes, since an in-sync set of two doesn't drop a dead member.
 func sentinelNodes() int {
 	if *sentinelFailovers > 0 {
 		return 3
@@ -70,9 +70,9 @@ type follower struct {
 	set  func(key string) error
 }
 
-// sentinels are the addresses at which a client asks for the primary, without a token.
+// sentinels holds the addresses at which clients ask for the primary without a token, and the tenant's credentials.
 type sentinels struct {
-	resp, own []string // the ports for data, and those for Sentinel's commands alone
+	resp, own []string // the data ports, and the dedicated --sentinel-addr ports
 	tenant    *redis.Options
 }
 
@@ -104,7 +104,7 @@ func TestSentinelClients(t *testing.T) {
 			if err := f.set(key); err != nil {
 				t.Errorf("%s, round %d: %v", f.name, round, err)
 			}
-			// A write to the former primary arrives with the log.
+			// A write that went to the former primary reaches this node by replication.
 			primary.Until("the one that has "+key, func(ctx context.Context) error {
 				n, err := c.Exists(ctx, key).Result()
 				if n != 1 {
@@ -161,7 +161,7 @@ func TestSentinelReplicas(t *testing.T) {
 	}
 }
 
-// programFollowers starts the clients of other languages that are installed. where is added to their names.
+// programFollowers starts the non-Go Sentinel clients that are installed. where is appended to their names.
 func (at *sentinels) programFollowers(t *testing.T, where string, addrs []string) (clients []follower) {
 	t.Helper()
 	for _, p := range []struct {
@@ -230,7 +230,7 @@ func rueidisFollower(t *testing.T, name string, addrs []string, as *redis.Option
 	}}
 }
 
-// dialogue is a program that writes each key that it reads from its input, and answers ok, or what went wrong.
+// dialogue is a running client program. It reads key names from stdin, sets each key, and prints "ok" or an error.
 type dialogue struct {
 	in  io.Writer
 	out *bufio.Reader
@@ -275,7 +275,8 @@ func (d *dialogue) ask(key string) error {
 	return err
 }
 
-// TestFailoverCommand has an admin's FAILOVER move the primary there and back, from either node.
+// TestFailoverCommand checks that an admin's FAILOVER switches the primary back and forth, whether it is sent to the primary or to the
+// replica.
 func TestFailoverCommand(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
