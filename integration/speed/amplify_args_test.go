@@ -7,16 +7,18 @@ import (
 	"strings"
 )
 
-// This file makes amplifying calls from the syntax of the command table. Every placeholder needs a value in amplifyValues, so a command with a new
-// kind of argument fails TestAmplify until it has one.
+// This file generates amplifying calls, which are small requests that can make the server use much memory, from the syntax in the command
+// table. Every placeholder needs a value in amplifyValues, so a command with a new kind of argument fails TestAmplify until it has one.
 
-// largeArg stands for amplifyElement bytes where a call has large arguments, and otherwise names a small member or a field with a large value.
+// largeArg is a placeholder that amplifyScript replaces with amplifyElement bytes. Outside scripts it is sent as it is, and names a small
+// member, or a field with a large value.
 const largeArg = "m"
 
 // amplifyElement is the size of the large elements of the keys that the calls work on.
 const amplifyElement = 512 << 10
 
-// amplifyValues are the values of placeholders. A name may be prefixed with a command or a group, which wins in that order.
+// amplifyValues returns the values of the syntax placeholders. "command/name" takes precedence over "group/name", which takes precedence
+// over the plain name.
 func amplifyValues() map[string]string {
 	values := map[string]string{}
 	for value, names := range map[string]string{
@@ -86,11 +88,12 @@ func amplifySyntax() map[string]string {
 	}
 }
 
-// amplifier expands the syntax of one command. It takes the first of all alternatives, and the options that may make a reply or an effect larger.
+// amplifier expands the syntax of one command. It chooses the first of each set of alternatives, and includes the options that can enlarge
+// the reply or the write.
 type amplifier struct {
 	command, group string
 	values         map[string]string
-	repeats        int // how often "[x ...]" is there
+	repeats        int // repetitions of each "[x ...]"
 }
 
 // expand returns the arguments for a piece of syntax.
@@ -155,7 +158,7 @@ func cutSyntax(text string, separator byte) (before, after string) {
 	return text, ""
 }
 
-// amplifyFixture returns the commands that make the key k for a command, or false for a group of commands that it doesn't know.
+// amplifyFixture returns the commands that create the key k for a command. It returns false for an unknown command group.
 func amplifyFixture(command, group string) ([][]string, bool) {
 	if strings.HasPrefix(command, "incr") || strings.HasPrefix(command, "decr") {
 		return nil, true

@@ -15,13 +15,13 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// amplifySample is an input that the generated calls don't reach.
+// amplifySample is an input that the generated calls don't cover.
 type amplifySample struct {
 	name        string
 	setup       [][]string
 	request     [][]string
-	connections int  // from which it is sent at once; 0: amplifyConnections
-	passes      bool // one connection need not be refused
+	connections int  // concurrent connections; 0 means amplifyConnections
+	passes      bool // the request may succeed when a single connection sends it
 }
 
 // numbered returns a command followed by n different names.
@@ -32,18 +32,19 @@ func numbered(n int, words ...string) []string {
 	return words
 }
 
-// compressedDump returns the dump of a value of a form that is one string of about 400 MB of zeros, compressed.
+// compressedDump returns a DUMP payload of the given RDB type, whose body is one compressed string of about 400 MB of zeros.
 func compressedDump(form byte) string {
 	const copies, copyBytes = 1_500_000, 264
 	const n = 1 + copies*copyBytes
-	packed := append([]byte{0, 0}, slices.Repeat([]byte{0xe0, 0xff, 0}, copies)...) // in LZF: one literal, and the longest copy of it again and again
+	// LZF data: one literal, followed by many back-references of the maximum length.
+	packed := append([]byte{0, 0}, slices.Repeat([]byte{0xe0, 0xff, 0}, copies)...)
 	b := append(rdb.AppendLength(rdb.AppendLength([]byte{form, 0xc3}, uint64(len(packed))), n), packed...)
 	b = append(b, 10, 0)
 	return string(binary.LittleEndian.AppendUint64(b, rdb.Sum(0, b)))
 }
 
 func amplifySamples() []amplifySample {
-	const many = 400_000 // arguments that client-memory still has room for
+	const many = 400_000 // an argument count that still fits into client-memory
 	eval := func(script string) [][]string { return [][]string{{"EVAL", script, "0"}} }
 	repeat := func(n int, words ...string) []string { return slices.Repeat(words, n) }
 	sparse := [][]string{{"SETRANGE", "k", "500000000", "x"}}
@@ -80,7 +81,8 @@ func amplifySamples() []amplifySample {
 	}
 }
 
-// Inputs that need a particular script, setting or size are refused, from one connection and from many, as the generated ones are.
+// TestAmplifySamples is like TestAmplify for inputs that need a particular script, setting or size. It sends each from one connection, and
+// then from many.
 func TestAmplifySamples(t *testing.T) {
 	sizetest.LongOnly(t)
 	n := startCapped(t)
@@ -97,7 +99,7 @@ func TestAmplifySamples(t *testing.T) {
 	n.released(t)
 }
 
-// Eight namespaces together stay within the node's memory, and leave room for a ninth.
+// TestAmplifyNamespaces checks that eight greedy namespaces together stay within the node's memory, while a ninth is still served.
 func TestAmplifyNamespaces(t *testing.T) {
 	sizetest.LongOnly(t)
 	n := startCapped(t)

@@ -36,8 +36,8 @@ const (
 	amplifyWide        = 2000 // repetitions of arguments in one call
 	amplifyCalls       = 700  // calls in one transaction or script
 	amplifyConnections = 4
-	// slackMiB of resident memory are allowed beyond --memory: about half for pages of the program's file, which the kernel can drop, and the rest
-	// for garbage while the collector is behind.
+	// slackMiB is the resident memory allowed beyond --memory. About half is for the binary's file-backed pages, which the kernel can drop,
+	// and the rest for garbage that is not yet collected.
 	slackMiB = 88
 )
 
@@ -55,7 +55,7 @@ func startCapped(t *testing.T) *cappedNode {
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", fmt.Sprint(*amplifyMemory, "MiB"), "--flush-grace", "0")
 	n := &cappedNode{Process: p, token: p.CreateNamespace("greedy")}
-	// The server may close its idle connections together with the greedy ones.
+	// The server may close the tenant's idle connections together with the greedy ones, so this client retries.
 	n.tenant = p.Redis(n.token, func(o *redis.Options) { o.MaxRetries = 3 })
 	neighbour := p.Redis(p.CreateNamespace("neighbour"))
 	ctx, stop := context.WithCancel(context.Background())
@@ -78,13 +78,14 @@ func startCapped(t *testing.T) *cappedNode {
 	return n
 }
 
-// killAbove kills the process if it takes more than so many MiB before ctx ends: a failing test must not exhaust the machine's memory.
+// killAbove kills the process if its resident memory exceeds mib before ctx ends, so that a failing test can't exhaust the machine's
+// memory.
 func killAbove(p *cluster.Process, ctx context.Context, mib int) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
 	for ; ctx.Err() == nil; <-tick.C {
 		var size, pages int
-		_, _ = fmt.Sscan(cluster.ReadText(fmt.Sprintf("/proc/%d/statm", p.Cmd.Process.Pid)), &size, &pages) // 0 once it has ended
+		_, _ = fmt.Sscan(cluster.ReadText(fmt.Sprintf("/proc/%d/statm", p.Cmd.Process.Pid)), &size, &pages) // pages stays 0 after the exit
 		if pages*os.Getpagesize()>>20 > mib {
 			p.T.Errorf("the node is killed, since it takes more than %d MiB", mib)
 			_ = p.Cmd.Process.Kill()
@@ -93,7 +94,7 @@ func killAbove(p *cluster.Process, ctx context.Context, mib int) {
 	}
 }
 
-// useNeighbour writes and reads a value that is too large to be free of charge, also by a script.
+// useNeighbour writes a value that is large enough to count against the memory budget, and reads it back with a script.
 func useNeighbour(c *redis.Client) error {
 	ctx, value := context.Background(), strings.Repeat("n", 100<<10)
 	if err := c.Set(ctx, "k", value, 0).Err(); err != nil {
@@ -119,7 +120,7 @@ func encodeCommands(cmds ...[]string) []byte {
 	return b
 }
 
-// exchange sends a request on a new connection, and returns the first error among the replies and the last one. It keeps no other reply.
+// exchange sends a request on a new connection, and returns the first and last error replies, concatenated. It discards all other replies.
 func (n *cappedNode) exchange(token string, request []byte) (errs string, err error) {
 	conn, err := net.DialTimeout("tcp", n.RESPAddr, cluster.ReadyWait)
 	if err != nil {
@@ -131,7 +132,7 @@ func (n *cappedNode) exchange(token string, request []byte) (errs string, err er
 	_ = conn.SetDeadline(time.Now().Add(5 * time.Minute))
 	writing.Go(func() {
 		parts := net.Buffers{encodeCommands([]string{"AUTH", token}), request, encodeCommands([]string{"QUIT"})}
-		_, _ = parts.WriteTo(conn) // a connection that is cut takes no more
+		_, _ = parts.WriteTo(conn) // fails if the server closes the connection
 	})
 	var first, last string
 	for r := bufio.NewReaderSize(conn, 256<<10); ; {
@@ -148,7 +149,7 @@ func (n *cappedNode) exchange(token string, request []byte) (errs string, err er
 			last = string(line)
 		case line[0] == '$' || line[0] == '=':
 			if size, _ := strconv.Atoi(string(bytes.TrimSpace(line[1:]))); size >= 0 {
-				_, _ = io.CopyN(io.Discard, r, int64(size)+2) // the next read fails too
+				_, _ = io.CopyN(io.Discard, r, int64(size)+2) // after an error the next read fails too
 			}
 		}
 	}
@@ -159,7 +160,7 @@ func refusesMemory(errs string) bool {
 	return slices.ContainsFunc([]string{"LIMIT memory", "LIMIT reply", "LIMIT client-memory", "too large", "more memory"}, func(s string) bool { return strings.Contains(errs, s) })
 }
 
-// stored returns what the tenant has stored, as far as its counters tell.
+// stored returns the tenant's MEMORY STATS, as a fingerprint of its data.
 func (n *cappedNode) stored(t *testing.T) string {
 	stats, err := n.tenant.Do(t.Context(), "MEMORY", "STATS").Result()
 	cluster.Must(t, err)
@@ -221,14 +222,16 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 func (n *cappedNode) released(t *testing.T) {
 	cluster.Must(t, n.tenant.ScriptFlush(t.Context()).Err())
 	n.Until("the tenant's budget is free", func(ctx context.Context) error {
-		if used := n.tenant.InfoMap(ctx, "memory").Item("Memory", "memory_budget_used"); len(used) == 0 || len(used) > 5 { // its libraries stay compiled
+		// Usage may stay above 0, since the tenant's function libraries stay compiled.
+		if used := n.tenant.InfoMap(ctx, "memory").Item("Memory", "memory_budget_used"); len(used) == 0 || len(used) > 5 {
 			return fmt.Errorf("memory_budget_used is %q", used)
 		}
 		return nil
 	})
 }
 
-// amplifyScript calls the command in ARGV, from the third on, ARGV[1] times, and keeps the replies. Each largeArg becomes ARGV[2] bytes.
+// amplifyScript calls the command in ARGV[3] and onwards ARGV[1] times, and retains all replies. Each largeArg is replaced with ARGV[2]
+// bytes.
 const amplifyScript = `
 local large, args, replies = string.rep('a', ARGV[2]), {}, {}
 for i = 3, #ARGV do args[i-2] = ARGV[i] == '` + largeArg + `' and large or ARGV[i] end
@@ -241,7 +244,7 @@ type amplifyCase struct {
 	request []byte
 }
 
-// amplifyCases returns the ways to send a command, which is given with few and with many repetitions of its arguments.
+// amplifyCases returns the ways to send a command. narrow is the command with one repetition of its arguments, and wide with many.
 func amplifyCases(narrow, wide []string, calls int) []amplifyCase {
 	script := func(calls int, args []string) []byte {
 		return encodeCommands(append([]string{"EVAL", amplifyScript, "0", strconv.Itoa(calls), strconv.Itoa(amplifyElement)}, args...))
@@ -254,8 +257,9 @@ func amplifyCases(narrow, wide []string, calls int) []amplifyCase {
 	return cases
 }
 
-// Every command of the table is sent with amplifying arguments: alone, in MULTI and in scripts. The node stays within its memory and serves another
-// tenant, and a command that is refused has written nothing. Of each command, the last call that was refused is repeated from many connections.
+// TestAmplify sends every command of the table with amplifying arguments: alone, in MULTI and in scripts. The node must stay within its
+// memory and serve another tenant, and a refused command must write nothing. For each command, the last refused call is repeated from many
+// connections.
 func TestAmplify(t *testing.T) {
 	if !*amplify && !*amplifyFull {
 		t.Skip("needs -amplify: it takes minutes")

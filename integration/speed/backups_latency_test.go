@@ -18,7 +18,7 @@ import (
 
 var backupPairs = flag.Int("backups.pairs", 0, "pairs of runs in which TestBackupLatency compares clients' p99 with and without a backup")
 
-// p99 runs clients until the context ends, and returns the 99th percentile of their commands' times.
+// p99 runs clients until the context ends, and returns the 99th percentile of their latencies.
 func p99(ctx context.Context, t *testing.T, c *redis.Client, keys int) time.Duration {
 	const clients = 8
 	var all sync.WaitGroup

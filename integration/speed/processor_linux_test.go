@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// onProcessor calls f, whose processes run on one processor only.
+// onProcessor calls f with its thread pinned to one CPU. Processes that f starts inherit the affinity.
 func onProcessor(t *testing.T, number int, f func()) {
 	t.Helper()
 	runtime.LockOSThread()

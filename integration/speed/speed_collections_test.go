@@ -11,10 +11,10 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// collection is a type whose values can hold millions.
+// collection describes a Redis type whose values can have millions of members.
 type collection struct {
 	name string
-	// add appends the arguments that put member i there, to those of one command.
+	// add appends the arguments for member i to a create command.
 	add    func(args []string, i int) []string
 	create []string
 	// ask returns commands on a collection of n members whose cost should hardly depend on n.
@@ -71,7 +71,7 @@ func testSpeedCollections(t *testing.T) {
 
 func microseconds(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1000 }
 
-// time returns a command's median duration.
+// time returns a command's median latency in microseconds.
 func (c *collection) time(t *testing.T, conn *cluster.RawClient, args []string) float64 {
 	t.Helper()
 	var took []float64
@@ -90,7 +90,7 @@ func expectReply(t *testing.T, conn *cluster.RawClient, args ...string) {
 	}
 }
 
-// fill makes the collection, with many members in a command and many commands under way.
+// fill creates a collection of n members, using pipelined commands of many members each.
 func (c *collection) fill(t *testing.T, conn *cluster.RawClient, n int) {
 	t.Helper()
 	const members, window = 100, 64
@@ -107,7 +107,7 @@ func (c *collection) fill(t *testing.T, conn *cluster.RawClient, n int) {
 		}
 	}
 	send := func(args ...string) {
-		_, _ = out.WriteString(respOf(args...)) // read's Flush says what went wrong
+		_, _ = out.WriteString(respOf(args...)) // the Flush in read reports any error
 		if waiting++; waiting == window {
 			read(window / 2)
 		}

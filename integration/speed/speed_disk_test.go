@@ -26,7 +26,7 @@ func testSpeedDisk(t *testing.T) {
 		load := []string{"--a", p.RESPAddr, "--keys", strconv.Itoa(keys), "--size", "200", "--distinct", "--pipelines", "1", "--rounds", "1", "--warm=false"}
 		bench(p, append(load, "--workloads", "get", "--duration", speedRun.String())...)
 		for _, workload := range []string{"get", "set"} {
-			const commands = 400_000 // more than a write buffer takes
+			const commands = 400_000 // enough to overflow a write buffer
 			read, written := kernelCount(t, pid, "io", "read_bytes:"), kernelCount(t, pid, "io", "write_bytes:")
 			l := bench(p, append(load, "--workloads", workload, "--fill=false", "--requests", strconv.Itoa(commands))...)[0]
 			read, written = kernelCount(t, pid, "io", "read_bytes:")-read, kernelCount(t, pid, "io", "write_bytes:")-written
@@ -35,7 +35,7 @@ func testSpeedDisk(t *testing.T) {
 	}
 }
 
-// kernelCount returns the number behind a field in one of a process's files under /proc.
+// kernelCount returns the number that follows a field name in /proc/PID/FILE.
 func kernelCount(t testing.TB, pid, file, field string) (n int64) {
 	t.Helper()
 	_, rest, _ := strings.Cut("\n"+cluster.ReadText("/proc/"+pid+"/"+file), "\n"+field)

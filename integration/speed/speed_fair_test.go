@@ -20,12 +20,13 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// storm is the load of one namespace while another is measured. Each connection sends a pipeline and reads its replies.
+// storm is the load that a noisy namespace generates while another namespace is measured. Each connection repeatedly sends a pipeline and
+// reads its replies.
 type storm struct {
 	name  string
 	conns int
 	send  []byte
-	reply int // bytes
+	reply int // total bytes of the pipeline's replies
 }
 
 func storms() []storm {
@@ -55,11 +56,12 @@ func respOf(words ...string) string {
 	return b.String()
 }
 
-// testSpeedFair measures the latency of one namespace's commands while another storms, without limits. The server has one processor
-// for itself, and the clients the other, as if they ran on machines of their own: else they would wait for each other. The
-// same storm on redis-server, where nobody is kept from anybody, shows what a server costs that does one thing after the
-// other. The floor is what the machine adds: the storm goes to Atoll, and the quiet client to a redis-server of its own, which takes the
-// processor from Atoll at once.
+// testSpeedFair measures one namespace's latency while another namespace without limits generates heavy load. The server is pinned to one
+// CPU and the clients to another, as if on separate machines, so that they don't compete for CPU time.
+//
+// There are two baselines. The same storm on redis-server shows a server that runs commands sequentially, without tenant isolation. The
+// "floor" shows the latency that the machine itself adds: the storm goes to Atoll, and the quiet client to a separate redis-server that
+// preempts Atoll immediately.
 func testSpeedFair(t *testing.T) {
 	var p *cluster.Process
 	var redis, apart fairTarget
@@ -103,7 +105,7 @@ func preferRedis(t *testing.T, addr string) {
 // fairTarget is where a client sends its commands.
 type fairTarget struct{ addr, token string }
 
-// weather is a storm's commands per second, and the latencies of another connection's SETs in microseconds.
+// weather is the result of a measurement: the storm's commands per second, and the quiet client's SET latencies in microseconds.
 type weather struct{ rate, p50, p99 float64 }
 
 // weather returns the medians of several rounds. Only redis-server's first round competes with Atoll's background work
@@ -133,7 +135,7 @@ func (s *storm) round(t *testing.T, i int, loud, quiet fairTarget) (w weather) {
 	return w
 }
 
-// fairClient is a process of this test's binary that puts load on a server until its stdin ends.
+// fairClient is a child process of the test binary that sends load to a server until its stdin is closed.
 type fairClient struct {
 	cmd *exec.Cmd
 	in  io.Closer
@@ -216,7 +218,7 @@ func TestFairClient(t *testing.T) {
 	fmt.Printf("rounds: %g a second\n", float64(rounds.Load())/time.Since(began).Seconds())
 }
 
-// exchange sends commands and reads their replies, the first of which must be no error.
+// exchange sends commands and reads their replies. It fails the test if the first reply is an error.
 func exchange(t *testing.T, c net.Conn, send, reply []byte) bool {
 	t.Helper()
 	_, err := c.Write(send)

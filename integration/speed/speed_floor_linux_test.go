@@ -14,8 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// floorServer does the least that a server with a log can: it reads what has come on all sockets, appends that to a file by one call, and answers OK for each
-// command. It counts commands by their stars, which the keys and values of `atoll bench` don't have.
+// floorServer is a baseline that does the minimum for a server with a log: it reads from all ready sockets, appends the bytes to a file
+// with one write, and replies OK to each command. It counts commands by their '*' characters, which the keys and values of `atoll bench`
+// don't contain.
 type floorServer struct {
 	epoll, listener int
 	log             *os.File
@@ -55,10 +56,10 @@ func (f *floorServer) watch(fd int) error {
 func (f *floorServer) serve() error {
 	const conns, readBytes, ok = 128, 64 << 10, "+OK\r\n"
 	events, in, oks := make([]unix.EpollEvent, conns), make([]byte, conns*readBytes), bytes.Repeat([]byte(ok), readBytes)
-	info := []byte(respOf(fmt.Sprint("process_id:", os.Getpid()))[len("*1\r\n"):]) // by which the benchmark finds the processor time
+	info := []byte(respOf(fmt.Sprint("process_id:", os.Getpid()))[len("*1\r\n"):]) // lets the benchmark find the CPU time
 	err := f.watch(f.listener)
 	for err == nil && !f.ended.Load() {
-		n, _ := unix.EpollWait(f.epoll, events, 100) // after a signal it is called again
+		n, _ := unix.EpollWait(f.epoll, events, 100) // the loop retries after EINTR
 		var replies [conns][]byte
 		end := 0
 		for i, e := range events[:max(n, 0)] {

@@ -15,14 +15,15 @@ import (
 	"time"
 )
 
-// gaugeEvery is the mean pause between two commands of the quiet client. Pauses differ, so that commands don't fall into step with the server's own pauses.
+// gaugeEvery is the mean pause between two commands of the quiet client. Pauses are random, so that commands don't synchronize with the
+// server's periodic stalls.
 const gaugeEvery = time.Millisecond
 
-// gauge sends one SET after each pause, and prints the latencies in microseconds.
+// gauge sends one SET after each pause, and prints the p50 and p99 latency in microseconds.
 //
-// A latency ends when the reply reaches the socket, by the kernel's stamp. The gauge shares its processor with the storm's system calls, and its own wait to
-// run again is often longer than the server's answer. A reply that takes longer than the pause also counts for the commands that would have been sent
-// meanwhile: each of them would have met the same server.
+// A latency ends at the kernel's receive timestamp of the reply. The gauge shares its CPU with the storm's system calls, so its own
+// scheduling delay often exceeds the server's latency. To correct for coordinated omission, a reply that takes longer than the pause also
+// adds a sample for each command that would have been sent meanwhile.
 func gauge(t *testing.T, stopping *atomic.Bool) {
 	t.Helper()
 	c := fairConn(t)
@@ -56,7 +57,7 @@ func gauge(t *testing.T, stopping *atomic.Bool) {
 	fmt.Printf("latencies: %d %d\n", took[len(took)/2].Microseconds(), took[len(took)*99/100].Microseconds())
 }
 
-// stamping has the kernel note when something arrives on a connection.
+// stamping turns on the kernel's receive timestamps for a connection.
 func stamping(c net.Conn) (syscall.RawConn, error) {
 	raw, err := c.(syscall.Conn).SyscallConn()
 	if err != nil {
@@ -69,7 +70,8 @@ func stamping(c net.Conn) (syscall.RawConn, error) {
 	return raw, errors.Join(err, refused)
 }
 
-// awaitOK reads the reply OK, and returns when it has arrived. The kernel begins to stamp a moment after it was asked to: until then the time is zero.
+// awaitOK reads an OK reply, and returns its arrival time. The time is zero for early replies, because timestamps begin shortly after they
+// are turned on.
 func awaitOK(raw syscall.RawConn) (time.Time, error) {
 	var reply, control [64]byte
 	var n, controlBytes int

@@ -48,7 +48,8 @@ func testSpeedReplicas(t *testing.T) {
 	fmt.Fprintf(w, "%v\t%.0f\t%.0f\t%.0f\t%v\n", long, rate, last-first, behind, took.Round(time.Millisecond))
 }
 
-// catchUp waits until the replicas have applied the primary's log. It returns the log's last index, and the most entries that a replica lacked.
+// catchUp waits until the replicas have applied the primary's log. It returns the log's last index, the largest replica lag in entries, and
+// how long it waited.
 func catchUp(g *cluster.Group, primary *cluster.Process) (index, behind float64, took time.Duration) {
 	began := time.Now()
 	index = infoNumber(g.T, primary, "replication", "master_repl_offset")
@@ -106,15 +107,15 @@ func testSpeedFailover(t *testing.T) {
 	from := infoNumber(t, p, "replication", "master_repl_offset")
 	var load sync.WaitGroup
 	defer load.Wait()
-	load.Go(func() { // the load ends with the primary
+	load.Go(func() { // the load ends when the primary is killed
 		_, _, _ = p.CLI("bench", "--a", p.RESPAddr, "--keys", keys, "--workloads", "set", "--pipelines", "16", "--rounds", "1", "--duration", "1m", "--fill=false", "--warm=false")
 	})
 	cluster.WaitFor(t, func() bool { return infoNumber(t, p, "replication", "master_repl_offset") > from+100 })
-	time.Sleep(*speedRun) // not ordering: any moment of the load will do
+	time.Sleep(*speedRun) // not for ordering: the kill may come at any point of the load
 	reportFailover(g, w, "under SET -P 16")
 }
 
-// reportFailover kills the primary, starts it again, and writes for each node how many full syncs it has needed until all are in sync.
+// reportFailover kills and restarts the primary, waits until all nodes are in sync, and prints how many full syncs each node needed.
 func reportFailover(g *cluster.Group, w io.Writer, when string) {
 	syncs := func(p *cluster.Process) (n int) {
 		for _, name := range p.LogFiles {

@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// testSpeedHeavy measures single heavy calls, of a client and of an operator: how long they take, how much processor time of the server, and how long
-// another tenant's GET takes meanwhile, of which one is sent each millisecond.
+// testSpeedHeavy measures single expensive calls by a client or an operator: their duration, the server's CPU time, and the latency of
+// another tenant that sends a GET every millisecond meanwhile.
 func testSpeedHeavy(t *testing.T) {
 	p := cluster.StartServer(t)
 	quiet, err := cluster.DialRaw(p.RESPAddr)
@@ -76,11 +76,11 @@ func testSpeedHeavy(t *testing.T) {
 	}
 }
 
-// processorTime is what a process has used of the processors since its start.
+// processorTime returns the CPU time that a process has used since its start.
 func processorTime(t *testing.T, pid int) time.Duration {
 	t.Helper()
 	stat := cluster.ReadText(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // from the state on, which is the third field
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // begins at the third field, the state
 	var user, system int
 	if _, err := fmt.Sscan(fields[11]+" "+fields[12], &user, &system); err != nil {
 		t.Fatal(err)

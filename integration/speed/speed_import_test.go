@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// testSpeedImport measures the ways by which the same keys get into a namespace, beside a redis-server replica's full sync. Each round has a new server.
+// testSpeedImport times import, restore and clone of the same keys into a namespace, and compares them with a redis-server replica's full
+// sync. Each round uses a new server.
 func testSpeedImport(t *testing.T) {
 	source, _ := cluster.StartRedis(t, *speedRedis, "--repl-diskless-sync", "yes", "--repl-diskless-sync-delay", "0")
 	load := tenantLoad{t: t, enter: [][]string{{"SELECT", "0"}}}
@@ -52,7 +53,8 @@ func testSpeedImport(t *testing.T) {
 	row("ns clone", cloned, copied, "at most 1 of the import")
 }
 
-// timeImport imports into a new namespace acme. It returns the seconds until all keys are there, and until the end, which needs a second without writes.
+// timeImport imports into a new namespace acme. It returns the seconds until all keys are copied, and until the import finishes, which
+// takes a further second without writes.
 func timeImport(p *cluster.Process, source string) (copied, finished float64) {
 	token := p.CreateNamespace("acme")
 	began := time.Now()
@@ -71,7 +73,7 @@ func timeImport(p *cluster.Process, source string) (copied, finished float64) {
 	return at.Sub(began).Seconds(), finished
 }
 
-// timeCopy returns the seconds of an `atoll ns` command that makes a namespace, whose name follows the arguments.
+// timeCopy times an `atoll ns` command that creates a namespace, in seconds. name is appended to args.
 func timeCopy(p *cluster.Process, name string, args ...string) float64 {
 	secret, began := "the-secret-of-"+name, time.Now()
 	if _, stderr, err := p.CLI(slices.Concat([]string{"ns"}, args, []string{name, "--secret", secret, "--timeout", "10m"})...); err != nil {

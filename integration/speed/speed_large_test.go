@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/internal/programtest"
 )
 
-// largeWrites are commands that write a large collection, on what fillLarge has made of n members.
+// largeWrites returns commands that write large collections. They work on the keys that fillLarge creates with n members.
 func largeWrites(n int) [][]string {
 	half := strconv.Itoa(n / 2)
 	return [][]string{
@@ -27,14 +27,14 @@ func largeWrites(n int) [][]string {
 	}
 }
 
-// testSpeedLarge measures how long such commands take, how large the process gets, and how long another tenant's GET takes meanwhile,
-// of which one is sent each millisecond. With -speed.beside another program is measured in the same run.
+// testSpeedLarge measures the commands of largeWrites: their duration, the server's peak memory, and the latency of another tenant that
+// sends a GET every millisecond meanwhile. With -speed.beside it also measures another build in the same run.
 func testSpeedLarge(t *testing.T) {
 	paths := []string{programtest.Path(t)}
 	if *speedBeside != "" {
 		paths = append(paths, *speedBeside)
 	}
-	const row = "%-8s%9v  %-22s%10v%18v%16v%8v%8v\n" // Rows are printed at once, because the last one comes after many minutes.
+	const row = "%-8s%9v  %-22s%10v%18v%16v%8v%8v\n" // Rows are printed unbuffered, because the test takes many minutes.
 	fmt.Fprintf(t.Output(), row, "program", "members", "command", "took, ms", "most memory, MiB", "GETs: p50, ms", "p99", "most")
 	for _, n := range []int{*speedBenchKeys / 10, *speedBenchKeys} {
 		for i, path := range paths {
@@ -130,7 +130,7 @@ func fillLarge(t *testing.T, conn *cluster.RawClient, n int) {
 			}
 			c.create = []string{c.create[0], key}
 			add := c.add
-			c.add = func(a []string, at int) []string { return add(a, at+i*n/2) } // half of the members of both are the same
+			c.add = func(a []string, at int) []string { return add(a, at+i*n/2) } // the two keys share half their members
 			c.fill(t, conn, n)
 			c.add = add
 		}

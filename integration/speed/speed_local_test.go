@@ -9,8 +9,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// testSpeedLocal measures writes that wait for their fsync, 200 connections at once, against a redis-server
-// that fsyncs its append-only file before each reply.
+// testSpeedLocal measures writes with local durability from 200 connections, against a redis-server with appendfsync always.
 func testSpeedLocal(t *testing.T) {
 	p := cluster.StartServer(t)
 	p.MustCLI("ns", "create", "local", "--durability", "local", "--secret", "secret-of-the-local-namespace")

@@ -55,7 +55,7 @@ func testSpeedNamespaces(t *testing.T) {
 		before, after, residentMiB(t, data))
 }
 
-// createTenants creates namespaces with the numbers from first to last, so many at once.
+// createTenants creates the namespaces numbered first to last, with the given number of concurrent callers.
 func createTenants(t *testing.T, admin *adminapi.Client, callers, first, last int) {
 	t.Helper()
 	next := atomic.Int64{}
@@ -92,7 +92,7 @@ func awaitToken(p *cluster.Process, token string) {
 // residentMiB reads a running process's resident memory.
 func residentMiB(t *testing.T, p *cluster.Process) float64 { return memoryMiB(t, p, "VmRSS:") }
 
-// memoryMiB reads a field of a running process's status.
+// memoryMiB reads a memory field of /proc/PID/status, in MiB.
 func memoryMiB(t *testing.T, p *cluster.Process, field string) float64 {
 	t.Helper()
 	return float64(kernelCount(p.T, fmt.Sprint(p.Cmd.Process.Pid), "status", field)) / 1024

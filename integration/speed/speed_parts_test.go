@@ -112,13 +112,13 @@ func testSpeedParts(t *testing.T) {
 	fmt.Fprintln(table(t, "microseconds a command at -P 16\t"+strings.Join(workloads, "\t")), strings.Join(rows, "\n"))
 }
 
-// pipelined sends a workload 16 commands at a time, and returns the server's processor time for one, in microseconds.
+// pipelined runs a workload with pipelines of 16 commands, and returns the server's CPU time per command in microseconds.
 func pipelined(p *cluster.Process, addr, workload string, fill bool, seconds int) float64 {
 	return bench(p, "--a", addr, "--workloads", workload, "--pipelines", "16", "--keys", strconv.Itoa(*speedBenchKeys), "--rounds", "1",
 		"--duration", fmt.Sprint(seconds, "s"), "--warm=false", "--fill="+strconv.FormatBool(fill))[0].A.CPU
 }
 
-// profileShares returns the share of a profile's time that each part has, and last the share of what belongs to none.
+// profileShares returns each part's fraction of a CPU profile. An extra last element is the fraction that belongs to no part.
 func profileShares(t *testing.T, url string, parts []timePart) []float64 {
 	cmd := exec.Command("go", "tool", "pprof", "-traces", "-symbolize=none", url)
 	cmd.Env = append(cmd.Environ(), "PPROF_TMPDIR="+t.TempDir())
@@ -129,7 +129,7 @@ func profileShares(t *testing.T, url string, parts []timePart) []float64 {
 	shares, all := make([]float64, len(parts)+1), 0.0
 	for _, trace := range regexp.MustCompile(`-+\+-+\n`).Split(string(out), -1)[1:] {
 		took, part := time.Duration(0), -1
-		for word := range strings.FieldsSeq(trace) { // labels, the time, and the functions from the innermost on
+		for word := range strings.FieldsSeq(trace) { // labels, the duration, then the stack from the innermost function
 			if took == 0 {
 				took, _ = time.ParseDuration(word)
 			} else if part < 0 {

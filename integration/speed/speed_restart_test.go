@@ -16,8 +16,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// testSpeedRestart measures, with many keys, how long a server takes from its start to its first GET, after a
-// clean stop and after SIGKILL under load, and what its memory and disk hold.
+// testSpeedRestart measures the time from a server's start to its first GET, with many keys, after a clean stop and after SIGKILL under
+// load. It also reports memory and disk use.
 func testSpeedRestart(t *testing.T) {
 	p := cluster.StartServer(t)
 	keys := *speedRestartKeys
@@ -42,11 +42,11 @@ func testSpeedRestart(t *testing.T) {
 		p.Stop()
 		stopped = append(stopped, first())
 		var wg sync.WaitGroup
-		wg.Go(func() { // SIGKILL finds it writing; the load ends with it
+		wg.Go(func() { // Write load for the SIGKILL to interrupt. It ends when the server dies.
 			_, _, _ = p.CLI("bench", "--a", p.RESPAddr, "--keys", strconv.Itoa(keys), "--workloads", "set", "--pipelines", "16",
 				"--rounds", "1", "--duration", "1m", "--fill=false", "--warm=false")
 		})
-		time.Sleep(2 * time.Second) // not ordering: any moment of the load will do
+		time.Sleep(2 * time.Second) // not for ordering: the kill may come at any point of the load
 		p.Kill()
 		wg.Wait()
 		killed = append(killed, first())
@@ -63,7 +63,7 @@ func testSpeedRestart(t *testing.T) {
 // speedSyncRate is the rate limit at which a full sync should leave the primary most of its write throughput.
 const speedSyncRate = "32MiB"
 
-// filledForCopy starts a server with many keys, and returns a function that measures its SETs a second.
+// filledForCopy starts a server with many keys, and returns a function that measures its SETs per second.
 func filledForCopy(t *testing.T, args ...string) (p *cluster.Process, rate func() float64) {
 	p = cluster.StartServer(t, args...)
 	load := []string{"--a", p.RESPAddr, "--keys", strconv.Itoa(*speedRestartKeys), "--distinct", "--workloads", "set", "--pipelines", "1", "--rounds", "1", "--warm=false"}
@@ -92,7 +92,7 @@ func testSpeedCopy(t *testing.T) {
 	p, _ := filledForCopy(t)
 	var synced, copied []float64
 	for range *speedRounds {
-		time.Sleep(checkpointShared) // not ordering: the next follower's checkpoint is its own
+		time.Sleep(checkpointShared) // not for ordering: keeps the next follower from reusing a checkpoint
 		follower := cluster.NewProcess(t, "data", "--join", p.ClusterAddr)
 		began := time.Now()
 		follower.Start()
@@ -107,7 +107,7 @@ func testSpeedCopy(t *testing.T) {
 			t.Fatalf("the primary's sstables are in %q: %v", files, err)
 		}
 		began = time.Now()
-		// A compaction may take a file away while cp lists them; what it copies is as much either way.
+		// A compaction may delete a file while cp runs. That hardly changes the amount of data copied.
 		if out, err := exec.Command("cp", "-r", files[0], to).CombinedOutput(); err != nil && !strings.Contains(string(out), "No such file") {
 			t.Fatalf("%v: %s", err, out)
 		}
@@ -129,7 +129,7 @@ func diskBytes(t *testing.T, dir, suffix string) (sum int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || !strings.HasSuffix(name, suffix) {
-			return nil // files come and go
+			return nil // files may be deleted during the walk
 		}
 		if info, err := d.Info(); err == nil {
 			sum += info.Size()

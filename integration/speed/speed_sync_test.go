@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// syncSteps are what a joining node logs on its way, in order.
+// syncSteps are the messages that a joining node logs, in order.
 var syncSteps = []string{"atoll runs", "joined the cluster", "a full sync is needed", "received the snapshot files", "the full sync is done"}
 
 var logTime = regexp.MustCompile(`time=(\S+)`)
@@ -28,7 +28,7 @@ const checkpointShared = 6 * time.Second
 // tenantLoad is one set of keys for each tenant. A command selects the tenant: AUTH in Atoll, SELECT in Redis.
 type tenantLoad struct {
 	t     *testing.T
-	enter [][]string // a tenant each
+	enter [][]string // the selecting command of each tenant
 }
 
 func (l tenantLoad) size(i int) int {
@@ -72,7 +72,7 @@ func (l tenantLoad) fill(addr string) {
 	}
 }
 
-// awaitSizes polls one connection without pause until it has read every tenant's DBSIZE as the full one.
+// awaitSizes polls without pausing until every tenant's DBSIZE has reached the expected number of keys.
 func (l tenantLoad) awaitSizes(addr string) {
 	l.t.Helper()
 	end := time.Now().Add(5 * time.Minute)
@@ -84,7 +84,7 @@ func (l tenantLoad) awaitSizes(addr string) {
 		if c == nil {
 			var err error
 			if c, err = cluster.DialRaw(addr); err != nil {
-				time.Sleep(time.Millisecond) // not ordering: nobody listens yet
+				time.Sleep(time.Millisecond) // not for ordering: the node isn't listening yet
 				continue
 			}
 		}
@@ -147,7 +147,7 @@ func testSpeedSync(t *testing.T) {
 // syncAtoll joins a new node, removes it again, and returns the seconds that its sync took.
 func (l tenantLoad) syncAtoll(primary *cluster.Process, parts map[string][]float64) float64 {
 	l.t.Helper()
-	time.Sleep(checkpointShared) // not ordering: each follower's checkpoint is its own, and counts
+	time.Sleep(checkpointShared) // not for ordering: forces a new checkpoint, so that its cost is measured
 	follower := cluster.NewProcess(l.t, "data", "--join", primary.ClusterAddr)
 	began := time.Now()
 	follower.Start()
@@ -181,7 +181,7 @@ func removeNode(t *testing.T, admin *adminapi.Client, clusterAddr string) {
 		if n.ClusterAddr != clusterAddr {
 			continue
 		}
-		for { // it counts as live for a while
+		for { // a stopped node counts as live for a while, and can't be removed yet
 			_, err := admin.RemoveNode(ctx, n.ID)
 			if err == nil {
 				break
@@ -194,7 +194,7 @@ func removeNode(t *testing.T, admin *adminapi.Client, clusterAddr string) {
 	}
 }
 
-// syncRedis runs one redis-server that replicates another, and returns its seconds.
+// syncRedis starts a redis-server replica of primary, and returns the seconds that its full sync took.
 func (l tenantLoad) syncRedis(primary string) float64 {
 	l.t.Helper()
 	host, port, err := net.SplitHostPort(primary)

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// What the goroutines that serve clients do. Where several do something, the first of these counts.
+// States of the goroutines that serve clients. If several goroutines are in different states, the state listed first counts.
 const (
 	appending = "appends to the log"
 	working   = "works, or waits for the kernel's scheduler"
@@ -30,7 +30,7 @@ var loopStates = []string{appending, working, queued, blocked, idle}
 
 const serving = "loop"
 
-// jobs tell goroutines apart by a function on any of their stacks. The first one is that of the loop.
+// jobs classifies goroutines by a function on any of their stacks. The first job is the event loop.
 var jobs = []timePart{
 	part(serving, "resp.(*worker)."),
 	part("beside it: flush", "(*Store).flushLoop"),
@@ -40,7 +40,7 @@ var jobs = []timePart{
 	part("beside it: collector", "runtime.gcBgMarkWorker", "runtime.bgsweep", "runtime.bgscavenge"),
 }
 
-// transition is a goroutine's change of state in a trace of the runtime.
+// transition is a goroutine's state change in a Go execution trace.
 type transition struct {
 	at                      time.Duration
 	goroutine, state, stack string
@@ -48,7 +48,7 @@ type transition struct {
 
 var transitionLine = regexp.MustCompile(`^.* StateTransition Time=(\d+) GoID=(\d+) \w+->(\w+) `)
 
-// transitions reads what `go tool trace -d=parsed` prints, and returns the job of each goroutine too.
+// transitions parses the output of `go tool trace -d=parsed`. It also returns the job of each goroutine.
 func transitions(text string) (list []transition, jobOf map[string]string) {
 	jobOf = map[string]string{}
 	for event := range strings.SplitSeq(text, "\nM=") {
@@ -57,7 +57,7 @@ func transitions(text string) (list []transition, jobOf map[string]string) {
 			continue
 		}
 		at, _ := strconv.ParseInt(m[1], 10, 64)
-		own, _, _ := strings.Cut(event, "\nStack=") // what follows may be the stack of another goroutine, which has woken this one
+		own, _, _ := strings.Cut(event, "\nStack=") // the rest may be the stack of the goroutine that woke this one
 		list = append(list, transition{time.Duration(at), m[2], m[3], own})
 		for _, job := range jobs {
 			if jobOf[m[2]] == "" && slices.ContainsFunc(strings.Fields(own), job.has) {
@@ -68,7 +68,7 @@ func transitions(text string) (list []transition, jobOf map[string]string) {
 	return list, jobOf
 }
 
-// doing names the row under which a goroutine's time counts from the transition on; empty: none.
+// doing returns the table row that the goroutine's time counts towards after the transition, or "" for none.
 func (x transition) doing(job string) string {
 	busy := x.state == "Running" || x.state == "Syscall"
 	switch {
@@ -94,7 +94,7 @@ type gap struct {
 	spent map[string]time.Duration
 }
 
-// gaps returns those of a trace, the shortest first.
+// gaps returns the gaps of a trace, shortest first.
 func gaps(list []transition, jobOf map[string]string) (all []gap) {
 	does, doers := map[string]string{}, map[string]int{idle: 1}
 	for i, x := range list {
@@ -120,7 +120,7 @@ func gaps(list []transition, jobOf map[string]string) (all []gap) {
 	return all
 }
 
-// percent returns how much of the gaps' time a row has.
+// percent returns a row's percentage of the gaps' total time.
 func percent(list []gap, row string) int {
 	var spent, took time.Duration
 	for _, g := range list {
@@ -129,8 +129,8 @@ func percent(list []gap, row string) int {
 	return int((100*spent + took/2) / took)
 }
 
-// testSpeedTails traces a server under pipelined writes, and compares the longest hundredth of the gaps with all of them. A row that has a larger part of the long
-// gaps is a cause of the tail.
+// testSpeedTails traces a server under pipelined writes, and compares the longest 1% of the gaps with all gaps. A row with a larger share
+// in the long gaps is a cause of tail latency.
 func testSpeedTails(t *testing.T) {
 	cluster.NeedProgram(t, "curl")
 	workloads, rows := []string{"set", "incr", "hset", "lpush", "mset"}, slices.Clone(loopStates)

@@ -63,7 +63,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("import", testSpeedImport)
 }
 
-// table prints rows of cells that are separated by tabs, when the test ends.
+// table returns a writer for rows of tab-separated cells. The aligned table is printed when the test ends.
 func table(t *testing.T, head string) io.Writer {
 	w := tabwriter.NewWriter(t.Output(), 0, 0, 2, ' ', 0)
 	t.Cleanup(func() { _ = w.Flush() })
@@ -84,8 +84,8 @@ func spread(values []float64) string {
 	return fmt.Sprintf("%.2f (%.2f-%.2f)", m, values[0], values[len(values)-1])
 }
 
-// speedTarget is the least ratio to redis-server that a workload of `atoll bench` is to reach, without pipelining and with -P 16;
-// 0: none.
+// speedTarget is the minimum throughput of an `atoll bench` workload relative to redis-server, without pipelining and with -P 16. 0 means
+// no target.
 type speedTarget struct {
 	workload         string
 	plain, pipelined float64
@@ -98,7 +98,8 @@ func speedTargets() []speedTarget {
 	}
 }
 
-// speedTypeTargets are those of the other types, and of what redis-benchmark measures unless told otherwise. What is popped was pushed before.
+// speedTypeTargets returns the targets for the other types and for redis-benchmark's default workloads. Each pop workload comes after the
+// workload that fills its key.
 func speedTypeTargets() []speedTarget {
 	return []speedTarget{
 		{"ping", 0.65, 0}, {"get-hot", 0.85, 0.85}, {"hset-one", 0.65, 0.3}, {"lpush", 0.65, 0.3}, {"rpush", 0.65, 0.3}, {"lrange-600", 0.65, 0.6},
@@ -132,7 +133,7 @@ func bench(p *cluster.Process, args ...string) (lines []benchLine) {
 	return lines
 }
 
-// testSpeedCommands has `atoll bench` compare the two.
+// testSpeedCommands compares Atoll with redis-server using `atoll bench`.
 func testSpeedCommands(t *testing.T, targets []speedTarget) {
 	p := cluster.StartServer(t)
 	redisAddr, _ := cluster.StartRedis(t, *speedRedis)
