@@ -17,7 +17,7 @@ import (
 func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	const lostKeys = 20_000 // so that many scrapes fall into the listing
+	const lostKeys = 20_000 // so that many scrapes happen during the listing
 	meta, metrics := cluster.NewProcess(t, "meta"), porttest.Addr(t)
 	meta.Start()
 	meta.WaitReady()

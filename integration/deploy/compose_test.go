@@ -26,14 +26,14 @@ import (
 
 var testCompose = flag.Bool("compose", false, "run the cluster of deploy/compose in containers")
 
-// composed is a project of docker-compose that belongs to one test.
+// composed is a docker-compose project that belongs to one test.
 type composed struct {
 	t       *testing.T
 	project string
-	ports   []string // of data-1 to data-4, on the loopback
+	ports   []string // loopback RESP ports of data-1 to data-4
 	env     []string
 	join    string // directory of the join token
-	backups string // directory that the data nodes have as /backups
+	backups string // directory mounted as /backups in the data nodes
 }
 
 func newComposed(t *testing.T) *composed {
@@ -100,7 +100,7 @@ func (c *composed) atoll(args ...string) string {
 	return c.compose(append([]string{"exec", "-T", "meta-1", "/atoll"}, args...)...)
 }
 
-// until waits for what f asks for.
+// until polls f until it returns nil, and fails the test after 90 s.
 func (c *composed) until(what string, f func() error) {
 	c.t.Helper()
 	deadline := time.Now().Add(90 * time.Second)
@@ -116,7 +116,7 @@ func (c *composed) until(what string, f func() error) {
 	}
 }
 
-// serving waits until the given number of data nodes serve, and none of them lags.
+// serving waits until exactly the given number of data nodes are live and serving.
 func (c *composed) serving(nodes int) {
 	c.t.Helper()
 	c.until(fmt.Sprintf("%d nodes serve", nodes), func() error {
@@ -179,7 +179,7 @@ func (c *composed) replace(service string) {
 	}
 }
 
-// bundle looks into a debug bundle that a data container prints.
+// bundle checks the debug bundle that a data container writes to stdout.
 func (c *composed) bundle() {
 	c.t.Helper()
 	file := filepath.Join(c.t.TempDir(), "admin-token")
@@ -207,7 +207,7 @@ func (c *composed) create(name string) string {
 	return created.Token.Secret
 }
 
-// sentinel follows a client outside the containers, which asks for the primary and writes there.
+// sentinel checks that a Sentinel client outside the containers can find the primary and write to it.
 func (c *composed) sentinel(token string) {
 	c.t.Helper()
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
@@ -241,7 +241,8 @@ func startComposed(t *testing.T) *composed {
 	return c
 }
 
-// TestComposeRestore loses every volume of the cluster, and gets it back by one command, with what was created after the backup.
+// TestComposeRestore deletes every volume of the cluster and restores it with one command. Data created after the backup must come back
+// too.
 func TestComposeRestore(t *testing.T) {
 	c := startComposed(t)
 	restore := func() (string, error) {
@@ -296,7 +297,7 @@ func TestCompose(t *testing.T) {
 
 	c.compose("--profile", "grow", "up", "-d", "data-4")
 	c.until("data-4 answers", func() error { return c.client(4, tokens["tenant-0"]).Ping(ctx).Err() })
-	for name, token := range tokens { // each from the first moment
+	for name, token := range tokens { // every token must work from the node's first reply
 		if got, err := c.client(4, token).Get(ctx, "who").Result(); err != nil || got != name {
 			t.Errorf("%s on the new node: %q, %v", name, got, err)
 		}
@@ -317,7 +318,7 @@ func TestCompose(t *testing.T) {
 		c.compose("start", victim)
 		c.serving(4)
 	}
-	c.compose("--profile", "grow", "up", "-d", "--force-recreate") // as a new image does
+	c.compose("--profile", "grow", "up", "-d", "--force-recreate") // as an image upgrade does
 	c.until("writes go on in new containers", writes)
 	acknowledged := load()
 	t.Logf("%d writes were acknowledged", acknowledged)

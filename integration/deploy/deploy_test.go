@@ -23,7 +23,7 @@ func TestUnits(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "systemd-analyze")
-	const worst = 15 // of 100
+	const worst = 15 // highest exposure score allowed, of 100
 	for _, kind := range []string{"server", "meta", "data"} {
 		data, err := os.ReadFile("../../deploy/systemd/atoll-" + kind + ".service")
 		if err != nil {
@@ -81,7 +81,7 @@ func TestNotify(t *testing.T) {
 	}
 }
 
-// TestPackage builds the Debian package, unpacks it, and runs what is in it with the configuration beside it.
+// TestPackage builds and unpacks the Debian package, and runs its binary with the packaged configuration files.
 func TestPackage(t *testing.T) {
 	if !*testPackage {
 		t.Skip("the package is built with -package")

@@ -26,7 +26,7 @@ func exported(t *testing.T, p *cluster.Process, token string) map[string]float64
 		t.Fatal(err)
 	}
 	defer func() {
-		_ = cmd.Process.Kill() // it keeps nothing
+		_ = cmd.Process.Kill() // it has no state to save
 		_ = cmd.Wait()
 		if strings.Contains(log.String(), "level=error") {
 			t.Errorf("the exporter logged errors:\n%s", cluster.Tail(log.String()))

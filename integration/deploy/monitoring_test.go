@@ -81,7 +81,7 @@ func readPanels(t *testing.T) []string {
 // monitored is a cluster of two processes with metrics, after a little traffic of every kind.
 type monitored struct {
 	server, replica *cluster.Process
-	addrs           []string // of metrics
+	addrs           []string // metrics addresses
 	token           string
 }
 
@@ -113,7 +113,7 @@ func startMonitored(t *testing.T) *monitored {
 	return m
 }
 
-// kinds returns the kind of every metric that the processes serve.
+// kinds returns the Prometheus type of every metric that the processes serve.
 func (m *monitored) kinds(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -244,7 +244,7 @@ func startPrometheus(t *testing.T, targets []string) *prometheus {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // its data is the test's
+		_ = cmd.Process.Kill() // its data is temporary
 		_ = cmd.Wait()
 		if t.Failed() {
 			t.Log(cluster.Tail(log.String()))
