@@ -10,7 +10,7 @@ import (
 	"testing/fstest"
 )
 
-// rules are what the repository is held to, each by its name in a failure.
+// rules lists the checks of the repository. A failure is reported under the rule's name.
 var rules = []struct {
 	name  string
 	check func(*tree) []string
@@ -46,8 +46,7 @@ func TestLayout(t *testing.T) {
 	}
 }
 
-// TestRulesCanFail breaks each rule in a small tree: a rule that finds nothing there would find
-// nothing anywhere.
+// TestRulesCanFail violates each rule in a small in-memory tree, to prove that the rule detects violations.
 func TestRulesCanFail(t *testing.T) {
 	file := func(pkg, rest string) string { return "// Package doc.\npackage " + pkg + "\n" + rest }
 	imports := func(pkg, path string) string { return file(pkg, "import _ \""+path+"\"\n") }
@@ -164,7 +163,7 @@ func TestRulesCanFail(t *testing.T) {
 	}
 }
 
-// TestLinkedPackages looks at everything that the two planes link, not only at what their files import.
+// TestLinkedPackages checks the transitive dependencies of the data plane and the control plane, not only their direct imports.
 func TestLinkedPackages(t *testing.T) {
 	t.Parallel()
 	for folder, never := range map[string][]string{

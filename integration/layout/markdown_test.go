@@ -16,7 +16,7 @@ import (
 
 const readmeLinesMax = 100
 
-// checkPages keeps the README short: a page under docs/ has room for more.
+// checkPages limits the README's length. Details belong under docs/.
 func checkPages(t *tree) (bad []string) {
 	if lines := bytes.Count(t.pages["README.md"], []byte("\n")); lines > readmeLinesMax {
 		bad = append(bad, fmt.Sprintf("README.md: %d lines, above %d", lines, readmeLinesMax))
@@ -95,7 +95,7 @@ func checkLinks(t *tree) (bad []string) {
 	return bad
 }
 
-// outsideBlocks returns a page's text without its blocks of code, and its headings as links name them.
+// outsideBlocks returns a page's text without its code blocks, and the anchors of its headings.
 func outsideBlocks(page []byte) (text string, anchors map[string]bool) {
 	var b strings.Builder
 	anchors = map[string]bool{}
@@ -121,7 +121,7 @@ func outsideBlocks(page []byte) (text string, anchors map[string]bool) {
 	return b.String(), anchors
 }
 
-// anchorOf writes a heading as GitHub links it: in lower case, without punctuation, with hyphens for spaces.
+// anchorOf returns GitHub's anchor for a heading: lower case, without punctuation, with hyphens for spaces.
 func anchorOf(title string) string {
 	title = linkText.ReplaceAllString(strings.ToLower(strings.TrimSpace(title)), "$1")
 	return strings.Map(func(r rune) rune {

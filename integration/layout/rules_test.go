@@ -19,11 +19,10 @@ const (
 	fileLinesMax     = 600 // of a source file
 	testLinesMax     = 900 // of a test file
 	funcLinesMax     = 70
-	longFuncsPercent = 3 // functions above funcLinesMax, of all, must be fewer than this
+	longFuncsPercent = 3 // functions longer than funcLinesMax must stay below this percentage
 )
 
-// layer says what the packages of one folder may import of this module, as folders. A folder ends in
-// "/..." when its subfolders are meant too.
+// layer lists the folders of this module that the packages in one folder may import. A trailing "/..." includes subfolders.
 type layer struct {
 	folder string
 	may    []string
@@ -59,7 +58,7 @@ var layers = []layer{
 	{"datanode/internal/offline", []string{"datanode/store"}},
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/datatype", []string{"datanode/rdb", "datanode/store", "datanode/replog"}},
-	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // knows nothing of Atoll
+	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
@@ -68,14 +67,15 @@ var layers = []layer{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client on both sides
+	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
 		"rpc/...", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
-	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/datatype", "datanode/store"}}, // no way to sessions, leases or other tenants
+	// Command families have no access to sessions, store handles or other tenants.
+	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
 	{"datanode/command", []string{
 		"rpc/...", "datanode/internal/budget", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
@@ -108,12 +108,12 @@ var topFolders = []string{"cmd", "rpc", "raftfsm", "metadata", "datanode", "depl
 // bannedNames are package names that say nothing about a job.
 var bannedNames = []string{"util", "utils", "common", "helper", "helpers", "types", "misc", "shared"}
 
-// bannedImport forbids a package and everything below it in one folder; the folder "." is all of them.
+// bannedImport forbids imports of a package and its subpackages in one folder tree. The folder "." means the whole repository.
 type bannedImport struct {
 	folder string
 	path   string
 	why    string
-	tests  bool // holds in test files too
+	tests  bool // also applies to test files
 }
 
 var bannedImports = []bannedImport{
@@ -147,7 +147,7 @@ type source struct {
 	fset      *token.FileSet
 }
 
-// tree is what the rules look at.
+// tree is the parsed repository that the rules check.
 type tree struct {
 	root    fs.FS
 	folders []string // at the root
@@ -214,7 +214,7 @@ func parseSource(name string, text []byte) (source, error) {
 	}, nil
 }
 
-// matches reports whether folder is what pattern names: itself, or with "/..." anything below too.
+// matches reports whether folder matches pattern. A pattern that ends in "/..." also matches subfolders.
 func matches(pattern, folder string) bool {
 	if base, ok := strings.CutSuffix(pattern, "/..."); ok {
 		return folder == base || strings.HasPrefix(folder, base+"/")
@@ -236,15 +236,15 @@ func (s source) imports() []string {
 	for _, spec := range s.file.Imports {
 		p, err := strconv.Unquote(spec.Path.Value)
 		if err != nil {
-			continue // the parser has accepted it, so it is a string
+			continue // unreachable: the parser accepted the literal
 		}
 		paths = append(paths, p)
 	}
 	return paths
 }
 
-// checkImports holds the directions of the design. A test may reach for a sibling, but the data
-// plane's tests never see the control plane, nor the other way round.
+// checkImports enforces the import directions in layers. Tests may import any package of their own plane, but the data plane's tests may
+// not import the control plane, nor vice versa.
 func checkImports(t *tree) (bad []string) {
 	for _, s := range t.sources {
 		support := isSupport(s.folder)
@@ -293,7 +293,7 @@ func checkBannedImports(t *tree) (bad []string) {
 				continue
 			}
 			for _, p := range s.imports() {
-				// "log/slog" is below "log" but another job, so the standard library's log is meant alone.
+				// The ban on "log" doesn't extend to its subpackages, such as "log/slog".
 				if p == b.path || b.path != "log" && strings.HasPrefix(p, b.path+"/") {
 					bad = append(bad, fmt.Sprintf("%s: imports %s: %s", s.name, p, b.why))
 				}
@@ -325,7 +325,7 @@ func checkFileSizes(t *tree) (bad []string) {
 	return bad
 }
 
-// checkFuncSizes names every long function once they are too many; below that share it accepts them.
+// checkFuncSizes reports every long function if their share reaches longFuncsPercent, and none otherwise.
 func checkFuncSizes(t *tree) (bad []string) {
 	funcs := 0
 	for _, s := range t.sources {
@@ -350,7 +350,7 @@ func checkFuncSizes(t *tree) (bad []string) {
 	return bad
 }
 
-// checkNames refuses init functions and packages named for nothing.
+// checkNames rejects init functions and the package names in bannedNames.
 func checkNames(t *tree) (bad []string) {
 	for _, s := range t.sources {
 		if name := s.file.Name.Name; slices.Contains(bannedNames, strings.TrimSuffix(name, "_test")) {
@@ -371,7 +371,8 @@ func checkNames(t *tree) (bad []string) {
 // deterministic are the folders whose functions give the same result for the same arguments.
 var deterministic = []string{"raftfsm", "rpc/group"}
 
-// checkDeterminism looks for what would let two replicas of the state machine differ, or a simulation from the product.
+// checkDeterminism rejects goroutines and clock reads in deterministic packages. They could make two replicas of the state machine diverge,
+// or a simulation differ from the product.
 func checkDeterminism(t *tree) (bad []string) {
 	clock := []string{"Now", "Since", "Until", "After", "Tick", "NewTimer", "NewTicker", "AfterFunc", "Sleep"}
 	for _, s := range t.sources {
@@ -393,7 +394,7 @@ func checkDeterminism(t *tree) (bad []string) {
 	return bad
 }
 
-// checkComments wants a package comment in every package.
+// checkComments requires a package comment in every package.
 func checkComments(t *tree) (bad []string) {
 	has := map[string]bool{}
 	for _, s := range t.sources {
