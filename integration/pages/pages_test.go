@@ -20,25 +20,25 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// step is one thing that a reader of a page does: a command of a console block with the output that stands below it, or what a
-// comment of the page says instead.
+// step is one action on a page: either a command from a console block with its expected output, or a mark, which is a directive in an HTML
+// comment.
 type step struct {
 	line    int
 	command string
 	output  string
-	mark    string // what <!-- run: MARK --> has, which a reader of the page doesn't see
+	mark    string // the MARK of <!-- run: MARK -->, which is invisible on the rendered page
 }
 
 var markLine = regexp.MustCompile(`^<!-- run: (.*) -->$`)
 
-// pageSteps returns what a page's console blocks and marks ask for, in their order. Other blocks are there to be read, except
-// that the one behind the mark "file NAME" is that file's text.
+// pageSteps returns a page's console commands and marks, in order. Other code blocks are ignored, except that the block after the mark
+// "file NAME" is that file's content.
 func pageSteps(text string) []step {
 	var steps []step
 	last := func() *step { return &steps[len(steps)-1] }
 	block, number := "", 0 // the language of the block that the line is in
 	file := false          // the block is a file's text
-	indent := ""           // of a block that belongs to a list's item
+	indent := ""           // indentation of a block inside a list item
 	for line := range strings.Lines(text) {
 		number++
 		trimmed := strings.TrimSpace(line)
@@ -86,7 +86,7 @@ func masked(s string) string {
 		{`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?Z?`, "TIME"},
 		{`\b\d{8}T\d{6}Z`, "TIME"},
 		{`127\.0\.0\.1:\d+`, "ADDR"},
-		{`\b(leader|follower)\b`, "VOTER"}, // a slow machine may have another metadata node lead
+		{`\b(leader|follower)\b`, "VOTER"}, // on a slow machine another metadata node may be the leader
 		{`\b\d+(\.\d+)?`, "N"},
 		{`[ \t]+`, " "},
 		{` *\n`, "\n"},
@@ -103,11 +103,11 @@ func sameOutput(got, shown string) bool {
 	return regexp.MustCompile("^" + pattern + "$").MatchString("\n" + masked(got) + "\n")
 }
 
-// made finds what the program makes anew in each run, and a later command may name.
+// made matches values that are generated in each run, such as ids and secrets, and that a later command may use.
 var made = regexp.MustCompile(`atoll_[0-9A-Za-z]{40}|atollj_[0-9A-Za-z_-]+|tok_[0-9a-z]{26}|node-[0-9a-z]{10}|\d{8}T\d{6}\.\d{3}Z-\d+|\b(?:[0-9a-f]{16}){1,4}\b`)
 
-// TestPages does what the README and each page under docs/ say, in a fresh directory, and compares what is printed. Only the
-// ports are others, and the program is built already.
+// TestPages runs the commands of the README and of each page under docs/ in a fresh directory, and compares their output with the page. It
+// only substitutes free ports and a prebuilt binary.
 func TestPages(t *testing.T) {
 	for _, tool := range []string{"redis-cli", "curl", "jq", "bash"} {
 		cluster.NeedProgram(t, tool)
@@ -141,7 +141,7 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestReadme looks for what a new user needs first.
+// TestReadme checks that the README has the commands that a new user needs first.
 func TestReadme(t *testing.T) {
 	text, err := os.ReadFile("../../README.md")
 	if err != nil {
@@ -154,7 +154,7 @@ func TestReadme(t *testing.T) {
 	}
 }
 
-// TestPagesCanFail gives the reader pages that are wrong.
+// TestPagesCanFail checks that pageSteps parses a page, and that sameOutput rejects wrong output.
 func TestPagesCanFail(t *testing.T) {
 	page := "# A page\n\n<!-- run: file a.yaml -->\n  ```yaml\n  x: 1\n  ```\n```console\n$ one \\\n>   --two\nprinted 12\n...\n$ three\n```\n\n```sh\n$ not run\n```\n<!-- run: stop x -->\n"
 	want := []step{
@@ -184,36 +184,36 @@ func TestPagesCanFail(t *testing.T) {
 	}
 }
 
-// reader is somebody who does what a page says, in one shell, with terminals for the servers.
+// reader simulates a user who follows a page in one shell, and runs each server in a separate terminal.
 type reader struct {
 	t       *testing.T
 	binary  string
 	page    string
-	root    string // has a directory for each beginning
+	root    string // holds one working directory for the start and for each "anew" mark
 	begun   int
-	ports   map[string]string // on which the page's ports are here
-	names   []string          // what the page's output shows of names that are made, each followed by the one that was made here
+	ports   map[string]string // maps the page's ports to the free ports used instead
+	names   []string          // pairs: a generated value as the page shows it, then the value in this run
 	servers []*serverRun
 }
 
-// serverRun is a server that a page has started, in a terminal of its own.
+// serverRun is a server process that a page has started.
 type serverRun struct {
 	line string
-	log  string // file
+	log  string // path of the log file
 	cmd  *exec.Cmd
 }
 
 var (
-	// A page's ports are those of Redis' clients, other nodes, the admin API and metrics, and the ones that follow.
+	// pagePort matches the default ports for RESP, cluster traffic, the admin API and metrics, and the nearby ports of further nodes.
 	pagePort = regexp.MustCompile(`\b[6789]3[789]\d\b`)
 	// "atoll meta" is a server, "atoll meta list" is not.
 	startsServer = regexp.MustCompile(`^(?:[A-Z_]+=\S+ )*(?:\./)?atoll (server|data|meta)(?: -.*)?$`)
-	// What only reads may be asked again until all nodes have told what is new.
+	// onlyReads matches read-only commands, which may be repeated until a change has reached all nodes.
 	onlyReads = regexp.MustCompile(`(?i)\b(list|show|status|health|config|info|get|hgetall|dbsize|lastsave|exists|ttl)\b|^curl -s -H "\$AUTH" \S+ \| jq`)
 )
 
-// do does one step, and repeats a command that changes nothing until it answers as the page says: an error means that nothing has
-// happened, and other nodes learn of a change a little later.
+// do executes one step. It retries a read-only or failed command until its output matches the page: a failed command has changed nothing,
+// and other nodes learn of a change with a delay.
 func (r *reader) do(s step) {
 	r.t.Helper()
 	if s.mark != "" {
@@ -243,7 +243,7 @@ func (r *reader) do(s step) {
 	}
 }
 
-// learn has later commands say what was made here for what the page shows.
+// learn maps the generated values in the page's output to the actual ones, for substitution in later commands.
 func (r *reader) learn(shown, got string) {
 	page, here := made.FindAllString(shown, -1), made.FindAllString(got, -1)
 	if len(page) != len(here) {
@@ -256,9 +256,11 @@ func (r *reader) learn(shown, got string) {
 	}
 }
 
-// obey does what a mark says: "anew" stops everything and begins in an empty directory; "stop WORD" is Ctrl-C for the server
-// that was started last with that word in its command, or for the last of all, and "kill WORD" ends it without notice; "file NAME" writes
-// the block that follows, and "do COMMAND" is a command that the page doesn't show: what sets up, or breaks, what the page is about.
+// obey executes a mark.
+//
+// "anew" stops all servers and continues in an empty directory. "stop WORD" sends Ctrl-C to the most recently started server whose command
+// contains WORD; without WORD, any server matches. "kill WORD" sends SIGKILL instead. "file NAME" writes the following block to a file. "do
+// COMMAND" runs a command that the page doesn't show, to set up or break what the page describes.
 func (r *reader) obey(s step) {
 	r.t.Helper()
 	verb, word, _ := strings.Cut(s.mark, " ")
@@ -300,7 +302,7 @@ func (r *reader) anew() {
 
 func (r *reader) dir() string { return filepath.Join(r.root, fmt.Sprint(r.begun)) }
 
-// port returns the port that stands for one of the page's.
+// port returns the free port that replaces a port on the page.
 func (r *reader) port(of string) string {
 	if r.ports[of] == "" {
 		_, port, err := net.SplitHostPort(porttest.Addr(r.t))
@@ -312,8 +314,8 @@ func (r *reader) port(of string) string {
 	return r.ports[of]
 }
 
-// command has bash run a line as the page's reader would: what earlier lines have set and where they went holds, and redis-cli
-// prints as on a terminal, except into a pipe.
+// command returns a bash command that runs a line as in an interactive shell. Variables and the working directory carry over from earlier
+// lines, and redis-cli formats its output for a terminal unless it is piped.
 func (r *reader) command(ctx context.Context, line string) *exec.Cmd {
 	state := r.dir() + ".state"
 	cmd := exec.CommandContext(ctx, "bash", "-c", `
@@ -328,7 +330,7 @@ func (r *reader) command(ctx context.Context, line string) *exec.Cmd {
 	return cmd
 }
 
-// shell returns all that a command prints, on both its outputs.
+// shell runs a line and returns its combined stdout and stderr.
 func (r *reader) shell(line string) (string, error) {
 	ctx, cancel := context.WithTimeout(r.t.Context(), cluster.ClientWait)
 	defer cancel()
@@ -351,7 +353,7 @@ func (r *reader) serve(line, kind string) {
 		r.t.Fatal(err)
 	}
 	r.servers = append(r.servers, s)
-	r.t.Cleanup(func() { _ = s.cmd.Process.Kill() }) // where the test has failed before its end
+	r.t.Cleanup(func() { _ = s.cmd.Process.Kill() }) // in case the test fails before stopAll
 	health := []string{"atoll", "health", kind}
 	for _, m := range regexp.MustCompile(`--(resp|http)-addr[= ]\S+`).FindAllString(line, -1) {
 		if kind == "server" || strings.HasPrefix(m, "--resp") == (kind == "data") {
