@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// Objects are named by content before the cluster has format version 3. So nodes of both programs must be able to take turns in one place: each verifies and
-// prunes the other's backups, and the released program restores them all.
+// Before format version 3, backup objects are named by their content. So the released and the current program must be able to alternate on
+// one backup destination: each verifies and prunes the other's backups, and the released program restores all of them.
 func TestUpgradeWithBackups(t *testing.T) {
 	if !*upgrades {
 		t.Skip("needs -upgrade: it builds the released program")
@@ -45,7 +45,7 @@ func TestUpgradeWithBackups(t *testing.T) {
 			}
 			return err
 		})
-		for _, name := range cluster.FilesBelow(t, place) { // old enough to be swept, which a node does after its first backup
+		for _, name := range cluster.FilesBelow(t, place) { // Age the files, so that the sweep after a node's first backup can delete them.
 			_ = os.Chtimes(name, time.Time{}, time.Now().Add(-72*time.Hour)) // it may be gone by now
 		}
 		for range 2 {

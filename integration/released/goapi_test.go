@@ -20,8 +20,8 @@ import (
 
 const modulePath = "github.com/atolldb/atoll"
 
-// TestGoAPI compares the exported Go names with those of each release. Where two releases contradict each other, for
-// example in a function's signature, the later one stands, and the changelog must name the declaration.
+// TestGoAPI compares the exported Go names with those of each release. Where two releases conflict, for example in a function's signature,
+// the later release wins, and the changelog must name the declaration.
 func TestGoAPI(t *testing.T) {
 	t.Parallel()
 	var apis []*apidiff.Module

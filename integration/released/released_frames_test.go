@@ -23,19 +23,19 @@ import (
 	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// releasedFrames has a frame of each form that nodes of the released program have sent each other: a primary to its replica,
-// the metadata service to a data node, and so on.
+// releasedFrames is the file of messages recorded between nodes of a release, such as from a primary to its replica, or from the metadata
+// service to a data node. It has one message for each combination of type and fields that were set.
 const releasedFrames = "frames.jsonl.gz"
 
-// frame is a message as the released program has sent it, and the fields that it means by that.
+// frame is a message of the released program, both in wire format and as the JSON of its fields.
 type frame struct {
 	Type   protoreflect.FullName `json:"type"`
-	Form   string                `json:"form"` // the type, and which fields there are
+	Form   string                `json:"form"` // the type, and which fields are set
 	Wire   []byte                `json:"wire"`
 	Fields json.RawMessage       `json:"fields"`
 }
 
-// TestReleasedFrames reads what nodes of the released program send: each field must still be there, under its number and its name.
+// TestReleasedFrames decodes the messages recorded from each release. Every field must still exist, with the same number and name.
 func TestReleasedFrames(t *testing.T) { forEachRelease(t, checkReleasedFrames) }
 
 func checkReleasedFrames(t *testing.T, r release) {
@@ -58,7 +58,7 @@ func checkReleasedFrames(t *testing.T, r release) {
 		if err := protojson.Unmarshal(f.Fields, want); err != nil {
 			t.Errorf("%s: %v", f.Form, err)
 		}
-		if !proto.Equal(got, want) { // unknown fields differ, too
+		if !proto.Equal(got, want) { // Equal also compares unknown fields
 			t.Errorf("%s is read as\n%v\nwant\n%v", f.Form, got, want)
 		}
 	}
@@ -81,7 +81,7 @@ func readFrames(t *testing.T, r io.Reader) []frame {
 	return frames
 }
 
-// releasedRecorder returns the released program with testdata/record.go in it, and the directory of its source.
+// releasedRecorder builds the release with testdata/record.go added, and returns the binary and its source directory.
 func releasedRecorder(t *testing.T, r release) (program, source string) {
 	t.Helper()
 	source = r.source(t)
@@ -91,7 +91,7 @@ func releasedRecorder(t *testing.T, r release) (program, source string) {
 	return buildReleased(t, source), source
 }
 
-// writeFrames has a cluster of the released program do what makes its nodes talk, and keeps the shortest frame of each form.
+// writeFrames runs a cluster of the released program through talk, and saves the shortest frame of each form.
 func writeFrames(t *testing.T, r release) {
 	program, _ := releasedRecorder(t, r)
 	dir := t.TempDir()
@@ -118,7 +118,7 @@ func writeFrames(t *testing.T, r release) {
 	t.Logf("frames: %d bytes, %d forms", b.Len(), len(frames))
 }
 
-// talk runs a cluster through what its nodes say to each other.
+// talk runs a cluster through operations that cause the various messages between nodes.
 func talk(t *testing.T, program string) {
 	first := cluster.NewProcess(t, "meta", "--node-id", "meta-0")
 	first.Program = program
@@ -133,7 +133,7 @@ func talk(t *testing.T, program string) {
 		p.Restart()
 		nodes = append(nodes, p)
 		if len(nodes) == 3 {
-			fillMetadata(t, nodes[1]) // which passes the changes on to the leader
+			fillMetadata(t, nodes[1]) // a follower, which forwards the changes to the leader
 			fillKeys(t, p)
 		}
 	}
@@ -149,7 +149,7 @@ func talk(t *testing.T, program string) {
 	_, err = replica.Do(ctx, first.AdminToken(), "NAMESPACE", "ADD", "by-resp", "the-secret-of-by-resp")
 	cluster.Must(t, err)
 	first.MustCLI("group", "promote", "1", "data-3")
-	_, _, err = first.CLI("tls", "renew") // it names those that have not renewed yet
+	_, _, err = first.CLI("tls", "renew") // not MustCLI: it reports the nodes that have not renewed yet
 	cluster.Must(t, err)
 	first.Until("renewed", func(context.Context) error {
 		_, _, err := first.CLI("tls", "finish")

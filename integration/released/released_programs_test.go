@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// releasedDir holds a directory for each release, with what that program stored, sent and offered. released_write_test.go records them.
+// releasedDir holds a directory for each release, with its recorded data, messages and interfaces. released_write_test.go records them.
 const releasedDir = "testdata"
 
 // release is a program whose data and interfaces must keep working.
@@ -44,10 +44,10 @@ func (r release) build(t *testing.T) string {
 // source returns a directory with the release's source.
 func (r release) source(t *testing.T) string {
 	t.Helper()
-	sizetest.LongOnly(t) // compiling a release takes minutes, and needs its modules
+	sizetest.LongOnly(t) // compiling a release takes minutes, and needs its Go modules
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-c", "cd ../.. && git archive "+r.commit+" | tar -x -C "+dir).CombinedOutput()
-	if err == nil && len(out) > 0 { // the pipe hides how git ended
+	if err == nil && len(out) > 0 { // the pipe hides git's exit status
 		err = errors.New("git archive")
 	}
 	if err != nil {

@@ -27,13 +27,13 @@ import (
 	"github.com/atolldb/atoll/internal/programtest"
 )
 
-// contentsFile is in each archive: a line for each thing that the released program itself read from the rest.
+// contentsFile is a file in each archive. It has one line for each item that the released program itself read from the archived data.
 const contentsFile = "contents.txt"
 
-// releasedGraceEnds is when the released data loses its deleted namespace for good.
+// releasedGraceEnds is when the grace period of the deleted namespace in the released data expires.
 var releasedGraceEnds = time.Date(2027, 12, 1, 0, 0, 0, 0, time.UTC)
 
-// releasedTokens are the secrets of the released data, by the namespace that each opens.
+// releasedTokens are the token secrets in the released data, by namespace.
 var releasedTokens = map[string]string{
 	"acme": "the-secret-of-acme", "globex": "the-secret-of-globex", "initech": "the-secret-of-initech", "renamed": "the-secret-of-renamed",
 }
@@ -41,7 +41,7 @@ var releasedTokens = map[string]string{
 // releasedDatabases are the numbered databases that the released data uses.
 var releasedDatabases = []int{0, 3}
 
-// releasedForms are the forms in which the released program stored data, with what it takes to open each.
+// releasedForms lists the kinds of stored data that are recorded from a release, each with the function that opens it.
 var releasedForms = []struct {
 	name string
 	open func(t *testing.T, program, dir string) []string
@@ -92,7 +92,7 @@ func openServer(t *testing.T, program, dir string) []string {
 	return append(metadataOf(t, p, "/v1/audit"), keysOf(t, p)...)
 }
 
-// openSave begins a cluster with the save.
+// openSave starts a new cluster from the save, and reads its contents.
 func openSave(t *testing.T, program, dir string) []string {
 	t.Helper()
 	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"))
@@ -110,7 +110,7 @@ func openBackup(t *testing.T, program, dir string) []string {
 	return metadataOf(t, p, "/v1/audit")
 }
 
-// rebuild has the process begin with a backup of the metadata.
+// rebuild restores a metadata backup into the process's data directory, and starts the process.
 func rebuild(p *cluster.Process, backup string) {
 	p.T.Helper()
 	path := p.Program
@@ -125,8 +125,8 @@ func rebuild(p *cluster.Process, backup string) {
 	p.Restart()
 }
 
-// openCluster starts a metadata node that has a snapshot, a primary, and a replica that has taken a full sync. The data nodes are invited
-// again: their certificates have ended a quarter of a year after they were made.
+// openCluster starts a metadata node that has a snapshot, a primary, and a replica that has taken a full sync. The data nodes get new join
+// tokens, because their recorded certificates expire three months after they were issued.
 func openCluster(t *testing.T, program, dir string) []string {
 	t.Helper()
 	meta := cluster.NewProcess(t, "meta")
@@ -150,7 +150,8 @@ func openCluster(t *testing.T, program, dir string) []string {
 	return append(lines, before...)
 }
 
-// sound requires that today's program finds nothing wrong in the data directory. The released program checked its own.
+// sound requires that the current program's `debug verify` finds no damage in the data directory. It does nothing for a process of the
+// released program.
 func sound(p *cluster.Process) {
 	p.T.Helper()
 	if p.Program == "" {
@@ -160,7 +161,7 @@ func sound(p *cluster.Process) {
 	}
 }
 
-// metadataOf returns a line for each value of what the admin API lists: namespaces, their tokens, and more paths.
+// metadataOf returns one line for each value that the admin API returns for namespaces, their tokens, and the paths in more.
 func metadataOf(t *testing.T, p *cluster.Process, more ...string) []string {
 	t.Helper()
 	paths := append([]string{"/v1/namespaces", "/v1/deleted-namespaces"}, more...)
@@ -176,14 +177,15 @@ func metadataOf(t *testing.T, p *cluster.Process, more ...string) []string {
 		cluster.Must(t, err)
 		var page map[string]any
 		cluster.Must(t, errors.Join(json.NewDecoder(resp.Body).Decode(&page), resp.Body.Close()))
-		delete(page, "revision") // of the state, which goes on
+		delete(page, "revision") // the current revision, which keeps growing
 		lines = flatten(lines, "metadata "+path, page)
 	}
 	slices.Sort(lines)
 	return lines
 }
 
-// flatten adds a line for each value inside of a JSON value. A list's records go by what identifies them, so that others may come.
+// flatten appends one line for each leaf of a JSON value. List elements are keyed by their revision or id if they have one, so that new
+// records don't change the lines of existing records.
 func flatten(lines []string, at string, v any) []string {
 	switch v := v.(type) {
 	case map[string]any:
@@ -209,7 +211,7 @@ func flatten(lines []string, at string, v any) []string {
 	return lines
 }
 
-// keysOf returns a line for each part of each key.
+// keysOf returns lines that describe the type, expiry and content of every key.
 func keysOf(t *testing.T, p *cluster.Process) []string {
 	t.Helper()
 	var lines []string
@@ -229,7 +231,7 @@ func keysOf(t *testing.T, p *cluster.Process) []string {
 	return lines
 }
 
-// keyReader makes lines of keys.
+// keyReader reads keys and collects the lines that describe them.
 type keyReader struct {
 	t     *testing.T
 	c     *redis.Client
@@ -289,7 +291,7 @@ func (r *keyReader) add(args ...any) string {
 	return text
 }
 
-// sorted is add for a reply whose parts, each of so many elements, have no order.
+// sorted is like add for an unordered reply. It sorts the reply in groups of each elements.
 func (r *keyReader) sorted(each int, args ...any) {
 	r.t.Helper()
 	reply, err := r.c.Do(r.t.Context(), args...).Slice()

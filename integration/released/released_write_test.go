@@ -26,7 +26,7 @@ import (
 //	go test ./integration/released -run TestWriteReleased -released.write COMMIT -v
 var writeReleased = flag.String("released.write", "", "the commit of the release that is to write its directory below testdata")
 
-// farAway is when what expires in the released data does: in the year 2200.
+// farAway is the expiry time used in the released data: the year 2200, in Unix seconds.
 const farAway = 7258118400
 
 func TestWriteReleased(t *testing.T) {
@@ -59,7 +59,7 @@ func writeData(t *testing.T, r release) {
 	}
 }
 
-// withoutRecordsSince drops the audit records of what opening the data has changed.
+// withoutRecordsSince drops the audit records written since begun, which come from opening the data.
 func withoutRecordsSince(t *testing.T, lines []string, begun time.Time) []string {
 	t.Helper()
 	for _, line := range slices.Clone(lines) {
@@ -92,7 +92,7 @@ func writeServer(t *testing.T, old, out string) {
 	copyDir(t, p.Dir, filepath.Join(out, "stopped", "server"))
 	p.Restart()
 	c := p.Redis(releasedTokens["acme"])
-	for i := range 50 { // which are in the log alone
+	for i := range 50 { // these keys exist only in the log
 		cluster.Must(t, c.Set(t.Context(), fmt.Sprint("late:", i), i, 0).Err())
 	}
 	cluster.Must(t, c.Del(t.Context(), "list").Err())
@@ -161,7 +161,7 @@ func fillMetadata(t *testing.T, p *cluster.Process) {
 	p.MustCLI("token", "revoke", "acme", p.CreateToken("acme", "a-token-that-is-revoked"))
 }
 
-// fillKeys writes every type in its small and its large form, with expiries, and what was deleted.
+// fillKeys writes every type in its small and its large encoding, as well as keys with expiries and deleted keys.
 func fillKeys(t *testing.T, p *cluster.Process) {
 	t.Helper()
 	ctx := t.Context()
@@ -180,7 +180,7 @@ func fillKeys(t *testing.T, p *cluster.Process) {
 			fillTypes(do)
 		}
 	}
-	// A moment later what had a millisecond is gone.
+	// Wait until the key with a TTL of 1 ms has expired.
 	cluster.WaitFor(t, func() bool { return p.Redis(releasedTokens["acme"]).Exists(ctx, "brief").Val() == 0 })
 }
 
@@ -228,8 +228,7 @@ func copyDir(t *testing.T, from, to string) {
 	cluster.Must(t, os.CopyFS(to, os.DirFS(from)))
 }
 
-// pack returns an archive of a directory's files, without the disk space that nodes keep in reserve: noise, which
-// the node writes anew.
+// pack returns an archive of a directory's files. It omits the .spare files, which only reserve disk space and which a node recreates.
 func pack(t *testing.T, dir string) []byte {
 	t.Helper()
 	var b bytes.Buffer

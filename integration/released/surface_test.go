@@ -28,13 +28,15 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// releasedSurface has a line for each thing that the released program offered to those who use it, and its nodes to each other.
+// releasedSurface is the file that lists a release's interfaces, one item per line: commands, flags, routes, metrics, messages between
+// nodes, and so on.
 const releasedSurface = "surface.txt"
 
-// mustNotAppear begins the lines of what is asked of callers: where a new one came, those of the released program would be refused.
+// mustNotAppear is the prefix of lines for required request fields. A new required field on an existing route would break clients of the
+// released program.
 const mustNotAppear = "required "
 
-// TestReleasedSurface finds what this program has no more of what the released one offered, or has in another form.
+// TestReleasedSurface checks that no interface of a release has been removed or changed in the current program.
 func TestReleasedSurface(t *testing.T) {
 	t.Parallel()
 	got := surfaceOf(t, programtest.Path(t), "../..", protoregistry.GlobalFiles)
@@ -59,7 +61,7 @@ func checkSurface(t *testing.T, want, got []string) {
 	}
 }
 
-// surfaceLoss says what those who use the released program would miss.
+// surfaceLoss returns the differences that would break users of the released program.
 func surfaceLoss(want, got []string) (loss []string) {
 	for _, line := range want {
 		if !slices.Contains(got, line) && !strings.HasPrefix(line, mustNotAppear) {
@@ -86,7 +88,7 @@ func TestSurfaceLoss(t *testing.T) {
 	}{
 		{want, 0},
 		{append([]string{"flag atoll x --b size", "route GET /y", "required GET /y .id"}, want...), 0},
-		{want[:2], 0}, // what isn't required any more
+		{want[:2], 0}, // a field is no longer required
 		{want[1:], 1},
 		{append([]string{"flag atoll x --a number"}, want[1:]...), 1},
 		{append([]string{"required GET /x .name"}, want...), 1},
@@ -97,7 +99,7 @@ func TestSurfaceLoss(t *testing.T) {
 	}
 }
 
-// writeSurface makes the list anew. The program has written its messages' forms beside its frames.
+// writeSurface records the release's surface file. The recorder writes the release's protobuf descriptors to FRAMES_DIR.
 func writeSurface(t *testing.T, r release) {
 	program, source := releasedRecorder(t, r)
 	dir := t.TempDir()
@@ -113,7 +115,7 @@ func writeSurface(t *testing.T, r release) {
 	t.Logf("surface: %d lines", len(lines))
 }
 
-// surfaceOf lists what a program offers, from itself, its source and the forms of its messages.
+// surfaceOf lists a program's interfaces, from the running binary, its source and its protobuf descriptors.
 func surfaceOf(t *testing.T, program, source string, files *protoregistry.Files) []string {
 	t.Helper()
 	s := &surface{t: t, program: program}
@@ -160,7 +162,7 @@ var (
 	flagLine       = regexp.MustCompile(`(?m)^ +(?:(-\w), )?--([\w-]+)(?: (\S+(?: \S+)*))?(?:  +.*)?$`)
 )
 
-// commands adds a command, its flags with their types, and those below it, as their help shows them.
+// commands adds a CLI command, its flags with their types, and recursively its subcommands, all parsed from --help.
 func (s *surface) commands(path string) {
 	s.t.Helper()
 	help := s.run(cluster.Environ(), append(strings.Fields(path)[1:], "--help")...)
@@ -179,7 +181,8 @@ func (s *surface) commands(path string) {
 	}
 }
 
-// keys adds the configuration's keys with their defaults and variables: each is given its default by its variable.
+// keys adds the configuration keys with their defaults and environment variables. It checks each variable by setting it to the key's
+// default.
 func (s *surface) keys() {
 	s.t.Helper()
 	type setting struct{ Key, Value, From string }
@@ -201,7 +204,7 @@ func (s *surface) keys() {
 	}
 }
 
-// messages adds what nodes say to each other.
+// messages adds the protobuf services, messages and enums used between nodes.
 func (s *surface) messages(files *protoregistry.Files) {
 	files.RangeFilesByPackage("atoll.v1", func(file protoreflect.FileDescriptor) bool {
 		for i := range file.Services().Len() {
@@ -247,7 +250,7 @@ func (s *surface) enum(e protoreflect.EnumDescriptor) {
 	}
 }
 
-// words adds the words by which programs tell apart what happened, which the source alone lists.
+// words adds the machine-readable audit actions, problem codes and RESP error codes, which only the source lists.
 func (s *surface) words(source string) {
 	s.t.Helper()
 	lists := []struct {
@@ -347,7 +350,7 @@ func (w schemaWalk) resolve(v schema) schema {
 	return v
 }
 
-// add adds a line for each field inside of a schema; inside are the names of the schemas that it is in.
+// add adds a line for each field of a schema, recursively. inside lists the enclosing schemas, to stop at cycles.
 func (w schemaWalk) add(where, at string, v schema, inside []string) {
 	if slices.Contains(inside, v.Ref) {
 		return
@@ -396,13 +399,13 @@ func (s *surface) get(url string) string {
 
 var (
 	infoField  = regexp.MustCompile(`(?m)^([a-z_]+):`)
-	passing    = regexp.MustCompile(`^(cmdstat|errorstat|latency_percentiles)_`) // of what was called
+	passing    = regexp.MustCompile(`^(cmdstat|errorstat|latency_percentiles)_`) // depend on the commands called
 	metricLine = regexp.MustCompile(`(?m)^(atoll_\w+)(?:\{(.*)\})? `)
 	metricType = regexp.MustCompile(`(?m)^# TYPE (atoll_\w+ \w+)$`)
 	labelName  = regexp.MustCompile(`(\w+)="(?:[^"\\]|\\.)*"`)
 )
 
-// resp adds the commands with their subcommands, the fields of INFO, and the settings that clients ask for.
+// resp adds the Redis commands with their subcommands, the fields of INFO, and the settings of CONFIG GET.
 func (s *surface) resp(p *cluster.Process) {
 	s.t.Helper()
 	commands, err := p.Redis(p.AdminToken()).Do(s.t.Context(), "COMMAND").Slice()
@@ -432,7 +435,8 @@ func (s *surface) resp(p *cluster.Process) {
 	}
 }
 
-// metrics adds the names, types and labels of the metrics of a server and a replica that have something to tell.
+// metrics adds the names, types and labels of the metrics of a server and a replica. It first causes some activity, so that all metrics
+// appear.
 func (s *surface) metrics(p, d *cluster.Process) {
 	s.t.Helper()
 	token := p.CreateNamespace("acme")
@@ -445,7 +449,7 @@ func (s *surface) metrics(p, d *cluster.Process) {
 		}
 	}
 	cluster.Save(s.t, p)
-	cluster.WaitFor(s.t, func() bool { // a replica passes writes on before it follows the log
+	cluster.WaitFor(s.t, func() bool { // a replica forwards writes before it starts to follow the log
 		return strings.Contains(s.get("http://"+cluster.FlagValue(p.Args, "--metrics-addr")+"/metrics"), "atoll_replication_sink_lag_entries{")
 	})
 	for _, node := range []*cluster.Process{p, d} {

@@ -25,10 +25,10 @@ import (
 //	go test ./integration/released -run TestUpgrade -upgrade -v
 var upgrades = flag.Bool("upgrade", false, "upgrade clusters of the released programs")
 
-// mixed is a cluster of two programs.
+// mixed is a cluster whose nodes run either the released or the current program.
 type mixed struct {
 	t          *testing.T
-	format     uint64 // of the released program
+	format     uint64 // format version of the released program
 	meta, data []*cluster.Process
 	made       int
 	cancel     context.CancelFunc
@@ -73,7 +73,7 @@ func newMixed(t *testing.T, old string, format uint64) *mixed {
 	return m
 }
 
-// upgrade has a node run this program, and looks whether the cluster works.
+// upgrade restarts a node with the current program, and checks that the cluster works.
 func (m *mixed) upgrade(p *cluster.Process) {
 	m.t.Helper()
 	p.Stop()
@@ -82,7 +82,7 @@ func (m *mixed) upgrade(p *cluster.Process) {
 	m.check()
 }
 
-// create makes a namespace that every data node knows, also while the metadata service elects a leader.
+// create creates a namespace and waits until every data node has it. It retries while the metadata service elects a leader.
 func (m *mixed) create(through *cluster.Process, name string) (created adminapi.CreatedNamespace) {
 	m.t.Helper()
 	through.Until("making a namespace", func(ctx context.Context) (err error) {
@@ -93,7 +93,8 @@ func (m *mixed) create(through *cluster.Process, name string) (created adminapi.
 	return created
 }
 
-// lags returns an error if running data nodes lack a change. A change doesn't wait for a node whose report is late.
+// lags returns an error if running data nodes haven't applied a change. The API doesn't wait for a node whose report is overdue, so callers
+// retry.
 func (m *mixed) lags(nodes []string) error {
 	if len(m.data) > 0 && len(nodes) > 0 {
 		return fmt.Errorf("nodes %v have not applied the change", nodes)
@@ -101,7 +102,7 @@ func (m *mixed) lags(nodes []string) error {
 	return nil
 }
 
-// check changes namespaces and tokens through every metadata node, and looks at every data node whether it obeys, and takes writes.
+// check creates a namespace and revokes its token through every metadata node. Every data node must apply both changes and accept writes.
 func (m *mixed) check() {
 	m.t.Helper()
 	for _, through := range m.meta {
@@ -110,7 +111,7 @@ func (m *mixed) check() {
 		created := m.create(through, name)
 		for i, d := range m.data {
 			var err error
-			cluster.WaitFor(m.t, func() bool { // a replica looks for a restarted primary a few times a second
+			cluster.WaitFor(m.t, func() bool { // a replica retries a restarted primary only a few times a second
 				_, err = d.Do(m.t.Context(), created.Token.Secret, "SET", "k", i)
 				return !betweenPrimaries(err)
 			})
@@ -139,7 +140,8 @@ func betweenPrimaries(err error) bool {
 	return err != nil && (strings.HasPrefix(err.Error(), "READONLY the primary can't be reached") || strings.HasPrefix(err.Error(), "TRYAGAIN"))
 }
 
-// waitsFor requires the nodes that a later format version waits for, as an upgraded metadata node names them.
+// waitsFor requires that the upgraded metadata node at names exactly the nodes in want as blocking the next format version. For format
+// version 1, it also checks that features of later versions are refused.
 func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 	m.t.Helper()
 	at.Until(fmt.Sprintf("waiting for %v", want), func(ctx context.Context) error {
@@ -178,7 +180,7 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 	}
 }
 
-// lead hands the leadership of the metadata service to a node.
+// lead transfers the leadership of the metadata service to a node.
 func (m *mixed) lead(id string) {
 	m.t.Helper()
 	p := m.meta[0]
@@ -192,7 +194,8 @@ func (m *mixed) lead(id string) {
 	})
 }
 
-// finish requires the latest format version, every acknowledged write on every data node, and that the released program is turned away.
+// finish requires that the cluster reaches the latest format version, that every data node has every acknowledged write, and that nodes of
+// the released program can no longer join.
 func (m *mixed) finish(old string) {
 	m.t.Helper()
 	first := m.meta[0]
@@ -257,12 +260,12 @@ func upgradeFrom(t *testing.T, old string, format uint64) {
 		m.upgrade(m.meta[1])
 		m.lead("meta-1")
 		m.waitsFor(m.meta[0], "meta-2", "data-0", "data-1")
-		m.lead("meta-2") // of the earlier program
+		m.lead("meta-2") // still runs the released program
 		m.check()
-		m.meta[2].Kill() // with entries of both programs
+		m.meta[2].Kill() // the log now has entries of both programs
 		m.made++
 		m.create(m.meta[0], "without-the-old-leader")
-		m.meta[2].Restart() // and it follows
+		m.meta[2].Restart() // rejoins as a follower
 		m.check()
 		m.upgrade(m.meta[2])
 		m.waitsFor(m.meta[2], "data-0", "data-1")
@@ -287,7 +290,8 @@ func upgradeFrom(t *testing.T, old string, format uint64) {
 	t.Run("snapshots", func(t *testing.T) { upgradeBySnapshots(t, old, format) })
 }
 
-// upgradeBySnapshots has each program take the metadata from the other's snapshot: a restored node has nothing else to send.
+// upgradeBySnapshots checks that each program can install the other's Raft snapshot. The cluster starts from a restored node, which has no
+// earlier log and so must send a snapshot.
 func upgradeBySnapshots(t *testing.T, old string, format uint64) {
 	t.Parallel()
 	server := cluster.NewProcess(t, "server", "--node-id", "lost")
@@ -319,8 +323,8 @@ func upgradeBySnapshots(t *testing.T, old string, format uint64) {
 		})
 		m.lead(id)
 	}
-	join(old) // from this program's snapshot
-	join("")  // from the earlier program's
+	join(old) // installs the current program's snapshot
+	join("")  // installs the released program's snapshot
 	m.check()
 	m.waitsFor(m.meta[2], "meta-1", "lost")
 	m.upgrade(m.meta[1])

@@ -19,7 +19,7 @@ func TestUpgradeDrain(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		m := newMixed(t, r.build(t), r.format)
 		m.replace(m.meta[0], m.meta[1], "meta-1")
-		for _, leader := range []string{"meta-0", "meta-1"} { // the released program, then this one
+		for _, leader := range []string{"meta-0", "meta-1"} { // the released program, then the current one
 			for _, through := range m.meta[:2] {
 				m.lead(leader)
 				for _, id := range []string{"data-0", "data-1"} {
@@ -31,7 +31,7 @@ func TestUpgradeDrain(t *testing.T) {
 			}
 		}
 		m.lead("meta-0")
-		m.meta[1].Until("showing the group", func(context.Context) error { // it asks a leader of the released program
+		m.meta[1].Until("showing the group", func(context.Context) error { // it queries a leader that runs the released program
 			if _, stderr, err := m.meta[1].CLI("group", "status"); err != nil {
 				return errors.New(stderr)
 			}
@@ -44,7 +44,7 @@ func TestUpgradeDrain(t *testing.T) {
 	})
 }
 
-// replace drains a node, restarts it with this program, and waits until it is healthy.
+// replace drains a node, restarts it with the current program, and waits until it is ready.
 func (m *mixed) replace(through, p *cluster.Process, id string) {
 	m.t.Helper()
 	m.drain(through, id)
@@ -53,8 +53,8 @@ func (m *mixed) replace(through, p *cluster.Process, id string) {
 	p.Restart()
 }
 
-// drain requires that `node drain` succeeds, and names another node as the leader or primary. A switchover is given up when a node stalls for a second.
-// The command reports that, and an operator repeats it.
+// drain requires that `node drain` succeeds, and names another node as the leader or primary. A switchover is aborted if a node stalls for
+// a second. The command reports that, and drain then retries, as an operator would.
 func (m *mixed) drain(through *cluster.Process, id string) {
 	m.t.Helper()
 	through.Until("draining "+id, func(context.Context) error {
