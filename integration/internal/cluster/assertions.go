@@ -23,8 +23,7 @@ func WaitFor(t *testing.T, f func() bool) {
 	}
 }
 
-// MomentBetween returns a time in whole milliseconds that is after everything before the call, and before everything
-// after it.
+// MomentBetween returns a time in whole milliseconds that is later than every event before the call, and earlier than every event after it.
 func MomentBetween() time.Time {
 	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
 	time.Sleep(time.Until(at.Add(time.Millisecond)))
