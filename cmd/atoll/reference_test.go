@@ -34,7 +34,7 @@ func TestConfigReference(t *testing.T) {
 	}
 }
 
-// reference renders the table of keys, and which commands take each.
+// reference renders CONFIG.md: the table of configuration keys, with the commands that accept each key.
 func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
@@ -67,7 +67,7 @@ use underscores in place of hyphens.
 	return b.String()
 }
 
-// usersOf returns, by key, the commands that take it; operators' commands count as one.
+// usersOf maps each configuration key to the commands that accept it. All operator commands are listed as "operator".
 func usersOf(c *cobra.Command) map[string][]string {
 	users := map[string][]string{}
 	var visit func(c *cobra.Command)
@@ -76,7 +76,7 @@ func usersOf(c *cobra.Command) map[string][]string {
 		switch c.Name() {
 		case "server", "meta", "data", "health":
 			who = c.Name()
-		case "config": // which takes every key, to show it
+		case "config": // It accepts every key, but only to display it.
 			return
 		}
 		c.Flags().VisitAll(func(f *pflag.Flag) {
@@ -95,7 +95,7 @@ func usersOf(c *cobra.Command) map[string][]string {
 	return users
 }
 
-// TestEveryKeyIsTaken finds rows of the table that no command uses.
+// Every configuration key must be accepted by some command, appear in the table once, and have a valid default.
 func TestEveryKeyIsTaken(t *testing.T) {
 	users := usersOf(commandTree(&cli.Program{}))
 	seen := map[string]bool{}

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The program has root certificates on a system without any, as the container image is. The pool is loaded once, so the test runs in a new process.
+// The program has root certificates even on a system without any, such as the container image. Go loads the certificate pool
+// only once, so the test runs in a new process.
 func TestRootCertificates(t *testing.T) {
 	if os.Getenv("SSL_CERT_FILE") != os.DevNull {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestRootCertificates$")
