@@ -24,10 +24,10 @@ func TestEstimate(t *testing.T) {
 		want        string
 	}{
 		{0, 0, 0, "text"},
-		{60, 100, 1000, "10%  text"}, // Neither the initial wait nor an earlier run's work counts for the rate.
+		{60, 100, 1000, "10%  text"}, // The rate excludes the initial wait and the work of an earlier attempt.
 		{70, 200, 1000, "20%, 1m20s left  text"},
 		{80, 2000, 1000, "100%, 0s left  text"},
-		{90, 0, 10, "0%  text"}, // another phase
+		{90, 0, 10, "0%  text"}, // A new phase begins.
 		{92, 5, 10, "50%, 2s left  text"},
 	} {
 		if got := e.line(Progress{"text", step.done, step.total}, start.Add(time.Duration(step.second)*time.Second)); got != step.want {
@@ -45,7 +45,7 @@ func displayed(t *testing.T, f func(terminal *os.File)) string {
 	}
 	f(terminal)
 	terminal.Close()
-	text, _ := io.ReadAll(display) // it ends with EIO
+	text, _ := io.ReadAll(display) // The read ends with EIO.
 	return string(text)
 }
 
