@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// For every memory budget, the derived sizes and the overhead must fit, and explicitly set sizes must be kept.
+// For every memory budget, the derived sizes and the overhead must fit, and explicitly set sizes must not change.
 func TestMemoryShares(t *testing.T) {
 	for _, tt := range []struct {
 		args string
