@@ -26,7 +26,7 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 	}{
 		{`{"revision":9}`, 0},
 		{`{"revision":9,"lagging_nodes":["n2"]}`, exitNotApplied},
-		// A node that is down may come back without contact to the metadata service.
+		// A node that is down may restart without reaching the metadata service, and still accept the token.
 		{`{"revision":9,"lagging_nodes":["n2"],"unreachable_nodes":["n2"]}`, exitNotApplied},
 	} {
 		a := newAPI(t, answer(200, c.answer))

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// backup run and verify succeed only for work that was done after they asked. Each case has the states that the requests and polls get, in order.
+// "backup run" and "backup verify" succeed only for work that was done after their own request. Each case lists the states that
+// the API returns to the requests and polls, in order.
 func TestBackupCommandsWaitForTheirOwnWork(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(1000+second, 0).UTC() }
 	type state = adminapi.BackupState

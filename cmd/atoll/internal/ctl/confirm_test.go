@@ -30,7 +30,7 @@ func typed(t *testing.T, line string) *os.File {
 // Permanent deletions need a confirmation if stdin is a terminal.
 func TestLossIsConfirmed(t *testing.T) {
 	for _, tt := range []struct {
-		line, answer string // without an answer there is no terminal
+		line, answer string // An empty answer means that stdin is not a terminal.
 		done         bool
 	}{
 		{"ns delete acme --now", "", true},

@@ -28,7 +28,7 @@ func answerJSON(v any) http.HandlerFunc {
 type api struct {
 	t      *testing.T
 	url    string
-	mu     sync.Mutex // held by a handler that runs
+	mu     sync.Mutex // held while a handler runs
 	bodies []string   // each request as "METHOD PATH BODY"
 	tried  []string   // the dry-run requests, in the same form
 	try    http.HandlerFunc
@@ -62,7 +62,7 @@ func newAPI(t *testing.T, h http.HandlerFunc) *api {
 func answer(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
-		_, _ = io.WriteString(w, body) // a client that has gone fails the test elsewhere
+		_, _ = io.WriteString(w, body) // If the client has disconnected, the test fails elsewhere.
 	}
 }
 

@@ -139,7 +139,7 @@ func TestReplaceDataOnAFullDisk(t *testing.T) {
 	keptOnce(t, dir)
 }
 
-// Wherever replace-data is killed, the data survives, and the next run finishes the job.
+// Wherever replace-data is killed, the data survives, and repeating the command finishes the job.
 func TestReplaceDataResumesAfterCrash(t *testing.T) {
 	const kept = datadir.ReplacedPrefix + "20261222T065954Z/"
 	for name, files := range map[string]map[string]string{
@@ -152,7 +152,7 @@ func TestReplaceDataResumesAfterCrash(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			replace := stoppedReplica(t, dir, files)
-			for range 2 { // the second time there is nothing left to do
+			for range 2 { // The second call has nothing left to do.
 				if code, stderr := replace(); code != 0 || !strings.Contains(stderr, "start the node") {
 					t.Errorf("exit code %d, %s", code, stderr)
 				}
@@ -196,7 +196,7 @@ func TestReplaceDataBesideAFile(t *testing.T) {
 	}
 }
 
-// TestReplaceDataBesideABetterReplica: the refusal of the promotion mentions --insist, so it must name the command that has this flag.
+// The API's refusal of the promotion mentions --insist, so the error must name the command that has this flag.
 func TestReplaceDataBesideABetterReplica(t *testing.T) {
 	dir := t.TempDir()
 	rows := filepath.Join(dir, "data", "rows")

@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// fill gives every field of a record a value that isn't its zero.
+// fill sets every field of v to a non-zero value, recursively.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -60,7 +60,7 @@ func fullNamespace() adminapi.Namespace {
 	return n
 }
 
-// listedYAML returns what ns list -o yaml prints of namespaces.
+// listedYAML returns the output of "ns list -o yaml" for the given namespaces.
 func listedYAML(t *testing.T, tokens []adminapi.Token, list ...adminapi.Namespace) string {
 	t.Helper()
 	var d manifest

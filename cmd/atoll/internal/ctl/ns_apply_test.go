@@ -89,7 +89,7 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// named returns which namespace a line of the API's requests is about.
+// named returns the name of the namespace that a recorded request refers to.
 func named(line string) string {
 	if _, name, ok := strings.Cut(line, `{"name":"`); ok {
 		return name[:strings.IndexByte(name, '"')]
@@ -129,7 +129,7 @@ func TestApplyNothing(t *testing.T) {
 	}
 }
 
-// A file without a list deletes nothing; one with an empty list does.
+// With --prune, a file without a namespace list deletes nothing, while an explicitly empty list deletes the namespaces.
 func TestApplyPrunesByAList(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {
@@ -282,7 +282,7 @@ func TestApplyToTheDefaultNamespace(t *testing.T) {
 	}
 }
 
-// The secrets of tokens that were created before a failure are in the one document.
+// If ns apply fails midway, it still prints one valid JSON document, with the secrets of the tokens that it has created.
 func TestApplyPrintsItsDocumentAfterAFailure(t *testing.T) {
 	created := 0
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {

@@ -20,7 +20,7 @@ func TestRestorePromptShowsTheRequestedTime(t *testing.T) {
 	}
 }
 
-// A restore that is no longer listed may have finished, or have written some keys.
+// A restore that is no longer listed may have finished, or may have written only some keys, so its outcome is reported as unknown.
 func TestVanishedRestoreHasAnUnknownOutcome(t *testing.T) {
 	a := newAPI(t, answer(200, `{"restore":{"id":"r1","state":"running"},"restores":[]}`))
 	_, stderr, code := a.cli("", "ns", "restore", "acme", "--at", "1m")

@@ -59,10 +59,10 @@ func TestOutputIsEscaped(t *testing.T) {
 
 func concealed(r rune) bool { return r != '\n' && !unicode.IsPrint(r) }
 
-// TestAddressesHideTheirPasswords looks for the password of an admin URL wherever it could be printed.
+// The password in an admin URL must not appear in any command's output, or in a debug bundle.
 func TestAddressesHideTheirPasswords(t *testing.T) {
 	const password = "pass/word@of-the-url"
-	nobody := porttest.Addr(t) // where nothing listens
+	nobody := porttest.Addr(t) // Nothing listens at this address.
 	for _, addr := range []string{
 		"http://ops:" + password + "@" + nobody, "ops:" + password + "@" + nobody, "http://ops:" + url.QueryEscape(password) + "@" + nobody,
 		"https://" + nobody + "/?key=" + password, "http://" + nobody + "/" + password + "@" + nobody,
@@ -94,7 +94,7 @@ func TestAddressesHideTheirPasswords(t *testing.T) {
 	}
 }
 
-// unpacked returns what is in a bundle, nothing if there is none.
+// unpacked returns the decompressed contents of a debug bundle, or "" if the file doesn't exist.
 func unpacked(t *testing.T, path string) string {
 	t.Helper()
 	f, err := os.Open(path)

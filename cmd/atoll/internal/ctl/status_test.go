@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// A metadata node that gives no diagnosis must not pass for a healthy cluster.
+// If the metadata node returns no diagnosis, status must not report the cluster as healthy.
 func TestStatusWithoutDiagnosis(t *testing.T) {
 	for name, problems := range map[string]http.HandlerFunc{
 		"earlier release": answer(404, `{"type":"urn:atoll:problem:not_found","status":404}`),

@@ -62,7 +62,7 @@ func TestConfigFormsInFlags(t *testing.T) {
 	}
 }
 
-// The API reads a zero as "leave it as it is", so a zero that was typed must not reach it.
+// The API treats zero as "unchanged", so the CLI must reject an explicit zero instead of sending it.
 func TestNumbersInFlags(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	for line, want := range map[string]string{
@@ -84,7 +84,7 @@ func TestNumbersInFlags(t *testing.T) {
 	}
 }
 
-// Nodes of an older release send gRPC's own wording.
+// Nodes of an older release send errors with gRPC's "rpc error: code = ..." prefix, which the CLI must strip.
 func TestGRPCTextOfOlderNodes(t *testing.T) {
 	a := newAPI(t, answer(503, `{"status":503,"detail":"ask node: rpc error: code = Unavailable desc = the disk is full"}`))
 	if _, stderr, _ := a.cli("", "backup", "list"); stderr != "atoll: ask node: the disk is full\n" {
