@@ -122,7 +122,7 @@ func TestUnexpandedDataDir(t *testing.T) {
 	if logged.Len() > 0 {
 		t.Errorf("logged %s", &logged)
 	}
-	d, err := Open("~/x", "") // as an earlier version made it
+	d, err := Open("~/x", "") // Create a directory literally named "~", as an earlier release could.
 	if err != nil {
 		t.Fatal(err)
 	}
