@@ -38,7 +38,7 @@ func TestMetricsReference(t *testing.T) {
 	}
 }
 
-// described is a metric as its descriptor says.
+// described holds the help text and the labels from a metric's descriptor.
 type described struct{ help, labels string }
 
 // describe returns a registry's atoll_* metrics by name. It parses each descriptor's text, since the fields are not

@@ -28,7 +28,7 @@ func TestProfiles(t *testing.T) {
 	if r.StatusCode != http.StatusOK {
 		t.Errorf("%s", r.Status)
 	}
-	_, err = io.Copy(io.Discard, r.Body) // else the server would still write when the test ends
+	_, err = io.Copy(io.Discard, r.Body) // Otherwise the server would still be writing when the test ends.
 	if err := errors.Join(err, r.Body.Close()); err != nil {
 		t.Error(err)
 	}

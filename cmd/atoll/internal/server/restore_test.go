@@ -17,8 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// With --from, a new data directory is restored, one that was restored from the same source is kept, and any other is
-// rejected.
+// With --from, a new data directory is restored, a directory that was restored from the same source is used as it is, and any
+// other directory is rejected.
 func TestFrom(t *testing.T) {
 	save, other := t.TempDir(), t.TempDir()
 	made := func(from string) map[string]string {

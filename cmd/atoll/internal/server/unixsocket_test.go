@@ -11,7 +11,7 @@ import (
 )
 
 func TestListenSocket(t *testing.T) {
-	dir, err := os.MkdirTemp("", "atoll-socket-") // a socket's path must be short, which t.TempDir's need not be
+	dir, err := os.MkdirTemp("", "atoll-socket-") // t.TempDir may be too long for a socket path.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestListenSocket(t *testing.T) {
 	if _, err := listen(); err == nil || !strings.Contains(err.Error(), "taken by another process") {
 		t.Errorf("a socket that somebody listens on: %v", err)
 	}
-	l.(*net.UnixListener).SetUnlinkOnClose(false) // as a killed process leaves it
+	l.(*net.UnixListener).SetUnlinkOnClose(false) // Leave the socket file behind, as a killed process does.
 	_ = l.Close()
 	if _, err := os.Lstat(path); err != nil {
 		t.Fatal(err)
