@@ -18,8 +18,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// serve answers every command with what reply returns, a few bytes at a time if slowly; an empty reply ends the connection. It
-// returns the server's address, and what it was sent.
+// serve starts a fake server that answers each command with the result of reply, a few bytes at a time if slowly is set. An
+// empty reply closes the connection. serve returns the address, and a function that lists the commands received, except INFO.
 func serve(t *testing.T, slowly bool, reply func(args []string) string) (addr string, got func() [][]string) {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -88,7 +88,7 @@ func named(t *testing.T, name string, keys int) Workload {
 	return w
 }
 
-// TestLoadIsWhatWasAsked: every command is sent and answered once, whatever the shape of the load and of the replies.
+// Every command is sent and counted exactly once, with or without pipelining, and even if the replies arrive in fragments.
 func TestLoadIsWhatWasAsked(t *testing.T) {
 	for _, slowly := range []bool{false, true} {
 		for _, pipeline := range []int{1, 7} {
@@ -206,7 +206,7 @@ func TestLoadTellsWhatWentWrong(t *testing.T) {
 	}
 }
 
-// TestWorkloads: every workload makes whole commands, over the keys that it was given.
+// Every workload generates complete commands, and uses the configured number of keys.
 func TestWorkloads(t *testing.T) {
 	for _, name := range Names() {
 		w := named(t, name, 5)
@@ -223,7 +223,7 @@ func TestWorkloads(t *testing.T) {
 		}
 		want := map[string]int{"hset": collections, "zadd": collections, "hset-one": 1, "zadd-one": 1, "ping": 0,
 			"lpush": 1, "rpush": 1, "lpop": 1, "rpop": 1, "lrange-100": 1, "lrange-600": 1, "xadd": 1, "sadd": 1, "spop": 1, "zpopmin": 1,
-			"script-incr": 2, "script-20": 2} // a text and its SHA-1
+			"script-incr": 2, "script-20": 2} // the script's source and its SHA-1
 		n, special := want[name]
 		if !special {
 			n = 5
@@ -243,7 +243,7 @@ func TestWorkloads(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// TestHistogram holds quantiles against sorted values.
+// The histogram's quantiles must be close to the exact quantiles of the sorted values.
 func TestHistogram(t *testing.T) {
 	var h Histogram
 	var values []time.Duration
