@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// What redis-cli 7.0 prints for the same replies.
+// The expected output is what redis-cli 7.0 prints for the same replies.
 func TestReplies(t *testing.T) {
 	for _, c := range []struct{ wire, pretty, raw string }{
 		{"+OK\r\n", "OK\n", "OK\n"},
@@ -88,7 +88,7 @@ func FuzzReply(f *testing.F) {
 	})
 }
 
-// server answers each connection's commands by a function, and keeps them.
+// server is a fake server that records commands, and answers them with a test's function.
 type server struct {
 	mu    sync.Mutex
 	calls []string
@@ -133,7 +133,7 @@ func (s *server) sent() []string {
 	return slices.Clone(s.calls)
 }
 
-// A connection that broke is made again, with the token and the database it had.
+// After a connection breaks, the client reconnects, authenticates again and selects the same database.
 func TestScriptReconnects(t *testing.T) {
 	var s server
 	broken := false
