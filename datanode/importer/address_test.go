@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-// replicaUser has the rights that docs/moving.md asks for.
+// replicaUser creates a user with the ACL permissions that docs/moving.md requires.
 const replicaUser = "ACL SETUSER mover on >secret +psync +replconf +ping +info +auth"
 
-// certify makes a certificate for each name or IP address, which signs itself. It returns the options of a redis-server for each, and a client's
-// configuration that trusts all.
+// certify creates a self-signed certificate for each host name or IP address. It returns the redis-server options for each
+// certificate, and a client configuration that trusts all of them.
 func certify(t *testing.T, names ...string) (options [][]string, trust *tls.Config) {
 	t.Helper()
 	must := func(err error) {
@@ -60,7 +60,7 @@ func address(t *testing.T, text string, trust *tls.Config) Address {
 	return a
 }
 
-// TestSourceUser: the documented rights are enough, and an import that lacks one ends and names it.
+// The documented ACL permissions are sufficient. If one is missing, the import fails with an error that names it.
 func TestSourceUser(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")
@@ -75,7 +75,7 @@ func TestSourceUser(t *testing.T) {
 	}
 }
 
-// TestSourceTLS: a certificate that isn't trusted, or is for another name, ends the import.
+// The import fails if the source's certificate is untrusted, or was issued for another name.
 func TestSourceTLS(t *testing.T) {
 	t.Parallel()
 	options, trust := certify(t, "127.0.0.1")
@@ -88,7 +88,8 @@ func TestSourceTLS(t *testing.T) {
 	newMove(t, address(t, url, trust)).stops("certificate")
 }
 
-// TestClusterTLS: a shard's certificate may be for the name that was given, as the first one's is, for the shard's address, or for the name that it announces.
+// A shard's certificate may be issued for the name that the user gave (like the first shard's), for the shard's address, or for
+// the host name that the shard announces.
 func TestClusterTLS(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"127.0.0.1", "high.example"} {

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// TestEndAfterLoss: an import doesn't end well at a new primary that lacks batches which the former one has acknowledged.
+// End must fail on a new primary that lacks batches which the previous primary acknowledged.
 func TestEndAfterLoss(t *testing.T) {
 	for name, begun := range map[string]bool{"the last batch": true, "everything": false} {
 		t.Run(name, func(t *testing.T) {
@@ -30,7 +30,8 @@ func TestEndAfterLoss(t *testing.T) {
 	}
 }
 
-// TestBeginBehindALateBegin: the node executes the BEGIN of an earlier connection between Open and Begin.
+// The node executes a delayed BEGIN from an earlier connection between Open and Begin. Begin then succeeds in the Hold mode,
+// and fails in the Beside mode.
 func TestBeginBehindALateBegin(t *testing.T) {
 	for mode, want := range map[Mode]error{Hold: nil, Beside: ErrElsewhere} {
 		n := &node{tb: t, bench: commandtest.New(t)}
@@ -46,7 +47,8 @@ func TestBeginBehindALateBegin(t *testing.T) {
 	}
 }
 
-// TestLateBatchIsRefused: once an importer has opened the import, the node refuses its predecessor's commands, also if it begins anew at the same mark.
+// Once an importer has opened the import, the node rejects the previous importer's commands, even if the new importer restarts
+// at the same mark.
 func TestLateBatchIsRefused(t *testing.T) {
 	n := &node{tb: t, bench: commandtest.New(t)}
 	ctx, earlier, first, second := t.Context(), n.bench.Session(t, commandtest.AWriteSecret), n.target("s"), n.target("s")

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestFileOnce: each command of a log is executed once, however often connections break and the importer ends. What stands in a transaction without its end,
-// and a command that is cut off, never happened.
+// Each command of an append-only file is executed exactly once, however often connections break and the importer is killed. A
+// transaction without EXEC and a truncated command are not executed.
 func TestFileOnce(t *testing.T) {
 	seed := seedtest.Seed(t)
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seed, 0)), breaks: 5}

@@ -45,7 +45,7 @@ func gzipped(text string) string {
 	return b.String()
 }
 
-// importFiles writes files to a directory, and imports a path in it. The file "-" is standard input.
+// importFiles writes files to a temporary directory, and imports path, which is relative to it. The file "-" is standard input.
 func (m *move) importFiles(path string, files map[string]string) error {
 	dir := m.t.TempDir()
 	for name, text := range files {
@@ -65,7 +65,7 @@ func (m *move) importFiles(path string, files map[string]string) error {
 
 func (m *move) importFile(text string) error { return m.importFiles("f", map[string]string{"f": text}) }
 
-// TestFilesAsPeopleHaveThem: all of these give the same key.
+// The same key is imported from every form of input: compressed files, directories, manifests and standard input.
 func TestFilesAsPeopleHaveThem(t *testing.T) {
 	dump := dumpOf("\x00\x01k\x01v")
 	packer, err := zstd.NewWriter(nil)
@@ -97,7 +97,7 @@ func TestFilesAsPeopleHaveThem(t *testing.T) {
 	}
 }
 
-// TestNoDump: such a file is refused, and Replace deletes nothing for it.
+// A file that isn't a usable RDB or append-only file is rejected before Replace deletes anything.
 func TestNoDump(t *testing.T) {
 	dump, log := dumpOf("\x00\x01a\x01v\x00\x01b\x01v"), gzipped(strings.Repeat(logOf("INCR n"), 10_000))
 	m := newMove(t, Address{})
@@ -126,7 +126,7 @@ func TestNoDump(t *testing.T) {
 	}
 }
 
-// TestRelativeExpiriesInLog: they count from the import, as they do when Redis loads the log.
+// Relative expiry times in an append-only file count from the time of the import, as they do when Redis loads the file.
 func TestRelativeExpiriesInLog(t *testing.T) {
 	m := newMove(t, Address{})
 	from := time.Now().UnixMilli()
@@ -151,7 +151,7 @@ func TestRelativeExpiriesInLog(t *testing.T) {
 	}
 }
 
-// TestScriptsInOldLog: EVALSHA finds a script of SCRIPT LOAD, or of the RDB file that the log begins with.
+// EVALSHA in an append-only file finds scripts from an earlier SCRIPT LOAD, and from the file's RDB preamble.
 func TestScriptsInOldLog(t *testing.T) {
 	a, b := "return redis.call('INCR','n')", "return redis.call('INCRBY','n',10)"
 	m := newMove(t, Address{})
@@ -162,7 +162,8 @@ func TestScriptsInOldLog(t *testing.T) {
 	}
 }
 
-// TestFailureInTransaction: only Redis before 7 logs commands that have failed. In a newer log a command that fails here is a write that would be lost.
+// Only Redis before 7.0 writes failed commands to its append-only file. In a newer file, a command that fails on Atoll would be
+// a lost write, so the import must fail.
 func TestFailureInTransaction(t *testing.T) {
 	for version, passes := range map[string]bool{"6.2.0": true, "7.0.0": false} {
 		err := newMove(t, Address{}).importFile(dumpOf("\xfa\x09redis-ver\x05"+version) + logOf("MULTI", "SET a v NEWOPTION", "EXEC"))
@@ -172,7 +173,8 @@ func TestFailureInTransaction(t *testing.T) {
 	}
 }
 
-// TestFailuresInOldTransactionsAreCounted: each is counted once although connections break, and a script keeps what it wrote before it failed.
+// Each failed command in a transaction from Redis before 7.0 is counted once, even if connections break. The writes that a
+// script made before it failed remain.
 func TestFailuresInOldTransactionsAreCounted(t *testing.T) {
 	m := newMove(t, Address{})
 	m.node.rand, m.node.breaks = rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 20
@@ -190,7 +192,7 @@ func TestFailuresInOldTransactionsAreCounted(t *testing.T) {
 	}
 }
 
-// TestFileReport: whatever a file has that doesn't arrive unchanged is counted.
+// The report counts everything in a file that isn't imported unchanged.
 func TestFileReport(t *testing.T) {
 	const module = "\x81\x85\xe9\x65\xa2\xdc\xa9\x78\x00"
 	code := "redis.register_function('f', function() return 7 end)"
@@ -212,7 +214,7 @@ func TestFileReport(t *testing.T) {
 	}
 }
 
-// TestOnePartOfLog: the other parts are named, since the import of one part lacks their data.
+// If only one part of a multi-part append-only file is imported, the report names the other parts, because their data is missing.
 func TestOnePartOfLog(t *testing.T) {
 	m := newMove(t, Address{})
 	files := map[string]string{"a.manifest": "file base seq 1 type b\nfile one seq 1 type i\nfile two seq 2 type i\n", "base": dumpOf(""), "one": logOf("SET k v"), "two": ""}
@@ -221,7 +223,8 @@ func TestOnePartOfLog(t *testing.T) {
 	}
 }
 
-// TestDumpBesideLog: the files don't say which of the two the server used, so the one that isn't read is named.
+// If a directory has both an RDB file and an append-only file, nothing shows which of them the server used. So the report names
+// the file that wasn't read.
 func TestDumpBesideLog(t *testing.T) {
 	m := newMove(t, Address{})
 	err := m.importFiles(".", map[string]string{"appendonly.aof": logOf("SET k stale"), "dump.rdb": dumpOf("\x00\x01k\x01v")})

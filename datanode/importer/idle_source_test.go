@@ -24,7 +24,7 @@ func (s *source) repeat(lines ...string) (stop func()) {
 	}
 }
 
-// TestFinishCountsOnlyWrites: messages, such as those of Sentinels, and databases that aren't imported don't keep the import from finishing.
+// Published messages, such as those of Sentinels, and writes to databases that aren't imported don't prevent the import from finishing.
 func TestFinishCountsOnlyWrites(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")
@@ -35,7 +35,7 @@ func TestFinishCountsOnlyWrites(t *testing.T) {
 	m.finishes(1)
 }
 
-// TestLull: a write between the samples, or a stream that isn't applied up to the last one, is no lull.
+// The source isn't quiescent if there was a write between two samples, or if the stream isn't applied up to the last sample.
 func TestLull(t *testing.T) {
 	begin := time.Now()
 	var u quiescence
@@ -57,7 +57,7 @@ func startReplica(t *testing.T, primary *source) *source {
 	return r
 }
 
-// TestSourceIsReplica: a replica's stream doesn't begin with SELECT.
+// A replica's replication stream doesn't begin with SELECT, but its commands must still reach the right database.
 func TestSourceIsReplica(t *testing.T) {
 	t.Parallel()
 	primary := startSource(t, "--port")
@@ -72,7 +72,7 @@ func TestSourceIsReplica(t *testing.T) {
 	}
 }
 
-// TestReplicaWithoutPrimary: a replica that has lost its primary is quiet, and may still lack writes.
+// A replica that is disconnected from its primary looks idle but may lack writes, so its offset must not count as the end of the stream.
 func TestReplicaWithoutPrimary(t *testing.T) {
 	t.Parallel()
 	primary := startSource(t, "--port")

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// largeList returns a list of so many KiB, each element with its index.
+// largeList returns a list of n elements of 1 KiB. Each element contains its index.
 func largeList(key string, n int) *Value {
 	body := rdb.AppendLength(nil, uint64(n))
 	for i := range n {
@@ -26,7 +26,7 @@ func largeList(key string, n int) *Value {
 	return &Value{Key: []byte(key), Form: 1, Body: body, ExpireMS: 4102444800000}
 }
 
-// TestPiecesResume: a large value and a large transaction arrive once, though the importer is killed within each of them again and again.
+// A large value and a large transaction are applied exactly once, although the importer is killed repeatedly in the middle of each.
 func TestPiecesResume(t *testing.T) {
 	t.Parallel()
 	n := &node{tb: t, bench: commandtest.New(t)}
@@ -75,7 +75,7 @@ func TestPiecesResume(t *testing.T) {
 	}
 }
 
-// dyingConn ends the importer once it has written so many bytes.
+// dyingConn kills the importer after left bytes have been written.
 type dyingConn struct {
 	net.Conn
 	left int
@@ -90,7 +90,8 @@ func (c *dyingConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// refusing is a node that answers the first command for which refuse returns an error reply with that, and closes the connection, as after a protocol error.
+// refusing returns a Target whose node calls refuse for each command. If refuse returns an error text, the node replies with it
+// and serves that connection no further, as after a protocol error.
 func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Target {
 	s := n.bench.Session(t, commandtest.AWriteSecret)
 	a := Address{Network: "tcp", Host: listen(t, func(c net.Conn) {
@@ -120,7 +121,7 @@ func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Targe
 	return target
 }
 
-// TestPieceRefused: the key is refused by name, and no part stays of a key that is left out.
+// If the node rejects one piece of a large value, the error names the key. If the key is skipped instead, none of its pieces remain.
 func TestPieceRefused(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -151,7 +152,7 @@ func TestPieceRefused(t *testing.T) {
 	}
 }
 
-// TestMemoryOfOtherClients: a value isn't taken for too large because the node's memory for clients was in use for a moment.
+// If the node's client memory is only temporarily exhausted, the value is retried instead of being rejected as too large.
 func TestMemoryOfOtherClients(t *testing.T) {
 	t.Parallel()
 	for refusals, arrives := range map[int64]bool{2: true, 1000: false} {
@@ -170,7 +171,7 @@ func TestMemoryOfOtherClients(t *testing.T) {
 	}
 }
 
-// TestOversizedCommand: a command that the node can't even read is refused by name.
+// If a command is too large for the node to parse, the error names the command.
 func TestOversizedCommand(t *testing.T) {
 	t.Parallel()
 	n := &node{tb: t, bench: commandtest.New(t)}

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 )
 
-// TestEndsWithoutPlace: a database that a namespace hasn't ends the import. Else the copy would begin again, and end there, for ever.
+// A database number that a namespace doesn't have is a permanent error. Otherwise the copy would restart and fail there forever.
 func TestEndsWithoutPlace(t *testing.T) {
 	source := NewConn(compare.RedisDial(t, "--databases", "20", "--repl-diskless-sync-delay", "0")())
 	defer func() { _ = source.Close() }()
@@ -34,7 +34,7 @@ func TestEndsWithoutPlace(t *testing.T) {
 	}
 }
 
-// TestEndsWithoutRoom: so does a disk that doesn't take what comes meanwhile.
+// A failure to spool the replication stream to disk is a permanent error.
 func TestEndsWithoutRoom(t *testing.T) {
 	s := newSpool(filepath.Join(t.TempDir(), "gone"), 1<<40)
 	s.held = spoolMemory
@@ -43,7 +43,7 @@ func TestEndsWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestAnswersNothing: a source that answers PSYNC with a line of spaces is no reason to crash.
+// A source that answers PSYNC with a line of spaces causes an error, not a panic.
 func TestAnswersNothing(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

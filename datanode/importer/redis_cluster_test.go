@@ -18,7 +18,8 @@ func startCluster(t *testing.T) (low, high *source) {
 	return low, high
 }
 
-// meet makes a cluster in which low has the key b, and high the key a. low has the later epoch, so no late gossip takes a slot back from it.
+// meet joins two servers into a cluster in which low has the key b, and high has the key a. low gets the higher config epoch,
+// so that delayed gossip can't take a migrated slot back from it.
 func meet(t *testing.T, low, high *source) {
 	t.Helper()
 	low.do("CLUSTER SET-CONFIG-EPOCH 2", "CLUSTER ADDSLOTSRANGE 0 8191")
@@ -30,13 +31,13 @@ func meet(t *testing.T, low, high *source) {
 	high.do("SET a 1")
 }
 
-// migrate moves the key a, and leaves its slot open.
+// migrate moves the key a, and leaves its slot in the MIGRATING and IMPORTING states.
 func migrate(from, to *source) {
 	to.do("CLUSTER SETSLOT " + slotOfA + " IMPORTING " + from.do("CLUSTER MYID"))
 	from.do("CLUSTER SETSLOT "+slotOfA+" MIGRATING "+to.do("CLUSTER MYID"), "MIGRATE 127.0.0.1 "+to.port+" a 0 60000")
 }
 
-// TestClusterGoesOn: each shard goes on at its position, also with Replace.
+// After an interruption, each shard resumes at its stored position, even with Replace.
 func TestClusterGoesOn(t *testing.T) {
 	t.Parallel()
 	low, high := startCluster(t)
@@ -48,7 +49,7 @@ func TestClusterGoesOn(t *testing.T) {
 	m.finishes(0)
 }
 
-// TestClusterResharded: positions hold no longer once a slot has moved, even if each shard begins with the same slot as before.
+// Stored positions are invalid once a slot has moved, even if each shard's first slot is unchanged.
 func TestClusterResharded(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -62,7 +63,7 @@ func TestClusterResharded(t *testing.T) {
 	m.finishes(2)
 }
 
-// TestClusterMovedBack: only the shards' streams tell of a key that has moved there and back.
+// If a key has migrated to another shard and back, only the shards' replication streams show it. The import must still detect it.
 func TestClusterMovedBack(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -77,7 +78,7 @@ func TestClusterMovedBack(t *testing.T) {
 	m.finishes(2)
 }
 
-// TestClusterOpenSlot: the import doesn't finish while a slot moves, although the node that was given knows nothing of it.
+// The import doesn't finish while a slot is migrating, even if the seed node doesn't know about the migration.
 func TestClusterOpenSlot(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -86,7 +87,7 @@ func TestClusterOpenSlot(t *testing.T) {
 	newMove(t, low.addr).stops("slots move")
 }
 
-// TestParseShards: a primary that has failed is a shard until another one has its slots, and addresses of IPv6 come without brackets.
+// A failed primary counts as a shard until another node owns its slots. CLUSTER NODES prints IPv6 addresses without brackets.
 func TestParseShards(t *testing.T) {
 	list, err := parseShards(`1 :7000@17000 myself,master - 0 0 1 connected 0-99
 2 192.0.2.2:7000@17000,two.example master,fail - 0 0 2 disconnected 100-199

@@ -39,7 +39,7 @@ func TestReportSurvivesResume(t *testing.T) {
 		for i := range keys {
 			v := &Value{Key: fmt.Append(nil, i), Body: body}
 			if i%500 == 0 {
-				v.Form = 7 // which the node refuses
+				v.Form = 7 // The node rejects this RDB type.
 			}
 			if err := target.Load(ctx, v); err != nil {
 				return err
@@ -73,7 +73,7 @@ func TestReportSurvivesResume(t *testing.T) {
 	}
 }
 
-// TestPositions: those of 8e4d95e are read, and a report that is too long for a position keeps its totals.
+// Positions written by release 8e4d95e are still readable. A report that is too long to fit in a position retains its totals.
 func TestPositions(t *testing.T) {
 	for text, want := range map[string]position{"psync abc 7 0 f": {mark: "psync abc 7 0 f"}, "file 1 2 f\n35": {mark: "file 1 2 f", units: 35}} {
 		if got := parsePosition(text); !reflect.DeepEqual(got, want) || got.String() != text {
@@ -91,7 +91,7 @@ func TestPositions(t *testing.T) {
 	}
 }
 
-// TestLiveReport: skipped commands and other databases are counted once across runs.
+// Skipped commands and the data of unselected databases are counted once, even across restarts of the importer.
 func TestLiveReport(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestReplaceGetsPastCommand: where the import can't get past a command, Replace begins anew.
+// If the import is stuck at a command that it can't apply, Replace restarts it from the beginning.
 func TestReplaceGetsPastCommand(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")
@@ -20,7 +20,7 @@ func TestReplaceGetsPastCommand(t *testing.T) {
 	m.finishes(1)
 }
 
-// TestOtherRoutes: a position says nothing of a database that was left out when it was written.
+// A stored position doesn't cover databases that were excluded when it was written, so the copy restarts if the routes change.
 func TestOtherRoutes(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")
@@ -32,9 +32,9 @@ func TestOtherRoutes(t *testing.T) {
 	m.finishes(2)
 }
 
-// TestFileWithOtherSkip: a position in a file counts units, so it holds only while the same commands are left out.
+// A position in a file counts imported commands and values, so it is valid only while the same commands are skipped.
 func TestFileWithOtherSkip(t *testing.T) {
-	log := appendCommand(nil, "SET", "a", string(make([]byte, batchBytes))) // a batch of its own
+	log := appendCommand(nil, "SET", "a", string(make([]byte, batchBytes))) // This fills a batch by itself.
 	log = appendCommand(appendCommand(log, "INCR", "n"), "SET", "a", "b", "NOSUCH")
 	path := filepath.Join(t.TempDir(), "appendonly.aof")
 	if err := os.WriteFile(path, log, 0o600); err != nil {

@@ -61,7 +61,7 @@ func proxy(t *testing.T, server string, pass func(client io.Writer, server io.Re
 	})
 }
 
-// TestFirstConnection: a wrong address of the source or of Atoll ends the import.
+// If the first connection to the source or to Atoll fails, as with a wrong address, the import fails.
 func TestFirstConnection(t *testing.T) {
 	t.Parallel()
 	nobody := Address{Network: "tcp", Host: porttest.Addrs(t, 1)[0]}
@@ -81,7 +81,7 @@ func TestFirstConnection(t *testing.T) {
 	}
 }
 
-// TestSourceGivenUp: a source that falls silent or goes away during the import ends it.
+// The import fails if the source stops responding or disconnects for good.
 func TestSourceGivenUp(t *testing.T) {
 	t.Parallel()
 	for _, silent := range []bool{true, false} {
@@ -113,7 +113,7 @@ func TestSourceGivenUp(t *testing.T) {
 	}
 }
 
-// TestNodeGivenUp: so does a node that takes connections and never a batch, whether it closes them or is silent.
+// The import fails if the node accepts connections but never acknowledges a batch, whether it closes them or stops responding.
 func TestNodeGivenUp(t *testing.T) {
 	t.Parallel()
 	for _, silent := range []bool{true, false} {
@@ -140,7 +140,8 @@ func TestNodeGivenUp(t *testing.T) {
 	}
 }
 
-// TestCutWithinTLSRecord: the copy begins again, since that is no damaged file. A copy that is cut every time ends the import.
+// A connection that breaks in the middle of a TLS record must not be mistaken for a corrupt RDB file: the copy restarts. If it
+// breaks every time, the import fails.
 func TestCutWithinTLSRecord(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

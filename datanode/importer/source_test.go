@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// patience is the longest that a test waits for what should take a second: a busy machine is no failure.
+// patience is the timeout for steps that should take a second. It is long so that a busy machine doesn't fail a test.
 const patience = time.Minute
 
 // source is a redis-server on loopback. The test itself talks to it by a unix socket.
@@ -60,7 +60,7 @@ func await(t *testing.T, what string, done func() bool) {
 	}
 }
 
-// move is the arguments of an import that is run several times.
+// move holds the arguments of an import that a test runs several times.
 type move struct {
 	t        *testing.T
 	node     *node
@@ -69,7 +69,7 @@ type move struct {
 	replace  bool
 	valueMax int
 	skip     map[string]bool
-	report   Report // of the last run to the end
+	report   Report // from the last import that wasn't interrupted
 }
 
 func newMove(t *testing.T, from Address) *move {
@@ -85,7 +85,7 @@ func (m *move) live() *Live {
 	}
 }
 
-// ask returns the namespace's reply to the last of some commands.
+// ask sends commands to the target namespace, and returns the last reply.
 func (m *move) ask(lines ...string) (reply string) {
 	s := m.node.bench.Session(m.t, commandtest.AWriteSecret)
 	for _, line := range lines {
@@ -94,13 +94,13 @@ func (m *move) ask(lines ...string) (reply string) {
 	return reply
 }
 
-// interrupt runs the import until so many shards are copied.
+// interrupt runs the import until the given number of shards are copied, and then cancels it.
 func (m *move) interrupt(shards int) {
 	m.t.Helper()
 	m.interruptWhen(func() bool { return strings.Count(m.ask("IMPORT STATE"), psyncMarkPrefix) == shards })
 }
 
-// interruptWhen runs the import until a condition holds.
+// interruptWhen runs the import until done returns true, and then cancels it.
 func (m *move) interruptWhen(done func() bool) {
 	m.t.Helper()
 	ctx, cancel := context.WithCancel(m.t.Context())
@@ -127,14 +127,14 @@ func (m *move) finish() (keys int64, err error) {
 	return l.Status().Done.Keys, err
 }
 
-// finishes requires that the import ends well after it has copied so many keys, and that both sides are equal then.
+// finishes checks that the import succeeds after copying the given number of keys, and that source and target are then equal.
 func (m *move) finishes(copied int64) {
 	m.t.Helper()
 	if keys, err := m.finish(); err != nil || keys != copied {
 		m.t.Fatalf("the import ends with %v after %d keys, want %d", err, keys, copied)
 	}
 	l := m.live()
-	l.Source.User, l.Source.Password = "", "" // a replica's rights don't let anybody read keys
+	l.Source.User, l.Source.Password = "", "" // The replication user isn't allowed to read keys.
 	if _, err := l.Verify(m.t.Context(), func(d Difference) { m.t.Errorf("%+v", d) }); err != nil {
 		m.t.Error(err)
 	}
@@ -143,7 +143,7 @@ func (m *move) finishes(copied int64) {
 	}
 }
 
-// stops requires that the import ends with an error that has a text.
+// stops checks that the import fails with an error that contains text.
 func (m *move) stops(text string) {
 	m.t.Helper()
 	if _, err := m.finish(); err == nil || !strings.Contains(err.Error(), text) {

@@ -18,26 +18,26 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// node lets a Target in at a node in memory. Connections break at random, before or after a command was executed.
+// node serves a Target from an in-memory Atoll node. Connections break at random, before or after a command is executed.
 type node struct {
 	tb      testing.TB
 	bench   *commandtest.Bench
 	serving sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows, which a connection that was left behind uses, too
+	mu     sync.Mutex // Guards the fields below, which abandoned connections also use.
 	rand   *rand.Rand
-	breaks int // one of so many commands; 0: never
+	breaks int // Faults have probability 1/breaks, or never occur if it is 0.
 	broken int
 }
 
-// draw returns a number below n.
+// draw returns a random number in [0, below).
 func (n *node) draw(below int) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.rand.IntN(below)
 }
 
-// fails says whether something breaks now.
+// fails decides at random whether to inject a fault now.
 func (n *node) fails() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -48,7 +48,7 @@ func (n *node) fails() bool {
 	return true
 }
 
-// seldom has less break from now on, to get to the end.
+// seldom makes faults less frequent, so that the import eventually finishes.
 func (n *node) seldom() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -91,7 +91,7 @@ func (n *node) serve(c net.Conn, s *command.Session) {
 	defer func() { _ = c.Close() }()
 	in := NewConn(c)
 	for {
-		v, err := in.Reply() // a command has the form of a reply
+		v, err := in.Reply() // A command has the same RESP encoding as an array reply.
 		if err != nil {
 			return
 		}
@@ -103,7 +103,7 @@ func (n *node) serve(c net.Conn, s *command.Session) {
 		if breaks && n.draw(2) == 0 {
 			return
 		}
-		if n.fails() { // a full disk, or a change of the primary
+		if n.fails() { // Simulate a full disk or a change of primary.
 			if _, err := io.WriteString(c, []string{"-MISCONF the disk is full\r\n", "-TRYAGAIN later\r\n"}[n.draw(2)]); err != nil {
 				return
 			}
@@ -123,7 +123,7 @@ func (n *node) target(name string) *Target {
 	return &Target{Config: Config{Dial: n.dial, Name: name, Log: slog.New(slog.DiscardHandler)}}
 }
 
-// TestTargetOnce: what a source gives is there once, however often connections break, and the importer itself.
+// Every value and command is applied exactly once, however often connections break and the importer is killed.
 func TestTargetOnce(t *testing.T) {
 	seed := seedtest.Seed(t)
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seed, 0)), breaks: 5}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// differences returns what Verify finds, a line each.
+// differences returns the differences that Verify finds, one per line.
 func (m *move) differences() (lines []string) {
 	m.t.Helper()
 	if _, err := m.live().Verify(m.t.Context(), func(d Difference) {
@@ -18,7 +18,7 @@ func (m *move) differences() (lines []string) {
 	return lines
 }
 
-// TestVerify: values of several pages are equal after an import, and each single change at the source is found.
+// Values that span several pages compare equal after an import, and Verify then finds every single change.
 func TestVerify(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port", "--databases", "20")
@@ -55,7 +55,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// TestVerifyWithoutRights: a value that can't be read isn't taken for an equal or a different one.
+// A value that Verify isn't allowed to read causes an error, instead of counting as equal or different.
 func TestVerifyWithoutRights(t *testing.T) {
 	t.Parallel()
 	s := startSource(t, "--port")
