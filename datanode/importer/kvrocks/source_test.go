@@ -22,19 +22,20 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// world is a Kvrocks with three namespaces, and a node in memory that has them too.
+// world is the test fixture: a Kvrocks with three namespaces, and an in-memory Atoll node with matching namespaces.
 type world struct {
 	t      *testing.T
 	source *kvrockstest.Instance
-	server *kvrocks.Server // nil before look
+	server *kvrocks.Server // nil until look is called
 	node   *commandtest.Bench
 	log    *slog.Logger
-	cuts   atomic.Int32 // one in so many commands ends its connection; 0: none
-	// before, if set, sees each write to the source. A result is given to the importer as the reply, and the source gets nothing.
+	cuts   atomic.Int32 // Each command breaks its connection with probability 1/cuts, or never if cuts is 0.
+	// before, if set, is called with each request to the source. If it returns a reply, the importer receives that reply, and
+	// the request is not sent.
 	before func(request string) (reply string)
 	adjust func(*kvrocks.Source)
 
-	dying atomic.Bool // the importer dies when it has opened a namespace
+	dying atomic.Bool // Kill the importer after it has ended the first namespace's import.
 	ends  atomic.Int32
 	kill  context.CancelFunc
 }
@@ -50,7 +51,7 @@ func newWorld(t *testing.T, o kvrockstest.Options) *world {
 	return w
 }
 
-// sourceConn is a connection to the source, with the world's faults.
+// sourceConn is a connection to the source that injects the faults configured in world.
 type sourceConn struct {
 	net.Conn
 	w     *world
@@ -80,7 +81,8 @@ func (c *sourceConn) Read(p []byte) (int, error) {
 
 func asks(request, command string) bool { return strings.Contains(request, "\r\n"+command+"\r\n") }
 
-// cutNode also ends the importer once it has opened a namespace, if a test wants that.
+// cutNode reports whether to break the connection to the node at this command. If dying is set, it also kills the importer at
+// the second IMPORT END, when one namespace is already writable.
 func (w *world) cutNode(words []string) bool {
 	if len(words) > 1 && words[1] == "END" && w.dying.Load() && w.ends.Add(1) > 1 {
 		w.kill()
@@ -106,7 +108,7 @@ func (w *world) dialSource(ctx context.Context, token string) (*importer.Conn, e
 	return c, err
 }
 
-// look asks the source what it is. Unlike the import, this doesn't survive a broken connection.
+// look inspects the source with kvrocks.Look. Unlike the import, it doesn't retry after a broken connection.
 func (w *world) look(ctx context.Context) {
 	w.t.Helper()
 	conn, err := w.dialSource(ctx, "admin")
@@ -119,7 +121,7 @@ func (w *world) look(ctx context.Context) {
 	}
 }
 
-// run imports, and returns how that has ended. copied is called once all was copied.
+// run runs an import and returns its error. copied is called each time a full copy is complete.
 func (w *world) run(ctx context.Context, finish bool, copied func()) error {
 	w.t.Helper()
 	if w.server == nil {
@@ -141,10 +143,10 @@ func (w *world) target(namespace string) *importer.Target {
 	}}}
 }
 
-// keysMax bounds the numbers of the tests' keys.
+// keysMax is the exclusive upper bound of N in the test keys kN.
 const keysMax = 3000
 
-// compare checks that each namespace has exactly what the source has, and takes writes. All values are strings.
+// compare checks that each namespace has the same values as the source, and accepts writes. All values are strings.
 func (w *world) compare() {
 	w.t.Helper()
 	for name, secret := range secrets {
@@ -203,18 +205,19 @@ func (w *world) write(ctx context.Context) {
 			}
 		}
 		w.source.Lines([]string{"admin", "ta", "tb"}[rand.IntN(3)], lines...)
-		time.Sleep(5 * time.Millisecond) // or it is emptied faster than anybody can copy
+		time.Sleep(5 * time.Millisecond) // Otherwise FLUSHDB would come faster than the importer can copy.
 	}
 }
 
-// TestFollows copies while clients write and connections break, in several runs of the importer. In the end both sides are equal.
+// The importer copies while clients write and connections break, and is killed and restarted several times. In the end, source
+// and target must be equal.
 func TestFollows(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	var kill atomic.Pointer[context.CancelCauseFunc]
 	var scans atomic.Int32
 	killed := errors.New("killed")
 	w.before = func(request string) string {
-		if end := kill.Load(); end != nil && asks(request, "SCAN") && scans.Add(1)%6 == 0 { // some way into the copy
+		if end := kill.Load(); end != nil && asks(request, "SCAN") && scans.Add(1)%6 == 0 { // partway through the copy
 			(*end)(killed)
 		}
 		return ""
@@ -243,7 +246,7 @@ func TestFollows(t *testing.T) {
 	w.compare()
 }
 
-// TestCopiedMeansStored: when the import says that all is copied, the node has the last page too.
+// When the import reports that the copy is complete, the node must have stored the last page of keys too.
 func TestCopiedMeansStored(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(2500)
@@ -264,10 +267,12 @@ func TestCopiedMeansStored(t *testing.T) {
 	}
 }
 
-// TestRefusesOtherLayouts: a cluster and numbered databases have no namespaces. The message says what to do, and doesn't ask for a password.
+// A Kvrocks in cluster mode or with numbered databases has no namespaces, and is rejected. The error suggests --scan, and
+// doesn't ask for a password.
 func TestRefusesOtherLayouts(t *testing.T) {
 	cluster := kvrockstest.Start(t, kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}})
-	databases := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "16"}}) // only Kvrocks 2.15 and later has them
+	// Numbered databases need Kvrocks 2.15 or later.
+	databases := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "16"}})
 	for want, k := range map[string]*kvrockstest.Instance{"slots": cluster, "numbered databases": databases} {
 		c, err := k.Dial(t.Context(), "")
 		if err != nil {
@@ -280,10 +285,10 @@ func TestRefusesOtherLayouts(t *testing.T) {
 	}
 }
 
-// withoutLogArchive has FLUSHMEMTABLE delete the log.
+// withoutLogArchive disables WAL archiving, so that FLUSHMEMTABLE deletes the WAL.
 var withoutLogArchive = kvrockstest.Options{Config: map[string]string{"rocksdb.wal_ttl_seconds": "0", "rocksdb.wal_size_limit_mb": "0"}}
 
-// dropLog deletes the source's log. RocksDB removes the file in the background.
+// dropLog deletes the source's WAL. It retries until the WAL is unreadable, because RocksDB removes the file in the background.
 func (w *world) dropLog() {
 	c, err := w.source.Dial(w.t.Context(), "admin")
 	if err != nil {
@@ -297,7 +302,7 @@ func (w *world) dropLog() {
 	}
 }
 
-// TestCopiesAnew: a position in the log is worthless in another process, when the log is gone, and after a full sync.
+// The copy restarts whenever the WAL position becomes invalid: after the source restarts, loses WAL entries, or does a full sync.
 func TestCopiesAnew(t *testing.T) {
 	var loading atomic.Bool
 	for name, harm := range map[string]func(*world){
@@ -330,7 +335,7 @@ func TestCopiesAnew(t *testing.T) {
 	}
 }
 
-// TestLogAlwaysGone: the import doesn't copy for ever if the log is always gone before the copy is complete.
+// If the WAL is always deleted before the copy is complete, the import fails instead of restarting forever.
 func TestLogAlwaysGone(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(1)
@@ -346,7 +351,7 @@ func TestLogAlwaysGone(t *testing.T) {
 	}
 }
 
-// TestWithoutLog: a Kvrocks before 2.10 doesn't tell what changes, so everything is read again until no write falls into a pass.
+// Kvrocks before 2.10 has no POLLUPDATES to report changes, so the importer rereads all keys until a pass sees no write.
 func TestWithoutLog(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES", "DUMP", "PEXPIRETIME"}})
 	w.fill(1200)
@@ -372,7 +377,7 @@ func TestWithoutLog(t *testing.T) {
 	w.compare()
 }
 
-// TestWritersOutrunTheLog: under writers that are faster than the log can be read, changes still arrive, and Status tells the lag.
+// If clients write faster than the WAL can be read, changes still reach the target, and Status reports the lag.
 func TestWritersOutrunTheLog(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(1)
@@ -399,7 +404,7 @@ func TestWritersOutrunTheLog(t *testing.T) {
 	w.compare()
 }
 
-// TestTokenReplacedAtLogin: a token is replaced after the import has asked for it, and before it logs in.
+// The import succeeds even if a namespace's token is replaced after the importer has read it, and before it authenticates.
 func TestTokenReplacedAtLogin(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
@@ -417,7 +422,7 @@ func TestTokenReplacedAtLogin(t *testing.T) {
 	w.compare()
 }
 
-// TestEarlierReleaseIsNotResumed: release 8e4d95e read values by DUMP, so its half-finished copies may hold 7 for "007".
+// Release 8e4d95e read values with DUMP, so its unfinished copies may hold 7 for "007". They must be restarted, not resumed.
 func TestEarlierReleaseIsNotResumed(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES"}})
 	w.fill(10)
@@ -435,7 +440,7 @@ func TestEarlierReleaseIsNotResumed(t *testing.T) {
 	}
 }
 
-// TestCheckBeforeOpening: a check during which the source was written to doesn't count, and one that fails leaves the namespaces closed.
+// The final check is repeated if the source was written to while it ran. If the check fails, the namespaces stay read-only.
 func TestCheckBeforeOpening(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
@@ -457,7 +462,7 @@ func TestCheckBeforeOpening(t *testing.T) {
 	}
 }
 
-// TestEndsWhatHasBegunToEnd: an importer that dies after it has opened a namespace opens the others the next time, and copies nothing.
+// If the importer is killed after it has made one namespace writable, the next attempt does the same for the others, and copies nothing.
 func TestEndsWhatHasBegunToEnd(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(100)
@@ -481,7 +486,7 @@ func TestEndsWhatHasBegunToEnd(t *testing.T) {
 	w.compare()
 }
 
-// TestKeepsWhatIsThere: a namespace that has keys is left alone, and the others with it.
+// If a target namespace already has keys, the whole import fails, and those keys are unchanged.
 func TestKeepsWhatIsThere(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)

@@ -6,16 +6,20 @@ import (
 	"testing"
 )
 
-// batches are some of the log's, with what they change: by hand from the layout that RocksDB and Kvrocks have.
+// batches maps hex-encoded WAL write batches to the keys that they change. They were constructed from the formats of RocksDB
+// and Kvrocks, not captured from a server.
 var batches = map[string]string{
-	"0100000000000000" + "01000000" + "0501" + "05" + "02" + "6e73" + "6b31" + "0a" + "81" + "0000000000000000" + "76":              "[ns/k1]", // SET k1 v
-	"0200000000000000" + "02000000" + "0301" + "32" + "01" + "10" + "026e73" + "00000001" + "68" + "0000000000000007" + "" + "0176": "[ns/h]",  // a new value of a known field
+	// SET k1 v
+	"0100000000000000" + "01000000" + "0501" + "05" + "02" + "6e73" + "6b31" + "0a" + "81" + "0000000000000000" + "76": "[ns/k1]",
+	// An update of an existing hash field.
+	"0200000000000000" + "02000000" + "0301" + "32" + "01" + "10" + "026e73" + "00000001" + "68" + "0000000000000007" + "" + "0176": "[ns/h]",
 	"0400000000000000" + "01000000" + "0401" + "05" + "026e736b31":                                                                  "[ns/k1]", // DEL k1
 	"0500000000000000" + "01000000" + "0e01" + "03" + "026e73" + "03" + "026e74":                                                    "[ns in range]",
-	"0600000000000000" + "01000000" + "0502" + "03" + "026e73" + "00":                                                               "[]", // another family
-	"0700000000000000" + "01000000" + "0507":                                                                                        "error",
-	"0800000000000000" + "01000000" + "63":                                                                                          "error",
-	"08":                                                                                                                            "error",
+	// Another column family.
+	"0600000000000000" + "01000000" + "0502" + "03" + "026e73" + "00": "[]",
+	"0700000000000000" + "01000000" + "0507":                          "error",
+	"0800000000000000" + "01000000" + "63":                            "error",
+	"08":                                                              "error",
 }
 
 func read(digits string) string {
@@ -43,7 +47,7 @@ func TestBatch(t *testing.T) {
 	}
 }
 
-// FuzzBatch: whatever a source says is its log, reading it ends, and takes no more memory than it has sent.
+// Decoding an arbitrary write batch must terminate, and must yield no more key bytes than the input has.
 func FuzzBatch(f *testing.F) {
 	for digits := range batches {
 		b, err := hex.DecodeString(digits)
