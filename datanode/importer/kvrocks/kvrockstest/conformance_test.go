@@ -11,8 +11,9 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// script has one request a line, for a server with the password admin. In a request, CURSOR is the cursor of the last SCAN, and ~ is a line break
-// followed by a function. After " | " comes a pattern for the parts of the reply that may differ.
+// script has one request per line, for a server with the password "admin". In a request, CURSOR stands for the cursor of the
+// last SCAN, and ~ for a library name, a line break and a Lua function. A regular expression after " | " matches the parts of
+// the reply that may differ.
 const script = `
 PING
 AUTH wrong
@@ -198,7 +199,8 @@ func connect(t *testing.T, k *kvrockstest.Instance) *client {
 	return &client{t: t, conn: c}
 }
 
-// ask returns the reply to a request as text. Of INFO it returns the fields that the import reads, and of a cursor whether it is the last.
+// ask returns the reply to a request as text. For INFO it returns only the fields that the importer reads. For SCAN it replaces
+// the cursor with whether the scan is complete.
 func (c *client) ask(request string) (text string) {
 	words := strings.Fields(strings.Replace(request, "CURSOR", c.cursor, 1))
 	words[len(words)-1] = strings.Replace(words[len(words)-1], "~", " name=lib\nredis.register_function('seven', function() return 7 end)", 1)
