@@ -13,7 +13,8 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// TestFlushBeforeEachLook: FLUSHDB has no event, and only INFO tells of it. Whichever INFO is the first to do so, the flushed keys leave the target.
+// FLUSHDB causes no keyspace event, and is visible only in INFO. Whichever INFO call sees it first, the flushed keys must be
+// deleted from the target.
 func TestFlushBeforeEachLook(t *testing.T) {
 	dialRaw := compare.RedisDial(t, "--notify-keyspace-events", "EA")
 	client, log := compare.NewConn(dialRaw()), slog.New(slog.NewTextHandler(t.Output(), nil))
@@ -38,7 +39,7 @@ func TestFlushBeforeEachLook(t *testing.T) {
 				return importertest.Dial(t, node, commandtest.AWriteSecret, func([]string) bool { return false })
 			}}}},
 			Route: func(db int) (int, int, error) { return 0, db, nil }, Finish: true, Log: log,
-			Now: func() time.Time { now = now.Add(time.Minute); return now }, // the source is always quiet for long enough
+			Now: func() time.Time { now = now.Add(time.Minute); return now }, // The source always appears idle for long enough.
 		}
 		if err := s.Run(t.Context()); err != nil {
 			t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/importertest"
 )
 
-// without is a connection to a server that seems not to know some commands.
+// without is a connection on which the server appears not to support the given commands.
 type without struct {
 	net.Conn
 	commands []string
@@ -27,7 +27,8 @@ func (c without) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestFieldExpiriesWithoutDump: HGETALL doesn't show when fields expire. Atoll stands in for a Redis 7.4 that refuses DUMP.
+// Hash field expiry times must be imported without DUMP, although HGETALL doesn't return them. Atoll stands in for a Redis 7.4
+// that rejects DUMP.
 func TestFieldExpiriesWithoutDump(t *testing.T) {
 	from, to := newRestorer(t), newRestorer(t)
 	at := strconv.FormatInt(time.Now().Add(time.Hour).UnixMilli(), 10)
@@ -49,7 +50,7 @@ func TestFieldExpiriesWithoutDump(t *testing.T) {
 	})
 }
 
-// TestHashesWithoutFieldExpiries: a Redis before 7.4 has no HPEXPIRETIME.
+// Hashes are imported from Redis before 7.4, which has no HPEXPIRETIME.
 func TestHashesWithoutFieldExpiries(t *testing.T) {
 	raw, to := compare.RedisDial(t)(), newRestorer(t)
 	c := importer.NewConn(without{raw, []string{"DUMP", "HPEXPIRETIME"}})

@@ -26,7 +26,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// restorer is a target that has a node take each value by RESTORE.
+// restorer is a fake target that stores each value in a node with RESTORE.
 type restorer struct {
 	t *testing.T
 	b *commandtest.Bench
@@ -68,7 +68,7 @@ func (r *restorer) expect(steps [][2]string) {
 	}
 }
 
-// lengths matches the lines of a reply that hold no data.
+// lengths matches the array and bulk string headers of a RESP reply.
 var lengths = regexp.MustCompile(`(?m)^[*$]\d+\r$`)
 
 func dial(t *testing.T, k *kvrockstest.Instance) *importer.Conn {
@@ -81,7 +81,7 @@ func dial(t *testing.T, k *kvrockstest.Instance) *importer.Conn {
 	return c
 }
 
-// read reads keys into a node, and returns the kinds of those that were left out or converted.
+// read copies keys into the node. For each key that was skipped or converted, it returns the kind of the report entry.
 func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
 	r.t.Helper()
 	left := map[string]string{}
@@ -92,7 +92,7 @@ func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
 	return left
 }
 
-// TestReadsEveryType reads a current Kvrocks, and old ones without some commands.
+// Every type is read from a current Kvrocks, and from older versions that lack some commands.
 func TestReadsEveryType(t *testing.T) {
 	long := strings.Repeat("long", 5000)
 	at := time.Now().Add(time.Hour).UnixMilli()
@@ -120,7 +120,8 @@ func TestReadsEveryType(t *testing.T) {
 			})
 			for _, key := range []string{"hash", "json"} {
 				got, _ := strconv.ParseInt(strings.Trim(to.b.Do(t, to.s, "PEXPIRETIME", key), ":\r\n"), 10, 64)
-				if got != at && (version != "2.7" || got < at-1 || got > at+60_000) { // PTTL's answer is some time on its way
+				// PTTL is relative, so the reply's latency adds to the time.
+				if got != at && (version != "2.7" || got < at-1 || got > at+60_000) {
 					t.Errorf("%s expires at %d, want %d", key, got, at)
 				}
 			}
@@ -145,7 +146,7 @@ func TestReadsEveryType(t *testing.T) {
 	}
 }
 
-// TestNumbersStayText: Kvrocks' DUMP writes all of these as integers.
+// Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.
 func TestNumbersStayText(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
 	k.Lines("", "SET a 007", "SET b 0612345678", "SET c -0", "SET d 00", "SET e +5", "HSET h 007 x zip 01234", "SADD s 1 01", "ZADD z 1 1 2 01", "RPUSH l 007",
@@ -156,7 +157,7 @@ func TestNumbersStayText(t *testing.T) {
 	})
 }
 
-// TestConsumersStayInTheirGroups: Kvrocks' XINFO CONSUMERS also lists those of later groups.
+// Each consumer must end up in its own group only, although Kvrocks' XINFO CONSUMERS also lists the consumers of later groups.
 func TestConsumersStayInTheirGroups(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
 	k.Lines("", "XADD st 1-1 a b", "XGROUP CREATE st g1 0", "XGROUP CREATE st g2 0", "XGROUP CREATE st a-long-name 0", "XGROUP CREATE st e 0",
@@ -174,7 +175,7 @@ func TestConsumersStayInTheirGroups(t *testing.T) {
 	}
 }
 
-// hookConn calls before ahead of each write that holds a command.
+// hookConn calls before ahead of each write that contains the given command.
 type hookConn struct {
 	net.Conn
 	command string
@@ -188,7 +189,7 @@ func (c hookConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestKeysChangeWhileRead: between TYPE and the read of the value, a list empties, and other keys get new types.
+// Between TYPE and the read of the value, a list becomes empty, and other keys change their type.
 func TestKeysChangeWhileRead(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
 	k.Lines("", "RPUSH queue job", "HSET other f v", "XADD stream 1-1 f v")
@@ -198,7 +199,7 @@ func TestKeysChangeWhileRead(t *testing.T) {
 	to.expect([][2]string{{"EXISTS queue", ":0"}, {"SMEMBERS other", "m"}, {"GET stream", "text"}})
 }
 
-// TestLargeBitmap: GET and DUMP refuse a bitmap above max-bitmap-to-string-mb.
+// A bitmap above max-bitmap-to-string-mb must be imported or reported, although Kvrocks rejects GET and DUMP for it.
 func TestLargeBitmap(t *testing.T) {
 	sizetest.LongOnly(t)
 	small := map[string]string{"max-bitmap-to-string-mb": "1"}
@@ -232,7 +233,7 @@ func TestLargeBitmap(t *testing.T) {
 	}
 }
 
-// TestBitfieldsAreReported: Kvrocks' BITFIELD and GETBIT disagree about a bitmap, so one of them has to change.
+// Kvrocks' BITFIELD and GETBIT use different bit orders, so an import can't preserve the results of both. The key must be reported.
 func TestBitfieldsAreReported(t *testing.T) {
 	k, to := kvrockstest.StartReal(t, kvrockstest.Options{}), newRestorer(t)
 	if got := k.Lines("", "BITFIELD counters SET u8 0 1", "GETBIT counters 0"); got != int64(1) {
@@ -244,7 +245,7 @@ func TestBitfieldsAreReported(t *testing.T) {
 	to.expect([][2]string{{"GETBIT counters 0", ":1"}, {"BITFIELD counters GET u8 0", ":128"}})
 }
 
-// TestWalkWhileKeysAreDeleted: Kvrocks' SCAN skips a key if the key that its cursor names has been deleted.
+// The scan must visit every key, although Kvrocks' SCAN skips a key if the key that its cursor names has been deleted.
 func TestWalkWhileKeysAreDeleted(t *testing.T) {
 	const keys, count = 300, 20
 	name := func(i int) string { return fmt.Sprintf("k%03d", i) }

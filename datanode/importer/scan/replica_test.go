@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// pair is a Redis and its replica, which publishes events.
+// pair is a Redis primary and its replica. The replica publishes keyspace events.
 type pair struct {
 	t                *testing.T
 	primary, replica func() net.Conn
@@ -53,7 +53,7 @@ func (p *pair) awaitLink(status string) {
 	}
 }
 
-// disconnect cuts the replica off, and has the primary go on without it.
+// disconnect breaks the replication link, and then writes to the primary.
 func (p *pair) disconnect() {
 	p.do(p.primary, "ACL SETUSER default -psync -sync", "CLIENT KILL TYPE replica", "SET k new", "DEL gone")
 	p.awaitLink("down")
@@ -73,7 +73,7 @@ func (p *pair) source(fn func()) (s *scan.Source, to *restorer) {
 	return s, to
 }
 
-// TestDisconnectedReplica: a replica that has lost its primary looks idle. The import neither ends with its stale data, nor begins with it.
+// A replica that is disconnected from its primary looks idle. The import must neither start nor finish with its stale data.
 func TestDisconnectedReplica(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)
@@ -85,7 +85,7 @@ func TestDisconnectedReplica(t *testing.T) {
 	}
 }
 
-// TestReplicaFullSync: a full sync replaces a replica's keys without an event.
+// A full sync replaces a replica's keys without keyspace events. The import must still pick up the changes.
 func TestReplicaFullSync(t *testing.T) {
 	t.Parallel()
 	p := newPair(t)

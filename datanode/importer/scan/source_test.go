@@ -20,18 +20,18 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// writes are what clients of the source do; %[1]d is a key's number and %[2]d anything.
+// writes are the commands that the source's clients send. %[1]d is a key's number, and %[2]d is a random number.
 var writes = []string{
 	"SET s%[1]d %[2]d", "SET s%[1]d %[2]d", "SET s%[1]d %[2]d PX 100", "SET s%[1]d %[2]d EX 1000", "DEL s%[1]d l%[1]d h%[1]d z%[1]d x%[1]d", "RPUSH l%[1]d %[2]d", "LPOP l%[1]d", "HSET h%[1]d f %[2]d",
 	"ZADD z%[1]d %[2]d m%[2]d", "XADD x%[1]d * n %[2]d", "XGROUP CREATE x%[1]d g 0 MKSTREAM", "XREADGROUP GROUP g c COUNT 1 STREAMS x%[1]d >", "RENAME s%[1]d s%[2]d",
 }
 
-// looks show all of it.
+// looks are read commands that cover everything that writes can change.
 var looks = []string{"GET s%d", "LRANGE l%d 0 -1", "HGET h%d f", "ZRANGE z%d 0 -1 WITHSCORES", "XRANGE x%d - +", "XPENDING x%d g", "EXISTS s%[1]d l%[1]d h%[1]d z%[1]d x%[1]d"}
 
 const keysOfTest = 60
 
-// TestScanWhileWritten copies from a redis-server that lets nobody replicate, while clients write there, with its events and without them.
+// The import copies from a redis-server that has replication disabled, while clients write to it, with and without keyspace events.
 func TestScanWhileWritten(t *testing.T) {
 	sizetest.LongOnly(t)
 	for name, tt := range map[string]struct {
@@ -64,7 +64,7 @@ func TestScanWhileWritten(t *testing.T) {
 			target := &importer.Target{Config: importer.Config{Name: "scan", Log: log, Dial: func(context.Context) (*importer.Conn, error) {
 				return importertest.Dial(t, node, commandtest.AWriteSecret, func([]string) bool { return false })
 			}}}
-			// The import's clock stands still until the writer has ended, so a writer that stalls isn't taken for one that has stopped.
+			// The import's clock is frozen until the writer has finished, so that a stalled writer isn't mistaken for an idle source.
 			var ended atomic.Pointer[time.Time]
 			began := time.Now()
 			now := func() time.Time {
@@ -125,7 +125,7 @@ func TestScanWhileWritten(t *testing.T) {
 	}
 }
 
-// TestDatabaseWithoutPlace: a database that nobody can have is told of, not left out.
+// A database that can't be routed to a target fails the import, instead of being skipped silently.
 func TestDatabaseWithoutPlace(t *testing.T) {
 	dialRaw := compare.RedisDial(t, "--databases", "20")
 	if _, err := compare.NewConn(dialRaw()).Do([]string{"SELECT", "17"}, []string{"SET", "k", "v"}); err != nil {

@@ -19,7 +19,8 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// finishing returns an import with Finish into a new node. Its clock runs so fast that only the source's counter of writes can hold it back.
+// finishing returns an import with Finish set, into a new node. Its clock advances a minute per call, so only the source's
+// write counter can delay the finish.
 func finishing(t *testing.T, dial func(context.Context) (*importer.Conn, error)) (*scan.Source, *restorer) {
 	to, log, now := newRestorer(t), slog.New(slog.NewTextHandler(t.Output(), nil)), time.Now()
 	return &scan.Source{
@@ -37,7 +38,7 @@ func hooked(t *testing.T, k *kvrockstest.Instance, command string, before func()
 	}
 }
 
-// TestFinishWaitsForKvrocks: Kvrocks' INFO has none of Redis' counters. A write at the end of each of the first passes must not be lost.
+// Kvrocks' INFO has none of Redis' write counters. A write at the end of each of the first passes must still not be lost.
 func TestFinishWaitsForKvrocks(t *testing.T) {
 	k, passes := kvrockstest.Start(t, kvrockstest.Options{}), 0
 	k.Lines("", "SET k 0")
@@ -52,7 +53,7 @@ func TestFinishWaitsForKvrocks(t *testing.T) {
 	to.expect([][2]string{{"GET k", "3"}})
 }
 
-// TestFinishIgnoresMessages: Sentinels publish for ever, and in Kvrocks each message takes a sequence number.
+// Published messages must not delay the finish, although Sentinels publish continuously and each message uses a Kvrocks sequence number.
 func TestFinishIgnoresMessages(t *testing.T) {
 	k, looks := kvrockstest.Start(t, kvrockstest.Options{}), 0
 	ctx, giveUp := context.WithCancel(t.Context())
@@ -67,9 +68,10 @@ func TestFinishIgnoresMessages(t *testing.T) {
 	}
 }
 
-// TestKvrocksDatabases: with redis-databases, INFO doesn't tell which databases have keys.
+// With redis-databases set, Kvrocks' INFO doesn't show which databases have keys. All of them must still be imported.
 func TestKvrocksDatabases(t *testing.T) {
-	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "20"}}) // only Kvrocks 2.15 and later has them
+	// Numbered databases need Kvrocks 2.15 or later.
+	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "20"}})
 	k.Lines("", "SET k zero", "SELECT 5", "SET k five")
 	s, to := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })
 	if err := s.Run(t.Context()); err != nil {
@@ -78,14 +80,14 @@ func TestKvrocksDatabases(t *testing.T) {
 	to.expect([][2]string{{"GET k", "zero"}, {"SELECT 5", "+OK"}, {"GET k", "five"}})
 }
 
-// TestSourceFails: a first connection that fails, and a permanent error, are not retried. A source that is gone or silent is given up.
+// A failed first connection and a permanent error are not retried. The import gives up on a source that has gone or doesn't respond.
 func TestSourceFails(t *testing.T) {
 	refused := &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	for name, tt := range map[string]struct {
-		fault     kvrockstest.Fault // in place of GET
+		fault     kvrockstest.Fault // injected at GET
 		silent    bool
-		reachable int // for so many connections
-		dials     int // 0: several
+		reachable int // the number of dials that succeed
+		dials     int // the expected number of dials, or 0 for several
 		want      string
 	}{
 		"first connection": {dials: 1, want: "connection refused"},
@@ -127,7 +129,7 @@ func TestSourceFails(t *testing.T) {
 	}
 }
 
-// TestHiddenFunctions: what a source refuses to list is reported, and without DUMP the values still arrive.
+// If the source rejects FUNCTION LIST, the report says so. If it rejects DUMP, the values are still imported.
 func TestHiddenFunctions(t *testing.T) {
 	dialRaw := compare.RedisDial(t)
 	large := strings.Repeat("x", 3<<20)
