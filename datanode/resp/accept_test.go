@@ -21,7 +21,7 @@ type script struct {
 	next   chan any
 	closed chan struct{}
 	once   sync.Once
-	calls  []time.Time // of Accept
+	calls  []time.Time // the time of each Accept call
 }
 
 func newScript() *script { return &script{next: make(chan any), closed: make(chan struct{})} }
@@ -63,7 +63,7 @@ func TestAcceptBacksOff(t *testing.T) {
 			l.next <- &net.OpError{Op: "accept", Err: syscall.EMFILE}
 			want = append(want, pause)
 		}
-		c := l.dial(t) // after the last pause; serves, and the next pause is short again
+		c := l.dial(t) // This connection is accepted after the last backoff, and resets the backoff.
 		_, _ = io.WriteString(c, "GET k\r\n")
 		b := make([]byte, 7)
 		if _, err := io.ReadFull(c, b); err != nil || string(b) != "-NOAUTH" {
@@ -137,7 +137,7 @@ func TestTokenGuesserHitsAuthTimeout(t *testing.T) {
 		}
 		start := time.Now()
 		refused, err := guess()
-		// 20 at once, then two a second for a minute and at most a second more.
+		// 20 guesses are answered at once, and then two per second until the timeout: a minute, plus at most a second.
 		if took := time.Since(start); refused < 20+2*60-1 || refused > 20+2*62 || took < time.Minute || took > 62*time.Second {
 			t.Errorf("%d guesses in %v, then %v", refused, took, err)
 		}

@@ -40,7 +40,7 @@ func live() uint64 {
 	return s[0].Value.Uint64() + s[1].Value.Uint64()
 }
 
-// mapped returns the bytes that the Go runtime has from the system.
+// mapped returns the bytes that the Go runtime has obtained from the OS and not released.
 func mapped() uint64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(s)
@@ -125,7 +125,7 @@ func (r *rig) settle(t *testing.T, limit int) {
 		if same++; total != last {
 			last, same = total, 0
 		}
-		return total <= limit && same > 300 // polls, of a millisecond or more
+		return total <= limit && same > 300 // Polls are at least a millisecond apart.
 	})
 }
 
@@ -254,7 +254,7 @@ func TestEndlessPipelines(t *testing.T) {
 	})
 }
 
-// Commands that come byte by byte, from many at once, are answered, and cost no more than others.
+// Commands that many clients send byte by byte are answered, and use no more memory than other commands.
 func TestCommandsSentByteByByte(t *testing.T) {
 	n := sized(2000, sizetest.Pick(t, 30, 100))
 	r := start(t, false, Limits{})
@@ -287,7 +287,8 @@ func TestIdleConnections(t *testing.T) {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)
 	}
-	if most := int(min(files.Cur, math.MaxInt32))/2 - 100; n > most { // two ends each, and what the test has open
+	// Each connection needs two descriptors, and 100 are reserved for the test.
+	if most := int(min(files.Cur, math.MaxInt32))/2 - 100; n > most {
 		if most < 500 {
 			t.Skipf("%d open files are too few to measure by", files.Cur)
 		}
@@ -315,7 +316,7 @@ func TestIdleConnections(t *testing.T) {
 		conns[i] = nc
 	}
 	r.holding(t, func(total, _ int) bool { return total <= n*shrinkBytes })
-	live() // stacks shrink by a collection
+	live() // Stacks shrink during a garbage collection.
 	each := (int64(live()) - int64(before)) / int64(n)
 	t.Logf("%d idle connections cost %d bytes each", n, each)
 	if each > 32<<10 {

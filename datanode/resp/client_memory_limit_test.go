@@ -78,7 +78,7 @@ func TestEvictsLargestOfLargestNamespace(t *testing.T) {
 func TestAnonymousMemoryShare(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 8 << 20, AuthTimeout: time.Hour})
 	var hogs []*client
-	for range 40 { // each near what one may hold before authentication
+	for range 40 { // Each is close to the limit for an unauthenticated connection.
 		c := r.dial(t)
 		hogs = append(hogs, c)
 		_, _ = io.WriteString(c, "*10\r\n"+strings.Repeat("$16000\r\n"+strings.Repeat("x", 16000)+"\r\n", 9)+"$16000\r\n")
@@ -195,7 +195,7 @@ func TestIdleConnectionsShrinkBuffers(t *testing.T) {
 		if total, _ := r.holding(t, func(int, int) bool { return true }); total < 32<<10 {
 			t.Fatalf("a busy connection holds %d bytes", total)
 		}
-		_, _ = io.WriteString(c, "PI") // which it must not forget
+		_, _ = io.WriteString(c, "PI") // This partial command must survive the shrinking of the buffer.
 		time.Sleep(5 * time.Second)
 		bubbletest.Wait()
 		if total, _ := r.holding(t, func(int, int) bool { return true }); total > 4<<10 {

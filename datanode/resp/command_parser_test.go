@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// pieces gives its input in parts of the given lengths, the last again and again.
+// pieces is a reader that returns its input in chunks of the given sizes. The last size repeats.
 type pieces struct {
 	input []byte
 	sizes []int
@@ -29,7 +29,7 @@ func (p *pieces) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// readAll returns every command as its quoted words, then the error.
+// readAll parses input, and returns each command as its quoted arguments, and the error that ended the parsing.
 func readAll(input []byte, trusted bool, sizes ...int) (cmds []string, err error) {
 	r := NewReader(&pieces{slices.Clone(input), sizes}, ReaderLimits{})
 	for {
@@ -125,7 +125,7 @@ func TestReaderFreesLargeBuffers(t *testing.T) {
 	}
 }
 
-// endless repeats a pipeline.
+// endless is a reader that repeats a pipeline forever.
 type endless struct {
 	text []byte
 	at   int
@@ -139,7 +139,7 @@ func (e *endless) Read(b []byte) (int, error) {
 
 func TestReaderAllocatesNothing(t *testing.T) {
 	r := NewReader(&endless{text: bytes.Repeat([]byte("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\nvalue\r\n"), 16)}, ReaderLimits{})
-	for range 100 { // to its size
+	for range 100 { // Warm up, so that the buffers reach their final size.
 		if _, err := r.Next(true); err != nil {
 			t.Fatal(err)
 		}
@@ -187,7 +187,8 @@ func FuzzReader(f *testing.F) {
 		if len(r.buf) > max(2*len(input), keepBytes)+startBytes {
 			t.Errorf("%d bytes of buffer for %d of input", len(r.buf), len(input))
 		}
-		// An empty argument has six bytes, and costs its marks and its word; a batch has a bound.
+		// An empty argument takes six bytes of input, but needs entries in both marks and words. The constant covers one batch,
+		// whose size is limited.
 		if most := 32*len(input) + 512<<10; r.held() > most {
 			t.Errorf("%d bytes are held for %d of input", r.held(), len(input))
 		}

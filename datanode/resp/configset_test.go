@@ -36,9 +36,9 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	tenant.part(20<<20, 20<<20-10)
 	r.holding(t, func(total, _ int) bool { return total > 19<<20 })
 	set("maxmemory-clients 16mb", "+OK")
-	r.as(t, commandtest.BWriteSecret).part(100<<10, 100<<10-10) // the bound is looked at when something grows
+	r.as(t, commandtest.BWriteSecret).part(100<<10, 100<<10-10) // The limit is checked only when a buffer grows.
 	tenant.ends()
-	// Its memory must not cause another eviction.
+	// Wait until the evicted connection has closed, so that its memory doesn't cause another eviction.
 	for deadline := time.Now().Add(time.Minute); len(r.server.list()) > 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the connection that was cut is still there")
@@ -47,7 +47,8 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	quiet := r.as(t, commandtest.AWriteSecret)
 	set("timeout 10", "+OK")
 	for _, c := range r.server.list() {
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // some may not be done with their last batch
+		// A connection may still be finishing its last batch.
+		for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 			got := c.overdue(r.Node.Views.Current(), time.Now().Add(20*time.Second))
 			if got == "idle" {
 				break

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// loopback brings the loopback interface of this thread's network namespace up, or down: then nothing arrives.
+// loopback brings the loopback interface of this thread's network namespace up or down. While it is down, no packets arrive.
 func loopback(t *testing.T, up bool) {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
@@ -37,13 +37,13 @@ func loopback(t *testing.T, up bool) {
 // A client whose host has stopped responding is closed. One that merely doesn't read is not.
 func TestVanishedPeer(t *testing.T) {
 	sizetest.LongOnly(t)   // It waits for several of the kernel's zero-window probes.
-	runtime.LockOSThread() // for good: the thread ends with the test, and its namespace with the last socket
+	runtime.LockOSThread() // Never unlocked: the thread exits with the test, and its network namespace ends with the last socket.
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skip("no network namespace of its own: ", err)
 	}
 	loopback(t, true)
-	// By default the peer's kernel answers one probe in 500 ms and so skips the second, after which two are open for a moment.
-	// The setting belongs to this network namespace alone.
+	// By default the peer's kernel answers at most one probe per 500 ms. It would skip the second probe, so two probes would
+	// briefly be unanswered. The setting affects only this network namespace.
 	if err := os.WriteFile("/proc/sys/net/ipv4/tcp_invalid_ratelimit", []byte("0"), 0); err != nil {
 		t.Log("the peer may leave a probe unanswered: ", err)
 	}

@@ -62,7 +62,8 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 	for range sizetest.Pick(t, 8, 30) {
 		c := r.as(t, commandtest.AWriteSecret)
 		s := r.conn(c)
-		_, _ = fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)) // may be cut meanwhile
+		// The connection may be evicted during this write.
+		_, _ = fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size))
 		m := &r.server.memory
 		until(t, "end or start of the command", func() bool {
 			m.mu.Lock()
@@ -169,7 +170,7 @@ func TestReclaimLeavesMargin(t *testing.T) {
 			return k
 		}
 		_ = r.server.charge(all[0], tt.share/n+1, tt.secret == "")
-		if got := evicted(); got != n/8 { // one of them is a byte larger
+		if got := evicted(); got != n/8 { // One connection is a byte larger than the others.
 			t.Errorf("%d connections were cut, want %d", got, n/8)
 		}
 		for _, c := range all {
@@ -247,7 +248,7 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 		}
 		var tx store.Tx
 		handle.Store().Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
-		until(t, "end of the last command", func() bool { return !served.busy.Load() }) // which comes after its reply
+		until(t, "end of the last command", func() bool { return !served.busy.Load() }) // busy is cleared after the reply is sent.
 		_, _ = io.WriteString(c, "SET k v\r\n")
 		until(t, "command", served.busy.Load)
 		m := &r.server.memory

@@ -29,7 +29,7 @@ func TestFairShare(t *testing.T) {
 		t.Errorf("%d connections of the only namespace are served, %d wait", len(got), len(l.requeued))
 	}
 	quiet := conns(2, 2, connCost)
-	most := 11 // that begin before the cost is reached
+	most := 11 // the number of connections that start before the cost limit is reached
 	claimed := slices.Concat(loud, quiet)
 	for turn := 0; len(claimed) > 0; turn++ {
 		got := ration(claimed)

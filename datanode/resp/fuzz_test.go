@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// FuzzSession executes whatever a tenant sends. No command panics, and each gets its reply.
+// FuzzSession executes arbitrary input from a tenant. No command may panic, and each must get a reply.
 func FuzzSession(f *testing.F) {
 	for _, s := range []string{
 		"SET k v EX 10 GET\r\nGETRANGE k -1 5\r\nINCRBYFLOAT n 1e3\r\nSETRANGE k 7 x\r\n", "HSET h a 1 b 2\r\nHRANDFIELD h -5 WITHVALUES\r\nHSCAN h 0 MATCH a* COUNT 1\r\n",

@@ -8,7 +8,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// TestGoRedis connects as go-redis does by default, and by name and token, in both protocols.
+// go-redis can connect with its default handshake, with and without a user name, in both RESP2 and RESP3.
 func TestGoRedis(t *testing.T) {
 	r := start(t, false, Limits{})
 	for _, proto := range []int{2, 3} {

@@ -11,7 +11,7 @@ import (
 
 // A client that sends a whole oversized command before it reads gets the error reply, not a broken pipe.
 func TestErrorOfOversizedCommandIsRead(t *testing.T) {
-	parts := sizetest.Pick(t, 192, 512) // of 64 KiB: more than the sockets' buffers hold
+	parts := sizetest.Pick(t, 192, 512) // Parts of 64 KiB, together more than the socket buffers hold.
 	part := "$65536\r\n" + strings.Repeat("v", 64<<10) + "\r\n"
 	for name, test := range map[string]struct {
 		limits     Limits

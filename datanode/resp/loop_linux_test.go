@@ -90,8 +90,8 @@ func TestLongPipelineInALoop(t *testing.T) {
 	c := r.dial(t)
 	c.say("PING\r\n", 1)
 	r.parked(t, 1)
-	long := strings.Repeat("x", 600) // few enough commands fill the buffer to make one run
-	many := strings.Repeat(" a", 50) // arguments, which end a batch before the buffer does
+	long := strings.Repeat("x", 600) // The buffer then holds few enough commands for one batch.
+	many := strings.Repeat(" a", 50) // With this many arguments, a batch fills up before the buffer does.
 	for n := 10; n <= 640; n *= 2 {
 		if got := c.say(strings.Repeat("ECHO "+long+"\r\n", n), 2*n); got != strings.Repeat("$600\r\n"+long+"\r\n", n) {
 			t.Fatalf("%d commands: got %d bytes", n, len(got))
@@ -111,7 +111,7 @@ func TestArrivalBehindALongBatch(t *testing.T) {
 	c.say("PING\r\n", 1)
 	r.parked(t, 1)
 	held := r.held(t)[0]
-	held.reader.resize(16 << 10) // which takes all of it at once
+	held.reader.resize(16 << 10) // large enough to read the whole pipeline at once
 	const commands = 50
 	_, _ = io.WriteString(c, strings.Repeat("EXISTS"+strings.Repeat(" a", 50)+"\r\n", commands))
 	var cmds []redcon.Command
@@ -152,7 +152,7 @@ func TestHalfClosedInALoop(t *testing.T) {
 	}
 }
 
-// parked waits until n connections are parked.
+// parked waits until n connections are parked, that is, served by an event loop instead of their own goroutine.
 func (r *rig) parked(t *testing.T, n int) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
@@ -177,8 +177,7 @@ func (r *rig) parkedNow() (n int) {
 	return n
 }
 
-// parkAgain has the clients send pipelines until n connections are parked. A connection isn't parked while its sender
-// runs.
+// parkAgain has the clients send PINGs until n connections are parked. A connection isn't parked while its sender goroutine is running.
 func (r *rig) parkAgain(t *testing.T, n int, clients ...*client) {
 	t.Helper()
 	until(t, "return to the loop", func() bool {
@@ -233,7 +232,7 @@ func TestStalledIteration(t *testing.T) {
 		clients[i].say("AUTH "+secret+"\r\nPING\r\n", 2)
 	}
 	r.parked(t, n)
-	for range 5 { // In the same iteration, or not.
+	for range 5 { // The commands may or may not fall into the same iteration.
 		var wg sync.WaitGroup
 		for _, c := range clients[1:] {
 			wg.Go(func() { c.say("INCR n\r\n", 1) })
@@ -365,7 +364,7 @@ func TestDurableWritesInALoop(t *testing.T) {
 	}
 	before := log.State().Syncs
 	c.say(strings.Repeat("GET k\r\n", 10), 20)
-	if n := log.State().Syncs - before; n > 1 { // the one of each second may come now
+	if n := log.State().Syncs - before; n > 1 { // The periodic fsync, once a second, may happen here.
 		t.Errorf("%d fsyncs for reads", n)
 	}
 	r.parked(t, 1)
@@ -482,7 +481,7 @@ func TestLoopsUnderChurn(t *testing.T) {
 				_ = tcp.SetDeadline(time.Now().Add(time.Minute))
 				churn(rng, tcp, large)
 				if rng.IntN(2) == 0 {
-					_ = tcp.SetLinger(0) // a reset
+					_ = tcp.SetLinger(0) // Close with a TCP reset.
 				}
 				_ = tcp.Close()
 			}
@@ -495,7 +494,7 @@ func TestLoopsUnderChurn(t *testing.T) {
 	}
 }
 
-// churn makes a connection do something, and reads some of the replies.
+// churn sends random commands on a connection, and reads some of the replies.
 func churn(rng *rand.Rand, c *net.TCPConn, large string) {
 	b := make([]byte, 1<<20)
 	for range rng.IntN(20) {
@@ -504,7 +503,7 @@ func churn(rng *rand.Rand, c *net.TCPConn, large string) {
 		case 0:
 			text = large
 		case 1:
-			text = large[:len(large)/2] // and then nothing, or something else
+			text = large[:len(large)/2] // an incomplete command, followed by nothing or by other input
 		case 2:
 			text = strings.Repeat("GET l\r\n", 30)
 		case 3:
@@ -582,7 +581,7 @@ func TestDescriptorAvailableWhileParking(t *testing.T) {
 			}
 		}
 	}()
-	for range sizetest.Pick(t, 5, 100) { // parked, and with a goroutine again
+	for range sizetest.Pick(t, 5, 100) { // Each round parks the connection, and moves it back to a goroutine.
 		c.say("PING\r\n", 1)
 		for range parkAfter {
 			c.say("PING\r\n", 1)

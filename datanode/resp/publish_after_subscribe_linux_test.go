@@ -24,7 +24,7 @@ func TestSubscribeBeforePublish(t *testing.T) {
 	defer busy.Wait()
 	stop := make(chan struct{})
 	defer close(stop)
-	busy.Go(func() { // which nobody has to wait for
+	busy.Go(func() { // Unrelated traffic, which PUBLISH need not wait for.
 		for {
 			select {
 			case <-stop:
@@ -41,16 +41,17 @@ func TestSubscribeBeforePublish(t *testing.T) {
 			switch i % 4 {
 			case 1: // parked
 				c.say("PING\r\n", 1)
-			case 2: // with a goroutine for a while
+			case 2: // temporarily on its own goroutine
 				c.say("PING\r\n", 1)
 				c.say("SELECT 0\r\n", 1)
-			case 3: // of a transaction
+			case 3: // The publisher has just published in a transaction.
 				c.say("PING\r\n", 1)
 				publisher.say("MULTI\r\n"+publish+" x y\r\nEXEC\r\n", 4)
 			default:
 				until(t, "connection that is accepted", func() bool { return r.Registry.Total() > before && r.settled() })
 			}
-			channel := fmt.Sprint(subscribe[:2], i) // a closed connection may still listen to an earlier channel
+			// Use a new channel, since a closed connection may still be subscribed to an earlier one.
+			channel := fmt.Sprint(subscribe[:2], i)
 			_, _ = fmt.Fprintf(c, "%s %s\r\n", subscribe, channel)
 			began := time.Now()
 			got := publisher.say(publish+" "+channel+" m\r\n", 1)
@@ -88,7 +89,7 @@ func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	a.say("PUBLISH c m\r\n", 1)
 	served, stranger, neighbour := r.conn(a), r.conn(b), r.conn(own)
 	r.parkAgain(t, 3, a, b, own)
-	for _, c := range r.held(t) { // any attempt to read from a connection would overwrite the marks that are set below
+	for _, c := range r.held(t) { // Claim the connections, because any read from one would overwrite the marks that are set below.
 		defer c.loop.unclaim(c)
 	}
 	found, ok := r.server.barriers.Load(uint64(commandtest.AID))
@@ -140,7 +141,7 @@ func TestSubscribeCommandNames(t *testing.T) {
 func TestBarrierAfterNamespaceChange(t *testing.T) {
 	r := start(t, false, Limits{})
 	publisher, c := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
-	served := r.conn(c) // has a goroutine from now on, and so one descriptor
+	served := r.conn(c) // The connection has its own goroutine from now on, so its descriptor doesn't change.
 	publisher.say("PUBLISH c m\r\n", 1)
 	r.as(t, commandtest.BWriteSecret).say("PUBLISH c m\r\n", 1)
 	found, _ := r.server.barriers.Load(uint64(commandtest.AID))
@@ -175,7 +176,7 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\n")
 	until(t, "reply that waits", func() bool { return served.out.writingSince.Load() != 0 })
-	_, _ = io.WriteString(c, "*x\r\n") // malformed: it ends once its replies were taken
+	_, _ = io.WriteString(c, "*x\r\n") // After this protocol error, the connection closes once its replies have been read.
 	until(t, "end of what it has sent", func() bool { return !served.unread() })
 	until(t, "publisher that goes on", func() bool { return len(in.scan(by)) == 0 })
 }

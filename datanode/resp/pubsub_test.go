@@ -40,7 +40,7 @@ func TestConversations(t *testing.T) {
 	}
 }
 
-// takeSettings has the node's view follow CONFIG SET notify-keyspace-events, as by way of the metadata service.
+// takeSettings applies CONFIG SET notify-keyspace-events to the node's view, as the metadata service would.
 func (r *rig) takeSettings(t testing.TB) {
 	r.Node.OnNamespaces = func(call command.NamespaceCall) (command.NamespaceResult, error) {
 		ns := r.Node.Views.Current().Namespace(call.ID)
@@ -87,7 +87,7 @@ func TestSubscribersMayIdle(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.listen(t, commandtest.AReadSecret, "c")
 	idle := r.as(t, commandtest.AReadSecret)
-	limit := &r.Executor.Edge().IdleNanos // set only while no client is between two commands
+	limit := &r.Executor.Edge().IdleNanos // Set the timeout only while no client is between two of its commands.
 	limit.Store(int64(2 * time.Second))
 	idle.ends()
 	limit.Store(0)
@@ -290,7 +290,7 @@ func TestGoRedisSubscribes(t *testing.T) {
 				t.Fatalf("RESP%d: %v", proto, err)
 			}
 		}
-		if _, err := subs[0].Receive(ctx); err != nil { // of the second channel
+		if _, err := subs[0].Receive(ctx); err != nil { // the confirmation for the second channel
 			t.Fatal(err)
 		}
 		if n, err := c.Publish(ctx, "one", "hello").Result(); n != 2 || err != nil {
@@ -360,7 +360,7 @@ func BenchmarkPublish(b *testing.B) {
 	}
 }
 
-// waits reports whether a command of the session waits.
+// waits returns a function that reports whether a command of the client is blocked.
 func (r *rig) waits(c *client) func() bool {
 	return r.conn(c).session.Waiting
 }

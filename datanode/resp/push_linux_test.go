@@ -105,7 +105,7 @@ func TestPausedOverTCP(t *testing.T) {
 		each.say("SET k v\r\n", 1)
 	}
 	waits := r.waits(a)
-	for range parkAfter + 1 { // to be parked again
+	for range parkAfter + 1 { // Get the connection parked again.
 		a.say("PING\r\n", 1)
 	}
 	r.parked(t, 3)

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// sendFirst sends text many times before it reads: more than any socket's buffers take, both ways.
+// sendFirst sends text the given number of times without reading. Callers send more than the socket buffers hold in both directions.
 func (c *client) sendFirst(text string, times int) {
 	c.t.Helper()
 	for range times {
@@ -24,7 +24,7 @@ func (c *client) sendFirst(text string, times int) {
 	}
 }
 
-// TestPipelineThatIsReadAtItsEnd: clients send whole pipelines before they read the first reply.
+// A client may send a whole pipeline before it reads the first reply.
 func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
 	times, each := sizetest.Pick(t, 140, 250), 8
 	long := strings.Repeat("x", 15_000)
@@ -110,7 +110,7 @@ func TestSlowPeerIsKept(t *testing.T) {
 // Once unsent replies fill their part of the memory, only connections above their fair share are throttled.
 func TestUnsentRepliesShareMemory(t *testing.T) {
 	const mib = 1 << 20
-	r := start(t, false, Limits{MemoryBytes: 8 * mib}) // 6 MiB of it for replies that wait
+	r := start(t, false, Limits{MemoryBytes: 8 * mib}) // 6 MiB of this is for unsent replies.
 	many := []*conn{r.holder(t, commandtest.AWriteSecret, 0), r.holder(t, commandtest.AWriteSecret, 0), r.holder(t, commandtest.AWriteSecret, 0)}
 	one := r.holder(t, commandtest.BWriteSecret, 0)
 	stranger := r.holder(t, "", 0)
@@ -150,7 +150,7 @@ func TestHalfClosedClientGetsReplies(t *testing.T) {
 	if err := c.Conn.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(100 * time.Millisecond) // in which the server may see that
+	time.Sleep(100 * time.Millisecond) // Give the server time to notice the half-close.
 	want := int64(times * (size + len("$15000\r\n\r\n")))
 	if n, err := io.Copy(io.Discard, c.r); n != want || err != nil {
 		t.Errorf("%d bytes of %d, then %v", n, want, err)

@@ -21,7 +21,7 @@ var (
 	revokeIdle   = flag.Int("revoke.idle", 0, "connections of other tokens that TestRevocationClosesConnections keeps")
 )
 
-// next installs a change of the view.
+// next applies a change to the node's view, as the next revision.
 func (r *rig) next(t testing.TB, f *atollpb.ViewFrame) {
 	v := r.Node.Views.Current()
 	f.FromRevision, f.Revision, f.Last = v.Revision(), v.Revision()+1, true
@@ -56,7 +56,7 @@ func TestRevocationClosesConnections(t *testing.T) {
 			for alive := true; alive; {
 				after := false
 				select {
-				case <-told: // what is sent from here on comes after the revocation
+				case <-told: // Everything that is sent from here on follows the revocation.
 					after = true
 				default:
 				}
@@ -98,7 +98,7 @@ func TestRevocationClosesConnections(t *testing.T) {
 		t.Errorf("the 99th percentile is %v", p99)
 	}
 	for _, c := range idle {
-		_ = c.SetDeadline(time.Now().Add(time.Minute)) // many trials take longer than the first one
+		_ = c.SetDeadline(time.Now().Add(time.Minute)) // Many trials can outlast the original deadline.
 		if got := c.say("PING\r\n", 1); got != "+PONG\r\n" {
 			t.Fatalf("another namespace's connection got %q", got)
 		}
@@ -110,7 +110,7 @@ func TestExpiryClosesIdleConnections(t *testing.T) {
 	r := start(t, true, Limits{})
 	token := commandtest.Token("t-short", commandtest.AID, "short", atollpb.Role_ROLE_READ_WRITE)
 	r.next(t, &atollpb.ViewFrame{Tokens: []*atollpb.Token{token}})
-	c := r.as(t, "short") // before the token has an expiry that AUTH could miss
+	c := r.as(t, "short") // Authenticate before the expiry is set, so that a slow AUTH can't fail.
 	token = commandtest.Token("t-short", commandtest.AID, "short", atollpb.Role_ROLE_READ_WRITE)
 	token.ExpiresMs = time.Now().Add(300 * time.Millisecond).UnixMilli()
 	r.next(t, &atollpb.ViewFrame{Tokens: []*atollpb.Token{token}})

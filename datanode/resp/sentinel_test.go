@@ -8,7 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// node-redis and Redisson keep the connection on which they ask for the primary, and send no token on it.
+// node-redis and Redisson never authenticate the connection on which they ask for the primary, and keep it open. It must be
+// exempt from the authentication timeout.
 func TestSentinelConnectionsOutliveAuthTimeout(t *testing.T) {
 	b := commandtest.New(t)
 	for lines, stays := range map[string]bool{

@@ -32,7 +32,7 @@ type rig struct {
 	stop   func() // cancels Run and waits for it
 }
 
-// start serves a node in memory on a loopback port.
+// start serves an in-memory node on a loopback port. If loopback is false, clients appear to come from another host.
 func start(t testing.TB, loopback bool, l Limits) *rig {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -48,7 +48,7 @@ func start(t testing.TB, loopback bool, l Limits) *rig {
 	return r
 }
 
-// serve serves a node in memory on the listeners.
+// serve serves an in-memory node on the listeners.
 func serve(t testing.TB, l Limits, listeners ...Listener) *rig {
 	t.Helper()
 	return serveOn(t, commandtest.New(t), l, listeners...)
@@ -96,11 +96,11 @@ func (r *rig) dial(t testing.TB) *client {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = nc.Close() })
-	_ = nc.SetDeadline(time.Now().Add(5 * time.Minute)) // for all that a test does with the connection
+	_ = nc.SetDeadline(time.Now().Add(5 * time.Minute)) // one deadline for the whole test
 	return &client{nc, bufio.NewReader(nc), t}
 }
 
-// say sends text and returns n lines.
+// say sends text, and returns the given number of reply lines.
 func (c *client) say(text string, lines int) string {
 	c.t.Helper()
 	if _, err := io.WriteString(c, text); err != nil {
@@ -117,7 +117,7 @@ func (c *client) say(text string, lines int) string {
 	return b.String()
 }
 
-// bulk sends text and returns the string that answers it.
+// bulk sends text, and returns the bulk string reply.
 func (c *client) bulk(text string) string {
 	c.t.Helper()
 	head := c.say(text, 1)
@@ -132,7 +132,7 @@ func (c *client) bulk(text string) string {
 	return string(b[:n])
 }
 
-// ends fails the test unless the server closes the connection, and returns what it said last.
+// ends returns the remaining input, and fails the test unless the server closes the connection.
 func (c *client) ends() string {
 	c.t.Helper()
 	b, err := io.ReadAll(c.r)
@@ -168,7 +168,7 @@ func TestHostileInput(t *testing.T) {
 		{strings.Repeat("x", 100<<10), "-ERR Protocol error: too big inline request\r\n"},
 	} {
 		c := r.dial(t)
-		_, _ = io.WriteString(c, tt.send) // the server may hang up before the end
+		_, _ = io.WriteString(c, tt.send) // The server may close the connection before the write finishes.
 		if got := c.ends(); got != tt.want {
 			t.Errorf("%.40q: got %q, want %q", tt.send, got, tt.want)
 		}
@@ -225,7 +225,7 @@ func TestTimeLimits(t *testing.T) {
 	anonymous := start(t, false, Limits{AuthTimeout: time.Millisecond}).dial(t)
 	r := start(t, false, Limits{})
 	idle := r.as(t, commandtest.AWriteSecret)
-	r.Executor.Edge().IdleNanos.Store(int64(1500 * time.Millisecond)) // an earlier limit could cut the connection before AUTH
+	r.Executor.Edge().IdleNanos.Store(int64(1500 * time.Millisecond)) // Set earlier, this timeout could close the connection before AUTH.
 	anonymous.ends()
 	idle.ends()
 }
@@ -234,7 +234,7 @@ func TestStalledClientIsClosed(t *testing.T) {
 	r := start(t, true, Limits{WriteTimeout: time.Millisecond, OutputBytes: 1 << 20})
 	c := r.dial(t)
 	c.say("SET k "+strings.Repeat("v", 60<<10)+"\r\n", 1)
-	go func() { // never reads; ends with the connection
+	go func() { // This client never reads. The goroutine ends with the connection.
 		for {
 			if _, err := io.WriteString(c, strings.Repeat("GET k\r\n", 1000)); err != nil {
 				return
@@ -264,7 +264,7 @@ func TestDrainAnswersWhatIsRunning(t *testing.T) {
 		r.stop()
 		close(stopped)
 	}()
-	idle.ends() // at once
+	idle.ends() // The idle connection is closed at once.
 	close(leave)
 	if got := busy.ends(); got != "+OK\r\n" {
 		t.Errorf("got %q", got)
@@ -293,7 +293,7 @@ func TestDrainLosesNoReply(t *testing.T) {
 	until(t, "drain", r.server.draining.Load)
 	n, err := io.Copy(io.Discard, c.r)
 	want := int64(size + len("$8388608\r\n\r\n"))
-	if pong := int64(len("+PONG\r\n")); n != want && n != want+pong || err != nil { // the drain may come before the PING or after it
+	if pong := int64(len("+PONG\r\n")); n != want && n != want+pong || err != nil { // The PING may or may not be read before the drain.
 		t.Errorf("%d of %d bytes of the reply, then %v", n, want, err)
 	}
 	<-stopped

@@ -25,12 +25,12 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// authority signs certificates of tests.
+// authority is a CA for test certificates.
 type authority struct {
 	t    testing.TB
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
-	file string // its certificate
+	file string // the path of the CA certificate
 	dir  string
 }
 
@@ -92,7 +92,7 @@ func (a *authority) issue(name string, serial int64) (cert, key string) {
 	return cert, key
 }
 
-// serveTLS serves on a port with TLS, as a remote or a local one.
+// serveTLS serves an in-memory node on a TLS port. If local is false, clients appear to come from another host.
 func serveTLS(t testing.TB, local bool, l Limits, files tlsfiles.Files) *rig {
 	t.Helper()
 	certificates, err := tlsfiles.Open(files)
@@ -112,7 +112,7 @@ func serveTLS(t testing.TB, local bool, l Limits, files tlsfiles.Files) *rig {
 	return r
 }
 
-// dialTLS connects with the authority's trust; of the certificate it returns the serial number.
+// dialTLS connects with a as the trusted CA. It also returns the serial number of the server's certificate.
 func (r *rig) dialTLS(t testing.TB, a *authority, conf *tls.Config) (*client, int64, error) {
 	t.Helper()
 	conf.RootCAs = x509.NewCertPool()
@@ -176,7 +176,8 @@ func TestTLSClientCertificates(t *testing.T) {
 			"stranger": {GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &foreign, nil }},
 		} {
 			served := false
-			if c, _, err := r.dialTLS(t, a, conf); err == nil { // of TLS 1.3 a client learns its refusal by the first read
+			// In TLS 1.3, a client learns that it was rejected only at its first read.
+			if c, _, err := r.dialTLS(t, a, conf); err == nil {
 				_, _ = io.WriteString(c, "PING\r\n")
 				line, _ := c.r.ReadString('\n')
 				served = line == "+PONG\r\n"
@@ -203,7 +204,7 @@ func TestCertificatesReload(t *testing.T) {
 		t.Fatalf("serial %d, %v", serial, err)
 	}
 	first.say("PING\r\n", 1)
-	a.issue("server", 3) // over the same files
+	a.issue("server", 3) // This overwrites the same files.
 	for serial != 3 {
 		var c *client
 		if c, serial, err = r.dialTLS(t, a, &tls.Config{}); err != nil {
@@ -274,7 +275,7 @@ func TestUnfinishedHandshakes(t *testing.T) {
 	cert, key := a.issue("server", 2)
 	r := serveTLS(t, true, Limits{AuthTimeout: 10 * time.Second}, tlsfiles.Files{Cert: cert, Key: key})
 	silent, long := r.dial(t), r.dial(t)
-	// Records of a handshake message of 64,000 bytes that comes in parts.
+	// TLS records with fragments of a 64,000-byte handshake message.
 	part := append([]byte{22, 3, 1, 0x20, 0, 1, 0, 0xfa, 0}, make([]byte, 0x2000-4)...)
 	more := append([]byte{22, 3, 1, 0x20, 0}, make([]byte, 0x2000)...)
 	_, _ = long.Write(append(append(part, more...), more...))
@@ -311,7 +312,7 @@ func TestDrainEndsTLSConnections(t *testing.T) {
 	a := newAuthority(t)
 	cert, key := a.issue("server", 2)
 	r := serveTLS(t, true, Limits{DrainTimeout: time.Hour}, tlsfiles.Files{Cert: cert, Key: key})
-	r.dial(t) // in its handshake
+	r.dial(t) // This connection stays in its handshake.
 	c, _, err := r.dialTLS(t, a, &tls.Config{})
 	if err != nil {
 		t.Fatal(err)

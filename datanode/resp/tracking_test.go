@@ -64,7 +64,8 @@ func TestTracking(t *testing.T) {
 	}
 }
 
-// cacherSteps draws a pipeline of the first most percent of what clients do. Each value is written once.
+// cacherSteps returns a random pipeline. It draws from the first most percent of the command mix, so 100 allows every command.
+// Each written value is unique.
 func cacherSteps(rng *rand.Rand, last *atomic.Int64, most int) (steps [][]string) {
 	key := func() string { return "k" + strconv.Itoa(rng.IntN(30)) }
 	value := func() string { return strconv.FormatInt(last.Add(1), 10) }

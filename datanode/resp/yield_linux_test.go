@@ -15,8 +15,8 @@ func TestYieldServesALoop(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.server.startLoops.Do(func() { r.server.loops.Store(&[]*loop{l}) })
-	// The alarm of a slow iteration would start a polling worker. So every stand-in reuses one worker, whose alarm does
-	// nothing.
+	// The alarm of a slow iteration would start a polling worker. So every stand-in (an extra worker that Yield starts) reuses
+	// one worker, whose alarm does nothing.
 	standIn := newWorker(l)
 	standIn.alarm = time.AfterFunc(0, func() {})
 	l.spare(standIn)
@@ -32,7 +32,7 @@ func TestYieldServesALoop(t *testing.T) {
 	c := r.dial(t)
 	c.say("PING\r\n", 1)
 	r.parked(t, 1)
-	for _, polling := range []bool{false, true} { // a worker that polls has been woken, and has no processor yet
+	for _, polling := range []bool{false, true} { // true simulates a polling worker that has been woken, but has no processor yet.
 		state(polling, polling)
 		got := make(chan string)
 		for range 100 {
@@ -46,7 +46,7 @@ func TestYieldServesALoop(t *testing.T) {
 			}
 		}
 	}
-	state(true, false) // one is at work, and will come to it
+	state(true, false) // A polling worker is running, and would serve the connection itself.
 	got := make(chan string, 1)
 	go func() { got <- c.say("PING\r\n", 1) }()
 	for end := time.Now().Add(20 * time.Millisecond); time.Now().Before(end); {
@@ -66,7 +66,8 @@ func TestYieldServesALoop(t *testing.T) {
 // Connections with much to read yield to a loop that has no processor.
 func TestLongReadsYield(t *testing.T) {
 	for name, text := range map[string]string{
-		"many bytes":                strings.Repeat("*0\r\n", yieldBytes/4), // no command, so the connection keeps its goroutine
+		// These are no commands, so the connection keeps its goroutine.
+		"many bytes":                strings.Repeat("*0\r\n", yieldBytes/4),
 		"a part of a large command": "*2\r\n$4\r\nECHO\r\n$1000000\r\n" + strings.Repeat("v", yieldBytes*3/4),
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,7 +136,8 @@ func TestStuckStandInIsReplaced(t *testing.T) {
 	l := held.loop
 	stuck := newWorker(l)
 	_, _ = io.WriteString(c, "PING\r\n")
-	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // until the one that polls has seen it, and waits
+	// Wait until the polling worker has seen the input, and has blocked again.
+	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		l.mu.Lock()
 		waits := l.blocked && !l.signaled && held.state.Load() == stateAgain
 		if waits {
