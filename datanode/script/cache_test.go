@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// A cache keeps what is called, forgets what wasn't for longest once there is too much, and counts what it takes.
+// The cache evicts the least recently used scripts when it is full, and accounts for the memory that it uses.
 func TestCache(t *testing.T) {
 	var all atomic.Int64
 	c := Cache{All: &all}

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// slicedHost ends a script after so many slices.
+// slicedHost stops a script after left time slices.
 type slicedHost struct {
 	Host
 	left int
@@ -21,7 +21,7 @@ func (h *slicedHost) Goes(time.Duration) error {
 	return nil
 }
 
-// TestScriptsYieldWithinASlice: clients wait for less than a slice.
+// A script yields more than once per time slice, so other clients wait for less than a slice.
 func TestScriptsYieldWithinASlice(t *testing.T) {
 	const slices = 100
 	yields := 0

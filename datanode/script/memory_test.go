@@ -22,7 +22,7 @@ func allocated(f func()) int {
 	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
-// A script can name one string many times at no cost to its own heap. The copies that the server makes are charged before they are made.
+// A script can pass one string many times at no cost to its own heap. The server's copies must be charged before they are made.
 func TestArgumentsAreChargedBeforeTheyAreCopied(t *testing.T) {
 	for _, function := range []string{"call", "pcall", "acl_check_cmd"} {
 		s := compile(t, "local s,t=string.rep('x',1e5),{} for i=1,1000 do t[i]=s end return redis."+function+"('fail',unpack(t))")
@@ -37,7 +37,7 @@ func TestArgumentsAreChargedBeforeTheyAreCopied(t *testing.T) {
 	}
 }
 
-// Endless scripts of one namespace can't take the memory that another namespace's script needs, and small ones are charged too.
+// One namespace's endless scripts can't use up the memory that another namespace's script needs. Small scripts are charged too.
 func TestMemoryIsSharedByNamespace(t *testing.T) {
 	for source, scripts := range map[string]int{
 		"local t={} for i=1,15 do t[i]=('x'):rep(1e5) end redis.call('ping') while true do end": 6,
@@ -69,7 +69,7 @@ func TestMemoryIsSharedByNamespace(t *testing.T) {
 	}
 }
 
-// What a cache retains for a script is what the script takes on the heap, whatever its code looks like.
+// The size that the cache accounts for a script must be close to its real heap usage, for any kind of code.
 func TestCompiledSize(t *testing.T) {
 	heap := func() int {
 		var stats runtime.MemStats
@@ -93,7 +93,7 @@ func TestCompiledSize(t *testing.T) {
 	}
 }
 
-// Code that its cache has evicted stays charged while it runs, and nothing keeps it afterwards.
+// Code that was evicted from the cache stays charged while it runs, and is released afterwards.
 func TestEvictedCodeIsChargedWhileItRuns(t *testing.T) {
 	account := budget.New(memoryTest).NewAccount()
 	c, cache := newContest(t), &Cache{Memory: account}
@@ -113,7 +113,7 @@ func TestEvictedCodeIsChargedWhileItRuns(t *testing.T) {
 	}
 }
 
-// Writing a reply that names a large table many times is work that the host can end.
+// Writing a reply that references a large table many times counts toward the step limit, so it can be stopped.
 func TestReplyTakesSteps(t *testing.T) {
 	s := compile(t, "local t={} for i=1,1e4 do t[i]=i end t[1]=t return t")
 	e := NewEngine(memoryTest, runtime.Gosched)
@@ -123,7 +123,7 @@ func TestReplyTakesSteps(t *testing.T) {
 	}
 }
 
-// The goroutine's stack of a deep recursion can take megabytes, although the script has next to no values.
+// Deep recursion can use megabytes of goroutine stack even if the script has almost no values, so the stack must be charged.
 func TestDeepRecursionIsCharged(t *testing.T) {
 	for name, source := range map[string]string{
 		"pattern":      "string.find(('a'):rep(9000),('a?'):rep(9000))",

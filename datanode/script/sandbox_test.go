@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// FuzzSandbox runs a script that does what it can to leave something behind, or to go on for ever. Then a script of somebody else's looks at
-// all that it can reach, and finds what there is in a new interpreter.
+// FuzzSandbox runs a hostile script that tries to leave state behind or to run forever. A second script then inspects
+// everything that it can reach, and must see the same as in a new interpreter.
 func FuzzSandbox(f *testing.F) {
 	for seed := range uint64(300) {
 		f.Add(seed)
@@ -35,7 +35,7 @@ func FuzzSandbox(f *testing.F) {
 	})
 }
 
-// memoryTest is what the test's scripts may take together, in bytes.
+// memoryTest is the total memory limit for a test's scripts, in bytes.
 const memoryTest = 8 << 20
 
 func compile(tb testing.TB, source string) *Script {
@@ -47,7 +47,7 @@ func compile(tb testing.TB, source string) *Script {
 	return s
 }
 
-// run returns what a script replies that may take so long.
+// run executes a script with the time limit most, and returns its reply.
 func run(tb testing.TB, e *Engine, s *Script, most time.Duration) string {
 	tb.Helper()
 	h := &testHost{tb: tb, engine: e, most: most}
@@ -64,7 +64,7 @@ var errStopped = errors.New("stopped")
 type testHost struct {
 	tb     testing.TB
 	engine *Engine
-	most   time.Duration // that a script may take
+	most   time.Duration // a script's time limit
 }
 
 func (h *testHost) Call(args [][]byte, out *family.Reply) error {
@@ -100,7 +100,7 @@ func (h *testHost) Goes(on time.Duration) error {
 	return nil
 }
 
-// lookAround tells of all that a script reaches, and of what its libraries remember.
+// lookAround is a script that lists every value that it can reach, and probes the libraries' settings.
 const lookAround = `
 local seen, lines = {}, {}
 local function look(name, v)
@@ -125,7 +125,7 @@ look('sparse', {pcall(cjson.encode, {[100]=1})})
 look('invalid', {pcall(cjson.encode, 0/0)})
 return table.concat(lines, '\n')`
 
-// marks are statements that change what the next script might meet. S is a text that must not be found.
+// marks are statements that try to change state that the next script could see. S is a marker string that the next script must not find.
 var marks = []string{
 	"x=S", "_G.x=S", "rawset(_G,'x',S)", "rawset(_G,S,1)", "KEYS[1]=S", "ARGV.x=S", "KEYS=S", "ARGV=nil", "redis.x=S", "rawset(redis,'x',S)", "redis.call=nil", "rawset(redis,'call',S)",
 	"string.x=S", "rawset(string,'rep',nil)", "table.sort=S", "rawset(table,'x',S)", "getmetatable('').x=S", "getmetatable('').__index=S", "rawset(getmetatable(''),'__index',{x=S})",
@@ -136,7 +136,7 @@ var marks = []string{
 	"loadstring('y=...')(S)", "for k in pairs(_G) do rawset(_G,k,nil) end", "for k in pairs(redis) do redis[k]=S end", "table.insert(KEYS,S)", "table.insert(_G,S)", "next(_G,S)", "string.format('%s',S)", "rawset(string.gmatch(S,'.') and KEYS,1,S)",
 }
 
-// ends are statements that don't come to an end, or take what there is.
+// ends are statements that run forever, exhaust a resource, or end the script in an unusual way.
 var ends = []string{
 	"while true do end", "local s=S while true do s=s..s end", "local t={} while true do t[#t+1]=t end", "string.rep(S,1e8)", "('a'):rep(40):find(('a*'):rep(20)..'b')", "local function f() return f() end f()", "local function f() f() end f()",
 	"redis.call('stop')", "while true do pcall(error,S) end", "while true do redis.call('echo',S) end", "coroutine.wrap(function() while true do end end)()", "local function f() coroutine.wrap(f)() end f()", "error(S)", "error({err=S})", "error({})", "error(setmetatable({},{__index=error}))",
@@ -144,7 +144,7 @@ var ends = []string{
 	"setmetatable({},{__gc=function() while true do end end})", "table.concat({S,S},S,1,1e9)", "unpack({},1,1e8)", "table.sort({3,2,1},function() return true end)", "cjson.decode(('['):rep(1e6))", "loadstring(('('):rep(1e6))", "tostring(setmetatable({},{__tostring=function() while true do end end}))",
 }
 
-// hostile writes a script of such statements, in functions, coroutines and protected calls.
+// hostile generates a script of statements from marks and ends, nested in functions, coroutines and protected calls.
 func hostile(r *rand.Rand) string {
 	var b strings.Builder
 	b.WriteString("local S='left behind' ")

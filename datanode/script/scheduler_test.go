@@ -17,7 +17,7 @@ func waitUntil(done func() bool) {
 	}
 }
 
-// countingHost counts the slices of a namespace's scripts, and ends them on request.
+// countingHost counts the time slices of a namespace's scripts, and stops the scripts on request.
 type countingHost struct {
 	Host
 	slices          *atomic.Int64
@@ -43,7 +43,7 @@ func (h *countingHost) Goes(time.Duration) error {
 	return nil
 }
 
-// contest runs endless scripts on an engine with one place.
+// contest runs endless scripts on an engine that has only one slot for long-running scripts.
 type contest struct {
 	t      *testing.T
 	engine *Engine
@@ -61,7 +61,7 @@ func newContest(t *testing.T) *contest {
 	return c
 }
 
-// start runs n scripts of a new namespace, and returns the count of their slices once all of them are long.
+// start runs n scripts of a new namespace, and waits until all of them count as long-running. It returns their time slice counter.
 func (c *contest) start(n int, source string, blocked chan struct{}) *atomic.Int64 {
 	slices, turns, s := new(atomic.Int64), new(Turns), compile(c.t, source)
 	for range n {
@@ -72,13 +72,14 @@ func (c *contest) start(n int, source string, blocked chan struct{}) *atomic.Int
 	return slices
 }
 
-// A namespace with twelve endless scripts gets about as many slices as a namespace with one. Shared by script it would get twelve times as many.
+// A namespace with twelve endless scripts gets about as many time slices as a namespace with one. If slices were shared per
+// script, it would get twelve times as many.
 func TestSlicesAreSharedByNamespace(t *testing.T) {
 	for name, source := range map[string]string{"computing": "while true do end", "calling": "while true do redis.call('ping') end"} {
 		t.Run(name, func(t *testing.T) {
 			c := newContest(t)
 			many, one := c.start(12, source, nil), c.start(1, "while true do end", nil)
-			// A stalled thread can miss any number of turns, so one round without a stall is enough.
+			// A stalled thread can miss any number of slices, so the test passes if any one round is fair.
 			var got, other int64
 			for range 20 {
 				many0, one0 := many.Load(), one.Load()
@@ -92,7 +93,7 @@ func TestSlicesAreSharedByNamespace(t *testing.T) {
 	}
 }
 
-// A script whose command blocks gives up its place: the command may be waiting for a script that needs the place to finish.
+// A script whose command blocks releases its slot, because the command may be waiting for another script that needs the slot to finish.
 func TestBlockedScriptLosesItsPlace(t *testing.T) {
 	c, blocked := newContest(t), make(chan struct{})
 	defer close(blocked)
