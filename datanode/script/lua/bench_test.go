@@ -43,7 +43,7 @@ var benchmarks = []struct{ name, program string }{
 	{"bit", "local n=0 local band,lshift=bit.band,bit.lshift for i=1,200000 do n=n+band(lshift(i,3),255) end return n"},
 }
 
-// jsonExample is a job as queues have them, of about 1 KB.
+// jsonExample builds a table of about 1 KB that resembles a job in a job queue.
 const jsonExample = `local t={id=123456,name='send mail',opts={attempts=3,delay=1500.5,backoff={type='exponential',delay=1000}},tags={'a','b','c'},
 	done=false,items={}} for i=1,12 do t.items[i]={id=i,name='item number '..i,price=i/4,ok=true} end `
 
@@ -72,8 +72,8 @@ func prepare(b *testing.B, program string) (run func()) {
 	}
 }
 
-// prepareCall returns a function that runs a script as a server does: in a state as new, with KEYS and ARGV, and a redis.call that does
-// nothing.
+// prepareCall returns a function that runs a script as the server does: in a freshly reset state, with KEYS and ARGV.
+// redis.call is a stub.
 func prepareCall(b *testing.B, program string) (run func()) {
 	s := New()
 	if err := s.OpenLibraries(); err != nil {

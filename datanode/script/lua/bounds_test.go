@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestKilled runs programs that would never end, or take all memory, each within limits. Nothing in a script may catch its end.
+// Programs that would run forever or use all memory are killed at the step or memory limit. A script must not be able to catch that.
 func TestKilled(t *testing.T) {
 	const steps, memory = "steps", "memory"
 	for _, test := range []struct{ name, program, by string }{
@@ -103,7 +103,7 @@ func TestStop(t *testing.T) {
 	}
 }
 
-// TestGarbage runs programs that allocate many times their cap, and hold little of it.
+// Programs may allocate many times their memory limit, as long as little of it is live.
 func TestGarbage(t *testing.T) {
 	sizetest.LongOnly(t)
 	for _, program := range []string{
@@ -113,7 +113,8 @@ func TestGarbage(t *testing.T) {
 		"local t for j=1,200 do t={} for i=1,1000 do t[i]=i end end return 1",
 		"for i=1,2000 do coroutine.wrap(function() coroutine.yield() end)() end return 1",
 		"local s='x' for i=1,16 do s=s..s end for i=1,1000 do local t=s..i end return 1",
-		"for i=1,8000 do local u={} end local s=('x'):rep(3e5) local t={} for i=1,2^15 do t[i+0.5]=i end return #s", // the old part doesn't count while this one grows
+		// A table's old storage doesn't count while the table grows.
+		"for i=1,8000 do local u={} end local s=('x'):rep(3e5) local t={} for i=1,2^15 do t[i+0.5]=i end return #s",
 		"local t={} for i=1,200 do pcall(coroutine.wrap(function() local s,j=('x'):rep(1e5)..i,i t[i]=function() return j end error(s) end)) end return 1",
 	} {
 		s := sandbox(t)
@@ -127,8 +128,8 @@ func TestGarbage(t *testing.T) {
 	}
 }
 
-// TestHostileSource compiles what is made to break compilers. Each must end with C Lua's error, where there is one, and soon: a compiler
-// that walks a list once for each of its members is still at it when the tests' time is up.
+// Source code that is designed to break compilers must compile quickly, and give C Lua's error if there is one. A compiler that
+// takes quadratic time would hit the test timeout.
 func TestHostileSource(t *testing.T) {
 	many := func(text string, n int) string { return strings.Repeat(text, n/sizetest.Pick(t, 20, 1)) }
 	for _, test := range []struct{ name, source, want string }{
@@ -178,7 +179,7 @@ func TestHostileSource(t *testing.T) {
 	}
 }
 
-// nested has functions within functions, each with so many local variables, and a body in the innermost.
+// nested returns the source of nested functions that each declare the given number of locals. body is in the innermost function.
 func nested(functions, locals int, body string) string {
 	var b strings.Builder
 	for range functions {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzCompile compiles any source, and runs what is one within narrow limits.
+// FuzzCompile compiles arbitrary source, and runs it with tight limits if it compiles.
 func FuzzCompile(f *testing.F) {
 	for _, seed := range []string{
 		"return 1", "local a,b=1 a,b=b,a return a..b", "for i=1,3 do if i==2 then break end end", "x={1,a=2,[3]=4;f()}",
@@ -32,7 +32,7 @@ func FuzzCompile(f *testing.F) {
 	})
 }
 
-// FuzzProgram runs the random program of a seed, which gets further than most changes of a text do.
+// FuzzProgram runs the random program generated from a seed. That reaches more of the interpreter than most mutations of source text.
 func FuzzProgram(f *testing.F) {
 	for seed := range uint64(20) {
 		f.Add(seed)
@@ -45,6 +45,6 @@ func FuzzProgram(f *testing.F) {
 		}
 		s.Reset()
 		global(t, s, "KEYS", s.NewTable(0, 0).Value())
-		_, _ = s.Run(p, Limits{Steps: 1e5, Bytes: 1 << 20}) // errors of all kinds are fine
+		_, _ = s.Run(p, Limits{Steps: 1e5, Bytes: 1 << 20}) // Any error is acceptable.
 	})
 }

@@ -11,12 +11,12 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// calls writes random calls of the libraries. Most of their arguments are what the functions are for; some are anything.
+// calls generates random calls of library functions. Most arguments are valid, and some are arbitrary.
 type calls struct{ *rand.Rand }
 
 func (g calls) pick(from ...string) string { return from[g.IntN(len(from))] }
 
-// repeat joins up to most pieces.
+// repeat concatenates between 0 and most results of piece.
 func (g calls) repeat(most int, piece func() string) string {
 	var b strings.Builder
 	for range g.IntN(most + 1) {
@@ -25,7 +25,7 @@ func (g calls) repeat(most int, piece func() string) string {
 	return b.String()
 }
 
-// quoted returns any bytes as a string of Lua's.
+// quoted returns arbitrary bytes as a Lua string literal.
 func quoted(text string) string {
 	var b strings.Builder
 	b.WriteByte('\'')
@@ -102,7 +102,7 @@ func (g calls) formatting() string {
 	return "string.format(" + quoted(format.String()) + arguments.String() + ")"
 }
 
-// literal writes a value as Lua does.
+// literal returns a random Lua literal.
 func (g calls) literal(depth int) string {
 	if depth > 3 || g.IntN(3) > 0 {
 		switch g.IntN(6) {
@@ -121,7 +121,7 @@ func (g calls) literal(depth int) string {
 	return "{" + strings.Join(fields, ",") + "}"
 }
 
-// json writes a value as JSON does, with a mistake now and then.
+// json returns random JSON text, occasionally malformed.
 func (g calls) json(depth int) string {
 	if g.IntN(60) == 0 {
 		return g.pick("", "x", "tru", "nan", "-inf", "+1", "0x1F", "0x1.8p1", "01", "1.", "-.5", "-", "'a'", "\"", "]", "}", ",", ":", "1e", "\x00", "[1 2]", "{1:2}", "{\"a\"}", "nan(1)", "0x")
@@ -158,7 +158,7 @@ func (g calls) decoding() string {
 	return "cjson.decode(" + text + ")," + "cjson.encode(cjson.decode(" + text + "))"
 }
 
-// packing packs values, and unpacks them, or some bytes with a mistake.
+// packing returns cmsgpack calls that pack and unpack random values, or that unpack random and possibly malformed bytes.
 func (g calls) packing() string {
 	if g.IntN(2) == 0 {
 		return "cmsgpack.pack(" + g.literal(0) + "," + g.literal(0) + "),cmsgpack.unpack(cmsgpack.pack(" + g.literal(0) + "," + g.literal(0) + "))"
@@ -197,7 +197,7 @@ func (g calls) bits() string {
 	return "bit." + f + "(" + g.double() + g.pick("", ","+g.double(), ","+g.pick("1", "4", "31", "32", "-1", "-5")) + ")"
 }
 
-// tables calls a function of tables, and shows what it returns and what it leaves of its table.
+// tables returns a random table operation. The expression yields both the results and the table's contents afterwards.
 func (g calls) tables() string {
 	n := func() string {
 		return g.pick("0", "1", "2", "3", "4", "5", "-1", "7", "1.5", "'2'", "nil", "100")
@@ -216,7 +216,7 @@ func (g calls) tables() string {
 	return "(function(t) local r={pcall(function() return " + call + " end)} return t,r,#t end)(" + list + ")"
 }
 
-// numbers calls what computes with numbers and their texts.
+// numbers returns a random call of a math or conversion function.
 func (g calls) numbers() string {
 	f := g.pick("math.abs", "math.ceil", "math.floor", "math.fmod", "math.mod", "math.modf", "math.frexp", "math.ldexp", "math.max", "math.min", "math.sqrt",
 		"math.pow", "math.exp", "math.log", "math.log10", "math.deg", "math.rad", "math.random", "tostring", "tonumber", "string.rep", "string.char", "string.len", "type")
@@ -227,7 +227,7 @@ func (g calls) numbers() string {
 		return "(string.rep('ab'," + g.pick("0", "1", "3.7", "-1", "'2'", "nil") + "))"
 	}
 	call := f + "(" + argument() + g.pick("", ","+argument(), ","+argument()) + ")"
-	if f == "math.random" { // whose sequence Redis goes on with from script to script
+	if f == "math.random" { // Redis continues the sequence across scripts, so seed it first.
 		return "math.randomseed(" + g.double() + ")," + call
 	}
 	return call
@@ -235,7 +235,7 @@ func (g calls) numbers() string {
 
 var generatedCalls = flag.Int("lua.calls", 0, "how many random calls of each library are compared with a real redis-server (0: by test tier)")
 
-// TestGeneratedCalls compares random calls of the libraries, the same ones each time, with a real redis-server.
+// Random library calls, from fixed seeds, must give the same results as on a real redis-server.
 func TestGeneratedCalls(t *testing.T) {
 	s, p, theirs := sandbox(t), wrapper(t), redis(t)
 	for _, test := range []struct {

@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// generator writes random programs. Most of their operations get what they are for, so that programs run on; one in forty doesn't.
+// generator generates random programs. Most operands have the right type, so that programs don't fail early. One in forty doesn't.
 type generator struct {
 	*rand.Rand
 	b      strings.Builder
 	locals []variable
 	depth  int
 	loops  int
-	varied bool // within a function with "..."
+	varied bool // inside a vararg function
 }
 
 type variable struct {
@@ -23,7 +23,7 @@ type variable struct {
 
 func (g *generator) pick(from ...string) string { return from[g.IntN(len(from))] }
 
-// variable returns one of a kind, or an expression in its place.
+// variable returns a local variable of the given kind, or a constant if it finds none.
 func (g *generator) variable(kind byte) string {
 	for range 8 {
 		if len(g.locals) == 0 {
@@ -152,7 +152,7 @@ func (g *generator) any() string {
 	return "(" + g.expression('a') + g.pick(" and ", " or ") + g.expression('a') + ")"
 }
 
-// function writes a function whose result is a number.
+// function returns a random function expression that returns a number.
 func (g *generator) function() string {
 	outer, varied, b := len(g.locals), g.varied, g.b.String()
 	g.b.Reset()
@@ -199,7 +199,7 @@ func (g *generator) statement() {
 	case 3, 4:
 		g.assign()
 	case 5, 6:
-		// An index that isn't a number is put into a table too, and a hole now and then.
+		// Tables also get non-numeric keys, and occasionally a hole.
 		fmt.Fprintf(&g.b, "do local t=%s t%s=%s end ", g.variable('t'), g.pick("[1]", "[2]", "[3]", ".a", ".b", ".c", "[#t]", "[#t+1]"), g.pick(g.expression('n'), "nil"))
 	case 7, 8:
 		fmt.Fprintf(&g.b, "if %s then ", g.expression('a'))
@@ -222,7 +222,7 @@ func (g *generator) statement() {
 		v := fmt.Sprintf("v%d", len(g.locals))
 		fmt.Fprintf(&g.b, "local %s do local n=%s local function up() n=n+1 return n end %s=function() up() return n end up() end ", v, g.expression('n'), v)
 		g.locals = append(g.locals, variable{v, 'f'})
-	case 16: // a name again, and all that "..." and calls can give
+	case 16: // shadowed names, varargs and multiple results
 		name := g.pick("x", "y")
 		fmt.Fprintf(&g.b, "local %s,z=(function(...) return select(2,...) end)(%s,%s,%s) ", name, g.expression('a'), g.expression('n'), g.expression('s'))
 		g.locals = append(g.locals, variable{name, 'a'}, variable{"z", 'a'})
@@ -282,7 +282,7 @@ func (g *generator) loop() {
 	g.locals = g.locals[:outer]
 }
 
-// program returns the random program of a seed. It returns all its variables.
+// program returns the random program for a seed. The program returns all its variables.
 func program(seed uint64) string {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	for range 3 + g.IntN(8) {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestLibrariesKilled has the libraries do what takes long or much memory, within limits. A call may not allocate what it is refused.
+// Library calls that take too long or need too much memory are killed at the limits. A call must not allocate memory that was refused.
 func TestLibrariesKilled(t *testing.T) {
 	const steps, memory = "steps", "memory"
 	long := "local s=('a'):rep(1e6) "
@@ -116,7 +116,7 @@ func argumentsOf(name string, n int) string {
 	return text.String()
 }
 
-// TestDeepPattern has a pattern that nests deeper than its matcher goes. C Lua would end the process.
+// A pattern that exceeds the matcher's recursion limit raises an error. C Lua would crash.
 func TestDeepPattern(t *testing.T) {
 	got := execute(t, sandbox(t), wrapper(t), "return ('a'):rep(1e5):find(('a?'):rep(1e5))")
 	if want := `false "user_script:1: pattern too complex"`; got != want {
@@ -124,7 +124,7 @@ func TestDeepPattern(t *testing.T) {
 	}
 }
 
-// FuzzPattern matches any pattern with any text.
+// FuzzPattern matches arbitrary patterns against arbitrary text.
 func FuzzPattern(f *testing.F) {
 	for _, seed := range [][2]string{
 		{"hello world", "(%w+) (%w+)"}, {"a(b)c", "%b()"}, {"THE fox", "%f[%a]%a+"}, {"abab", "(ab)%1"}, {"x", "[^]a-z%d]-$"}, {"a", "()a()"},
@@ -140,7 +140,7 @@ func FuzzPattern(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text, pattern string) { fuzzRun(t, s, p, text, pattern) })
 }
 
-// FuzzJSON decodes any text as JSON, and encodes what that gives.
+// FuzzJSON decodes arbitrary text as JSON, and re-encodes the result.
 func FuzzJSON(f *testing.F) {
 	for _, seed := range []string{
 		`{"a":[1,2.5e3,null,true],"b":{"c":"\u00e9\ud83d\ude00\n"}}`, `[[[]]]`, `"\`, `[1,`, `{"a"`, `nan(x)`, `-Infinity`, `0x1.8p3`, " [ ] x", "1\x002",
@@ -155,7 +155,7 @@ func FuzzJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) { fuzzRun(t, s, p, text) })
 }
 
-// FuzzUnpack reads any bytes as MessagePack, and writes what that gives.
+// FuzzUnpack decodes arbitrary bytes as MessagePack, and re-encodes the result.
 func FuzzUnpack(f *testing.F) {
 	for _, seed := range []string{
 		"\x01\xff\xa1a\xc0\xc2\xc3", "\x92\x01\x02", "\x81\xa1a\x01", "\xca\x00\x00\x00\x00\xcb", "\xcf\xff\xff\xff\xff\xff\xff\xff\xff", "\xd9\x01a\xda\x00\x01a",
@@ -171,7 +171,7 @@ func FuzzUnpack(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) { fuzzRun(t, s, p, text) })
 }
 
-// FuzzStruct reads any bytes by any format, and writes what that gives.
+// FuzzStruct unpacks arbitrary bytes with an arbitrary format, and packs the result again.
 func FuzzStruct(f *testing.F) {
 	for _, seed := range []string{"!8bd", ">I2h", "<i16", "bc0", "sss", "i9i3", "!4 x i", "fdlLT"} {
 		f.Add(seed, "\x02\x00\x00\x00\x00\x00\x00\x00\x00abc\x00\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff")
@@ -184,7 +184,7 @@ func FuzzStruct(f *testing.F) {
 	f.Fuzz(func(t *testing.T, format, data string) { fuzzRun(t, s, p, format, data) })
 }
 
-// FuzzFormat formats a text and a number in any way.
+// FuzzFormat formats a string and a number with an arbitrary format.
 func FuzzFormat(f *testing.F) {
 	for _, seed := range []string{"%s %d", "%-5.2s|%+05d", "%#x %#o", "%e %g", "%q%c", "%99.99f", "%", "%%"} {
 		f.Add(seed, "text", 1.5)
@@ -197,7 +197,7 @@ func FuzzFormat(f *testing.F) {
 	f.Fuzz(func(t *testing.T, format, text string, number float64) { fuzzRun(t, s, p, format, text, number) })
 }
 
-// fuzzRun runs a program within narrow limits. It may end with any error.
+// fuzzRun runs a program with tight limits. The program may raise any Lua error, or be killed.
 func fuzzRun(t *testing.T, s *State, p *Proto, keys ...any) {
 	s.Reset()
 	values := s.NewTable(len(keys), 0)

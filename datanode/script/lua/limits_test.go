@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A script goes on while More gives it more memory, and Pause ends it, also inside a pcall.
+// A script continues while More grants it more memory. An error from Pause stops it, even inside a pcall.
 func TestLimitsAsked(t *testing.T) {
 	s := sandbox(t)
 	p, err := Compile("local t = {} for i = 1, 1e5 do t[i] = i .. 'x' end pcall(function() while true do end end)", "@user_script")

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestCounted looks whether the count of a script's living values is what they really take. Each program returns several MB.
+// The accounted size of a script's live values must match their real heap usage. Each program returns several MB.
 func TestCounted(t *testing.T) {
 	sizetest.LongOnly(t) // Smaller programs would vanish in the noise of the heap.
 	heap := func() int {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestPieces compares with what copies, searches and compares at once, for texts that end and differ around the ends of pieces.
+// The functions that copy, search and compare in preemptible pieces must agree with their plain counterparts, for strings that
+// end or differ near piece boundaries.
 func TestPieces(t *testing.T) {
 	for _, size := range []int{0, 1, pieceMax - 1, pieceMax, pieceMax + 1, 2*pieceMax - 1, 2 * pieceMax, 3*pieceMax + 5} {
 		plain := strings.Repeat("a", size)

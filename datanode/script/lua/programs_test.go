@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// shown runs the program that it gets, and makes one text of what that returns or raises.
+// shown is a wrapper script. It runs the program in KEYS[1], and formats the results or the error as one string.
 const shown = `
 local source = KEYS[1]
 local function show(v, depth)
@@ -41,14 +41,14 @@ if not program then return message end
 return all(pcall(program))
 `
 
-// sandbox returns a state as an embedding package has it.
+// sandbox returns a sealed state with the libraries open, as a package that embeds the interpreter would set it up.
 func sandbox(t testing.TB) *State {
 	t.Helper()
 	s := New()
 	if err := s.OpenLibraries(); err != nil {
 		t.Fatal(err)
 	}
-	s.Caught = func(v Value) []Value { // Redis' pcall shows the text of an error reply
+	s.Caught = func(v Value) []Value { // Redis' pcall returns the text of an error reply.
 		if t := v.AsTable(); t != nil {
 			reason := t.GetName("err")
 			if _, ok := ToString(reason); ok {
@@ -114,7 +114,7 @@ func redis(t testing.TB) func(program string) string {
 
 var record = flag.Bool("lua.record", false, "write the replies of a real redis-server into testdata/programs")
 
-// TestPrograms runs the programs of testdata/programs, whose results are those of redis-server 7.0.15.
+// TestPrograms runs the programs in testdata/programs. The expected results were recorded from redis-server 7.0.15.
 func TestPrograms(t *testing.T) {
 	s, p := sandbox(t), wrapper(t)
 	run := func(program string) string { return execute(t, s, p, program) }
@@ -136,7 +136,7 @@ func TestPrograms(t *testing.T) {
 	})
 }
 
-// printable quotes a text that isn't one line of plain characters.
+// printable quotes text unless it is a single line of printable ASCII.
 func printable(text string) string {
 	if strings.IndexFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) >= 0 {
 		return strconv.Quote(text)
@@ -144,7 +144,7 @@ func printable(text string) string {
 	return text
 }
 
-// TestScratch compares what a file says with a real redis-server, line by line.
+// TestScratch runs each line of the file named by LUA_LINES as a program, and compares the result with that of a real redis-server.
 func TestScratch(t *testing.T) {
 	text, err := os.ReadFile(os.Getenv("LUA_LINES"))
 	if err != nil {
@@ -162,7 +162,7 @@ var generated = flag.Int("lua.generated", 0, "how many random programs are compa
 
 var accidental = regexp.MustCompile("(?i)-?nan|0x[0-9a-f]{12}")
 
-// TestGenerated compares random programs, the same ones each time, with a real redis-server.
+// Random programs, from fixed seeds, must give the same results as on a real redis-server.
 func TestGenerated(t *testing.T) {
 	s, p, theirs := sandbox(t), wrapper(t), redis(t)
 	failures := 0
@@ -170,9 +170,9 @@ func TestGenerated(t *testing.T) {
 		source := program(seed)
 		got := execute(t, s, p, source)
 		if strings.HasPrefix(got, "killed: ") {
-			continue // a real server would run it for ever
+			continue // redis-server might run it forever.
 		}
-		// The sign of a NaN and the address of a function say nothing.
+		// Ignore the sign of a NaN and the address of a function, which are arbitrary.
 		if want := theirs(source); accidental.ReplaceAllString(want, "") != accidental.ReplaceAllString(got, "") {
 			t.Errorf("seed %d: %s\nredis: %.1000s\nours:  %.1000s", seed, source, want, got)
 			if failures++; failures == 5 {

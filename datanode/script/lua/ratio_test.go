@@ -12,8 +12,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 )
 
-// BenchmarkRatio runs each program here and in a real redis-server in turns, and reports the processor time of both, and the median of
-// their ratios. Processor time includes what the collector does on other threads, and other programs of the machine matter little.
+// BenchmarkRatio runs each program alternately in this interpreter and in a real redis-server. It reports the CPU time of both,
+// and the median ratio. CPU time includes garbage collection on other threads, and is barely affected by other load on the
+// machine.
 func BenchmarkRatio(b *testing.B) {
 	r := &redisServer{b, compare.Redis(b)()}
 	for _, bench := range benchmarks {
@@ -24,8 +25,8 @@ func BenchmarkRatio(b *testing.B) {
 	}
 }
 
-// BenchmarkRatioCall compares what a script costs beyond the commands that it calls: here they are functions that do nothing, and in
-// redis-server the time of the commands alone is taken off.
+// BenchmarkRatioCall compares the overhead of a script, excluding the commands that it calls. In this interpreter the commands
+// are stubs. For redis-server, the time of the commands alone is subtracted.
 func BenchmarkRatioCall(b *testing.B) {
 	const scripts = 1000
 	r := &redisServer{b, compare.Redis(b)()}
@@ -50,8 +51,9 @@ func BenchmarkRatioCall(b *testing.B) {
 	}
 }
 
-// ratio measures in turns. A turn takes some 20 ms at least, so that the collector has its part in each, and the heap is as large as that
-// of a data node with little to do: a collection costs something by itself, and a smaller heap has more of them.
+// ratio measures ours and theirs alternately. Each round takes at least 20 ms, so that it includes its share of garbage
+// collection. A ballast makes the heap as large as that of a nearly idle data node, because each collection has a fixed cost,
+// and a smaller heap is collected more often.
 func ratio(b *testing.B, ours func(), theirs func() time.Duration) {
 	heap := make([]byte, 16<<20)
 	defer runtime.KeepAlive(heap)
@@ -84,7 +86,7 @@ func median(values []float64) float64 {
 	return values[len(values)/2]
 }
 
-// ownTime returns the processor time of this process.
+// ownTime returns the CPU time of this process.
 func ownTime(b *testing.B) time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -106,7 +108,7 @@ func (r *redisServer) do(commands ...[]string) []compare.Value {
 	return replies
 }
 
-// time returns the processor time that the server's main thread needs for commands.
+// time returns the CPU time that the server's main thread spends on the commands.
 func (r *redisServer) time(commands ...[]string) time.Duration {
 	start := r.used()
 	r.do(commands...)

@@ -50,7 +50,7 @@ func TestShared(t *testing.T) {
 	}
 }
 
-// TestReset has scripts that leave behind what they can, and looks for it after a Reset.
+// Nothing that a script changes or leaves behind may be visible after Reset.
 func TestReset(t *testing.T) {
 	s := sandbox(t)
 	look := compiled(t, `
@@ -78,7 +78,7 @@ func TestReset(t *testing.T) {
 		s.Reset()
 		global(t, s, "KEYS", s.NewTable(0, 0).Value())
 		if len(source)%2 == 0 {
-			global(t, s, "other", s.NewTable(0, 0).Value()) // which Seal doesn't know
+			global(t, s, "other", s.NewTable(0, 0).Value()) // a global that wasn't passed to Seal
 		}
 		_, _ = s.Run(compiled(t, source), Limits{Steps: 1e5, Bytes: 1 << 20})
 		if got := run(); got != fresh {
@@ -93,7 +93,7 @@ func TestReset(t *testing.T) {
 	}
 }
 
-// TestSetList has scripts change their KEYS in all ways, and looks whether the next one has its own.
+// However a script modifies KEYS, the next script must see only its own keys.
 func TestSetList(t *testing.T) {
 	s := sandbox(t)
 	keys := Constant("KEYS")
@@ -121,7 +121,7 @@ func TestSetList(t *testing.T) {
 	}
 }
 
-// TestErrorPlace looks at where an error says that it was raised.
+// An error must report the source and the line at which it was raised.
 func TestErrorPlace(t *testing.T) {
 	s := sandbox(t)
 	for _, test := range []struct {
