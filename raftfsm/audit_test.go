@@ -28,7 +28,7 @@ func TestAuditAfterLargestRevision(t *testing.T) {
 	}
 }
 
-// Each change is recorded with who made it, and what was before and after.
+// The audit log records each change with its actor, and with the old and new values.
 func TestAudit(t *testing.T) {
 	m := newCluster(t)
 	first := len(records(m.State()))
@@ -36,7 +36,8 @@ func TestAudit(t *testing.T) {
 	m.propose(Proposal{Command: &UpdateNamespace{ID: create.NamespaceID, Durability: atollpb.Durability_DURABILITY_LOCAL}, Actor: "control"})
 	m.propose(Proposal{Command: &UpdateNamespace{ID: create.NamespaceID, Durability: atollpb.Durability_DURABILITY_LOCAL}, Actor: "tok_x"}) // no change
 	m.propose(Proposal{Command: &CreateNamespace{Name: "a"}, Actor: "tok_x"})                                                               // refused
-	m.propose(Proposal{Command: &UpdateNamespace{ID: create.NamespaceID, SetNotify: true, NotifyEvents: "KEA", Own: true}, Actor: "tok_x"}) // the tenant's own
+	// The tenant's own changes aren't audited.
+	m.propose(Proposal{Command: &UpdateNamespace{ID: create.NamespaceID, SetNotify: true, NotifyEvents: "KEA", Own: true}, Actor: "tok_x"})
 	m.propose(Proposal{Command: &RevokeToken{TokenRef: TokenRef{ID: "t1"}}, Actor: "tok_x"})
 
 	got := records(m.State())[first:]
@@ -68,7 +69,7 @@ func TestAudit(t *testing.T) {
 	}
 }
 
-// No field of bytes, of whichever record, gets into a record of the audit: secrets and their hashes are such fields.
+// No bytes field of any record may appear in the audit log, because secrets and their hashes are such fields.
 func TestAuditHoldsNoSecrets(t *testing.T) {
 	m := newCluster(t)
 	k := token("t1")
@@ -84,7 +85,7 @@ func TestAuditHoldsNoSecrets(t *testing.T) {
 	}
 }
 
-// The table of records is bounded, and what stays is a chain.
+// The audit log has a maximum length, and the retained records still form a valid hash chain.
 func TestAuditIsBounded(t *testing.T) {
 	sizetest.LongOnly(t)
 	m := newCluster(t)
@@ -102,7 +103,7 @@ func TestAuditIsBounded(t *testing.T) {
 		t.Errorf("the newest record is of revision %d", list[len(list)-1].Revision)
 	}
 
-	// A snapshot keeps them, and the count: one more drops one.
+	// A snapshot preserves the records and their count, so one more record still evicts one.
 	other := newMachine(t)
 	if err := other.Restore(bytes.NewReader(dump(t, m.State()))); err != nil {
 		t.Fatal(err)
@@ -114,7 +115,7 @@ func TestAuditIsBounded(t *testing.T) {
 	}
 }
 
-// A command that changes more than one record may list is recorded with how many it leaves out.
+// If a command makes more changes than one audit record can list, the record says how many were omitted.
 func TestAuditOmits(t *testing.T) {
 	m := newCluster(t)
 	var tokens []NewToken
@@ -129,7 +130,7 @@ func TestAuditOmits(t *testing.T) {
 	}
 }
 
-// Each change of a list is seen: one far behind what a text shows, and one that only moves a separator.
+// Every change to a list is audited, even one beyond the point where its text is truncated, or one that only moves a separator.
 func TestAuditSeesEveryChangeOfAList(t *testing.T) {
 	m := newCluster(t)
 	var labels []SetLabel
@@ -148,7 +149,7 @@ func TestAuditSeesEveryChangeOfAList(t *testing.T) {
 	}
 }
 
-// A deletion's record says what became of the namespace, however many tokens it had.
+// The audit record of a deletion includes the namespace's change of state, however many tokens were deleted with it.
 func TestAuditOfADeletionNamesTheNamespace(t *testing.T) {
 	m := newCluster(t)
 	for _, purgeAt := range []int64{0, 1 << 50} {
@@ -169,7 +170,7 @@ func TestAuditOfADeletionNamesTheNamespace(t *testing.T) {
 	}
 }
 
-// A snapshot with a record that was changed is not taken.
+// An audit record that was tampered with is rejected when it is decoded from a snapshot.
 func TestRestoreChecksTheAudit(t *testing.T) {
 	record := records(newCluster(t).State())[0]
 	for _, actor := range []string{record.Actor, "somebody else"} {

@@ -38,8 +38,8 @@ func (m *machine) unrenewed(want ...string) {
 	}
 }
 
-// TestReplaceAuthority goes through a change: it ends when every voter and data node has proved itself, and a restore of
-// a snapshot in its middle changes nothing.
+// A CA rotation can finish once every voter and data node has proved that it has a certificate from the new CA. Restoring a
+// snapshot in the middle of the rotation changes nothing.
 func TestReplaceAuthority(t *testing.T) {
 	m := newMachine(t)
 	m.refused(CodePrecondition, begin("cert2", "cert"))
@@ -54,10 +54,10 @@ func TestReplaceAuthority(t *testing.T) {
 	m.do(use("i1", "n1", "k1", roleData))
 	m.do(register("n1"))
 	m.do(invite("i2", roleData))
-	m.do(use("i2", "n2", "k2", roleData)) // which has never registered
+	m.do(use("i2", "n2", "k2", roleData)) // n2 never registers.
 	m.do(&EnrollNode{NodeID: "gone", KeySHA256: sum("kg"), Roles: []atollpb.NodeRole{roleMeta}})
 	m.do(invite("i3", roleData))
-	m.do(proves("n1", "k1", "cert")) // nobody asks for it
+	m.do(proves("n1", "k1", "cert")) // No rotation is in progress yet.
 	m.unrenewed()
 
 	m.refused(CodePrecondition, &FinishAuthority{Force: true})
@@ -84,14 +84,14 @@ func TestReplaceAuthority(t *testing.T) {
 
 	m.refused(CodePrecondition, proves("n1", "another key", "cert2"))
 	m.refused(CodePrecondition, proves("n9", "k9", "cert2"))
-	m.refused(CodePrecondition, proves("n1", "k1", "cert")) // an old connection
+	m.refused(CodePrecondition, proves("n1", "k1", "cert")) // over a connection with the old certificate
 	m.refused(CodePrecondition, proves("n1", "k1", "cert3"))
 	m.do(proves("n1", "k1", "cert2"))
 	before := m.State().Revision()
 	if again := m.do(proves("n1", "k1", "cert2")); again.Revision != before {
 		t.Errorf("proved again at revision %d", again.Revision)
 	}
-	m.do(&EnrollNode{NodeID: "n1", KeySHA256: sum("k1"), Roles: []atollpb.NodeRole{roleMeta}}) // another role of the same key
+	m.do(&EnrollNode{NodeID: "n1", KeySHA256: sum("k1"), Roles: []atollpb.NodeRole{roleMeta}}) // another role for the same key
 	m.do(proves("meta1", "km", "cert2"))
 	m.unrenewed("n2")
 	m.do(&RemoveNode{ID: "n2"})
@@ -109,7 +109,7 @@ func TestReplaceAuthority(t *testing.T) {
 	m.unrenewed()
 }
 
-// TestForceAuthority locks nodes out, which prove themselves when they are back.
+// Forcing a CA rotation to finish locks out the nodes that haven't renewed. They can prove a new certificate when they return.
 func TestForceAuthority(t *testing.T) {
 	m := newAuthority(t)
 	m.do(&EnrollNode{NodeID: "meta1", KeySHA256: sum("km"), Roles: []atollpb.NodeRole{roleMeta}})
@@ -130,14 +130,14 @@ func TestForceAuthority(t *testing.T) {
 	if got := m.State().Unrenewed(); len(got) != 11 || slices.Contains(got, "n3") {
 		t.Errorf("locked out %q", got)
 	}
-	// The next change begins where this one has ended.
+	// The next rotation must start from the CA that this one installed.
 	m.refused(CodeConflict, begin("cert3", "cert"))
 	m.do(begin("cert3", "cert2"))
 	m.unrenewed("meta1", "n0", "n1", "n10", "n11", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9")
 }
 
-// TestAuthorityOfAnotherCluster: what begins with a save trusts none of the authorities of the saved cluster, and a
-// restored cluster goes on with the change that it was in.
+// A new cluster that is created from a save trusts none of the saved cluster's CAs. A cluster that is restored from a backup
+// continues the CA rotation that was in progress.
 func TestAuthorityOfAnotherCluster(t *testing.T) {
 	m := newAuthority(t)
 	m.do(begin("cert2", "cert"))
@@ -162,7 +162,7 @@ func TestAuthorityOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestSecretsOfTheNextAuthority: its key is neither in what data nodes are sent nor in the audit.
+// The new CA's private key must appear neither in the deltas that data nodes receive nor in the audit log.
 func TestSecretsOfTheNextAuthority(t *testing.T) {
 	m := newAuthority(t)
 	m.do(begin("cert2", "cert"))

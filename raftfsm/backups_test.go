@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// A schedule is kept as it was given, and ends with an empty place.
+// A backup schedule is stored as given, and an empty destination removes it.
 func TestScheduleBackups(t *testing.T) {
 	m := newCluster(t)
 	hourly := ScheduleBackups{Place: "s3://host/bucket", EveryMs: 3_600_000, KeepLast: 24, KeepDaily: 7}

@@ -13,7 +13,7 @@ const (
 	durable = atollpb.Durability_DURABILITY_DURABLE
 )
 
-// TestGuaranteesNeedARecord: without one nobody knows for whom a write waits.
+// The replicated and durable levels need the group's failover configuration. Without it, there is no in-sync set for a write to wait for.
 func TestGuaranteesNeedARecord(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a"}).NamespaceID
@@ -38,7 +38,7 @@ func TestGuaranteesNeedARecord(t *testing.T) {
 	}
 }
 
-// TestDefaultDurability is that of the namespaces that are made without one.
+// The cluster's default durability applies to namespaces that are created without one.
 func TestDefaultDurability(t *testing.T) {
 	m := newCluster(t)
 	made := func(name string, d atollpb.Durability) atollpb.Durability {

@@ -74,7 +74,7 @@ func TestInvites(t *testing.T) {
 		t.Errorf("enrolled %v", k)
 	}
 
-	// A retry has its effect once; another key has none.
+	// A retry with the same key is idempotent. Another key is refused.
 	before := m.State().Revision()
 	if again := m.do(use("i1", "n1", "k1", roleData)); again.Revision != before || m.State().Invite("i1").Uses != 1 {
 		t.Errorf("used again: %+v, %v", again, m.State().Invite("i1"))
@@ -85,7 +85,7 @@ func TestInvites(t *testing.T) {
 
 	m.refused(CodeForbidden, use("i1", "n2", "k1", roleData)) // the same key under another id
 
-	// A key that was invited doesn't take another's id, unless the invitation is for that.
+	// An invited key can't take over another node's id, unless the invitation was issued for that id.
 	m.do(invite("i2", roleData))
 	if got := m.refused(CodeForbidden, use("i2", "n1", "k2", roleData)); !strings.Contains(got.Message, "--for n1") {
 		t.Error(got)
@@ -107,7 +107,7 @@ func TestInvites(t *testing.T) {
 	spare.NodeID = "n1"
 	m.do(spare)
 	m.do(use("spare", "n1", "k3", roleData))
-	m.refused(CodeForbidden, use("i3", "n1", "k2", roleData)) // the one whose place was taken
+	m.refused(CodeForbidden, use("i3", "n1", "k2", roleData)) // the key that was replaced
 
 	several := invite("i4", roleMeta, roleData)
 	several.UsesMax = 3
@@ -124,7 +124,7 @@ func TestInvites(t *testing.T) {
 	}
 }
 
-// TestInviteIsUsedOnce: a key that has used an invitation gets nothing more by it, whatever it asks for.
+// A key that has used an invitation can't use it for anything more, such as another id, more roles, or rejoining after its removal.
 func TestInviteIsUsedOnce(t *testing.T) {
 	m := newAuthority(t)
 	m.do(invite("i1", roleData, roleMeta))
@@ -220,7 +220,7 @@ func TestKeysOfNodes(t *testing.T) {
 	m.do(invite("i1", roleData))
 	m.do(use("i1", "n2", "k2", roleData))
 
-	// n2 has never registered; its key goes nevertheless, and so does its way back.
+	// n2 has never registered, but removing it still revokes its key, so it can't rejoin.
 	m.do(&RemoveNode{ID: "n2"})
 	if k := m.State().NodeKey("n2"); len(k.GetRoles()) != 0 || !bytes.Equal(k.GetKeySha256(), sum("k2")) {
 		t.Errorf("a removed node's key is %v", k)
@@ -256,8 +256,8 @@ func TestKeysOfNodes(t *testing.T) {
 	}
 }
 
-// TestSecretsOfEnrolment: what would let somebody in is neither in what data nodes are sent nor in the audit, and all of
-// it survives a snapshot.
+// The CA key and the invitation's secret must appear neither in the deltas that data nodes receive nor in the audit log. The
+// enrolment state must survive a snapshot.
 func TestSecretsOfEnrolment(t *testing.T) {
 	m := newAuthority(t)
 	m.do(invite("i1", roleData))
@@ -297,7 +297,7 @@ func TestSecretsOfEnrolment(t *testing.T) {
 	m.refused(CodeForbidden, use("i1", "n2", "k2", roleData))
 }
 
-// drawEnrolment draws a command about who may be part of the cluster in a fifth of the cases, and nil otherwise.
+// drawEnrolment draws an enrolment or CA command in a fifth of the cases, and returns nil otherwise.
 func drawEnrolment(t *rapid.T) Command {
 	id, node := rapid.SampledFrom([]string{"i1", "i2", "i3"}), rapid.SampledFrom([]string{"n1", "n2", "n3", "meta1"})
 	key := rapid.SampledFrom([]string{"k1", "k2", "k3"})

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// clusterOf begins a cluster of a format version.
+// clusterOf initializes a cluster with the given format version.
 func clusterOf(t testing.TB, format uint64) *machine {
 	t.Helper()
 	m := newMachine(t)
@@ -26,8 +26,8 @@ func clusterOf(t testing.TB, format uint64) *machine {
 	return m
 }
 
-// The program of format version 1 ends at what it doesn't know. testdata/commands-1 has each of its commands, all fields set, as
-// that program has encoded it.
+// A release of format version 1 stops at any command that it can't decode, so the encoding for that version must not change.
+// testdata/commands-1 has each of its commands, with all fields set, as that release encoded them.
 func TestCommandsOfFormat1(t *testing.T) {
 	golden, err := os.ReadFile("testdata/commands-1")
 	if err != nil {
@@ -57,7 +57,8 @@ func TestCommandsOfFormat1(t *testing.T) {
 	}
 }
 
-// testdata/log-1.gz has 1,500 commands with the outcomes that the program of format version 1 had, and its snapshot of the end.
+// Replaying a log of format version 1 must give the same outcomes and state. testdata/log-1.gz has 1,500 commands, the outcomes
+// that a release of that version produced, and its final snapshot.
 func TestLogOfFormat1(t *testing.T) {
 	file, err := os.Open("testdata/log-1.gz")
 	if err != nil {
@@ -133,7 +134,7 @@ func TestWhatNeedsALaterFormat(t *testing.T) {
 	m.refused(CodeUpgradePending, plain)
 }
 
-// TestLaterProgramsLog: a node that can't follow stops before it applies anything.
+// A node that doesn't support the format version to which the log is raised stops without changing its state.
 func TestLaterProgramsLog(t *testing.T) {
 	m := newCluster(t)
 	before := m.State()

@@ -42,7 +42,7 @@ func (m *machine) propose(p Proposal) Outcome {
 	return out
 }
 
-// do applies a command that must not be refused.
+// do applies a command, and fails the test if it is refused.
 func (m *machine) do(c Command) Result {
 	m.t.Helper()
 	out := m.propose(Proposal{Command: c, TimeMs: int64(m.index) * 1000})
@@ -52,7 +52,7 @@ func (m *machine) do(c Command) Result {
 	return out.Result
 }
 
-// refused applies a command that must be refused with a code, and must leave the state as it is.
+// refused applies a command, and checks that it is refused with the given code and leaves the revision unchanged.
 func (m *machine) refused(code Code, c Command) *Error {
 	m.t.Helper()
 	before := m.State()
@@ -173,7 +173,7 @@ func TestNamespaceLife(t *testing.T) {
 	if id != r.Revision || len(r.TokenIDs) != 2 {
 		t.Fatalf("result %+v", r)
 	}
-	// A refusal in the middle of a command leaves nothing of it.
+	// A command that is refused partway leaves no partial changes.
 	m.refused(CodeTokenExists, &CreateNamespace{Name: "b", Tokens: []NewToken{token("t3"), token("t1")}})
 	if m.State().NamespaceByName("b") != nil || m.State().Token("t3") != nil {
 		t.Fatal("half of a refused command is in the state")
@@ -227,12 +227,12 @@ func TestTokens(t *testing.T) {
 		t.Fatal("tokens after SET")
 	}
 	short := token("t4")
-	short.ExpiresMs = int64(m.index)*1000 + 1500 // the machine's clock steps a second a command
+	short.ExpiresMs = int64(m.index)*1000 + 1500 // The test clock advances one second per command.
 	m.do(&CreateToken{NamespaceID: a, Token: short})
 	again := token("t5")
 	again.Hash = short.Hash
 	m.refused(CodeTokenExists, &CreateToken{NamespaceID: b, Token: again})
-	m.refused(CodeTokenExists, &CreateToken{NamespaceID: b, Token: again}) // t4 has expired, and was another namespace's
+	m.refused(CodeTokenExists, &CreateToken{NamespaceID: b, Token: again}) // t4 has expired, but its secret belongs to another namespace.
 	m.do(&CreateToken{NamespaceID: a, Token: again})
 	if m.State().Token("t4") != nil || m.State().TokenByHash(short.Hash).GetId() != "t5" {
 		t.Fatal("an expired token keeps its secret")
@@ -243,7 +243,7 @@ func TestTokens(t *testing.T) {
 	}
 }
 
-// SET of a secret whose token expires, or has, makes one that lasts.
+// Setting a secret whose token has an expiry, or has already expired, creates a new token without an expiry.
 func TestSetReplacesATokenThatExpires(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a"}).NamespaceID
@@ -273,7 +273,7 @@ func TestRequestHasOneEffect(t *testing.T) {
 	m := newCluster(t)
 	p := Proposal{Command: &CreateNamespace{Name: "a", Tokens: []NewToken{token("t1")}}, RequestID: "r1", Digest: DigestOf("create", "a")}
 	one := m.propose(p)
-	p.Command = &CreateNamespace{Name: "a", Tokens: []NewToken{token("t2")}} // the proposer made another token for the retry
+	p.Command = &CreateNamespace{Name: "a", Tokens: []NewToken{token("t2")}} // The proposer generated a new token for the retry.
 	two := m.propose(p)
 	if one.Refusal != nil || two.Refusal != nil || !two.Result.Repeated || two.Result.Revision != one.Result.Revision {
 		t.Fatalf("first %+v, second %+v", one, two)
@@ -287,7 +287,7 @@ func TestRequestHasOneEffect(t *testing.T) {
 	if two = m.propose(p); !two.Result.Repeated {
 		t.Fatalf("after a restore %+v", two)
 	}
-	// The same kind of command, about something else.
+	// The same request id and command type, but a different request.
 	p.Command, p.Digest = &CreateNamespace{Name: "b"}, DigestOf("create", "b")
 	other := m.propose(p)
 	if other.Refusal == nil || other.Refusal.Code != CodeRequestReused || m.State().NamespaceByName("b") != nil {

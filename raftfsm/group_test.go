@@ -49,7 +49,7 @@ func TestRegisterNode(t *testing.T) {
 	m.do(register("n1"))
 	m.checkGroup("n2", "n1", "n3")
 
-	// The same again changes nothing, another address only that.
+	// Registering again changes nothing. Registering with a new address changes only the address.
 	before := m.State().Revision()
 	if r := m.do(register("n1")); r.Revision != before || m.State().Revision() != before {
 		t.Fatalf("registering again: %+v", r)
@@ -88,13 +88,14 @@ func TestDataOfAnotherHistoryIsRefused(t *testing.T) {
 	m.do(again)
 	m.do(&ForcePromotion{Target: "n2", NewHistoryID: "h2"})
 	old := register("n1")
-	old.HasData, old.DataHistoryID = true, "h-n1" // a past history: it will take a snapshot
+	old.HasData, old.DataHistoryID = true, "h-n1" // An earlier history of this group: the node will need a full sync.
 	m.do(old)
 	old.DataHistoryID = "foreign"
 	m.refused(CodePrecondition, old)
 }
 
-// After a restore from an older backup a node may hold the newest data that there is: it is let in, and nothing tells to throw that away.
+// After a restore from an older backup, a node may hold newer data than the metadata knows of. It is allowed to register, and
+// no error advises discarding that data.
 func TestDataIsNewerThanTheState(t *testing.T) {
 	m := newCluster(t)
 	newer := register("n2")
@@ -105,12 +106,12 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 			t.Errorf("refusal %v, want %q", err, why)
 		}
 	}
-	refused("floor") // its epoch was never handed out
+	refused("floor") // Its epoch is above every revision: the restore's floor was too low.
 	m.index = 100
 	refused("restore a newer one")
 	m.do(register("n1"))
 	epoch := m.group().Epoch
-	newer.DataEpoch = epoch // this one is known
+	newer.DataEpoch = epoch // The metadata knows this epoch.
 	if err := m.refused(CodePrecondition, newer); !strings.Contains(err.Message, "--discard-data") {
 		t.Errorf("refusal %v", err)
 	}
@@ -121,7 +122,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	if g := m.group(); g.Epoch != epoch || !slices.Equal(g.PastHistories, []string{"later"}) {
 		t.Errorf("group %v", g)
 	}
-	// Who has less can't go on, by which the newer rows would be replaced.
+	// A node with older data can't begin an epoch or be promoted, because replication would then overwrite the newer rows.
 	m.do(register("n3"))
 	begin := &BeginEpoch{NodeID: "n1", Incarnation: "n1-i1", HistoryID: "h-n1", Epoch: epoch, LastIndex: 9, DataEpoch: epoch}
 	for _, c := range []Command{begin, &BeginPromotion{Target: "n3"}} {
@@ -129,7 +130,8 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 			t.Errorf("%T: refusal %v", c, err)
 		}
 	}
-	// Its rows stay those of the group once there is a later epoch, and so do those of one that was never asked.
+	// After a later epoch has begun, the node's history still counts as one of the group's. So does a history that was reported
+	// only with the forced promotion.
 	m.do(&ForcePromotion{Target: "n2", NewHistoryID: "h2", DataHistoryID: "latest"})
 	m.do(newer)
 	newer.DataHistoryID = "latest"
@@ -137,7 +139,8 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 	m.checkGroup("n2", "n1", "n3")
 }
 
-// Rows from after the backup may also come when the group has gone on without them: then their node must not become a replica either.
+// A node with rows from after the backup may register only after the group has begun a new epoch without them. It must not
+// become a replica, which would overwrite those rows.
 func TestNewerDataComesTooLate(t *testing.T) {
 	m := newCluster(t)
 	m.do(register("n1"))
@@ -157,7 +160,7 @@ func TestWipedDisks(t *testing.T) {
 	wiped := register("n1")
 	wiped.Incarnation, wiped.NewHistoryID = "n1-i2", "h-new"
 
-	// Its disk may only be not mounted: a primary begins again only if it is told to.
+	// The disk may merely be unmounted, so a primary starts empty only if the operator says so.
 	before := m.group()
 	if err := m.refused(CodePrecondition, wiped); !strings.Contains(err.Message, "--begin-empty") {
 		t.Fatalf("refusal %v", err)
@@ -170,13 +173,13 @@ func TestWipedDisks(t *testing.T) {
 	if g.HistoryId != "h-new" || g.Epoch != r.Revision || !slices.Equal(g.PastHistories, []string{before.HistoryId}) {
 		t.Fatalf("group %v", g)
 	}
-	// While a replica has what it lost, it is refused.
+	// An empty primary is refused while a replica still has the data.
 	m.do(register("n2"))
 	wiped.Incarnation = "n1-i3"
 	if err := m.refused(CodePrecondition, wiped); !strings.Contains(err.Message, "--accept-loss") {
 		t.Fatalf("refusal %v", err)
 	}
-	// A wiped replica just comes back, but no longer as the target of a promotion.
+	// A wiped replica can simply rejoin, but is no longer the target of the promotion.
 	p := m.do(&BeginPromotion{Target: "n2"})
 	replica := register("n2")
 	replica.Incarnation = "n2-i2"
@@ -224,7 +227,7 @@ func TestBeginEpoch(t *testing.T) {
 		change(c)
 		m.refused(CodeConflict, c)
 	}
-	// A power cut took entries, back to before the last epoch: that one has none that stay.
+	// A power cut lost entries back to before the start of the last epoch. That epoch has no entries left, and is dropped from the list.
 	p := m.do(&BeginPromotion{Target: "n2"})
 	e3 := m.do(begin(95)).Revision
 	got := m.group().Epochs
@@ -233,7 +236,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 	m.checkGroup("n1", "n2")
 	m.refused(CodeConflict, &CompletePromotion{PromotionRevision: p.Revision, TargetIncarnation: "n2-i1", FinalIndex: 95})
-	// After a restore the data may be of an epoch that the state doesn't know.
+	// After a restore, the data may be from an epoch that the state doesn't know.
 	restored := begin(150)
 	restored.DataEpoch = m.index + 100
 	m.refused(CodePrecondition, restored)
@@ -286,8 +289,8 @@ func TestPromotion(t *testing.T) {
 	}
 }
 
-// The state machine's half of promise P7: an id stays until every registered node has said, with its
-// present disk, that it has purged it.
+// The state machine's part of guarantee P7: a deleted namespace's tombstone stays until every registered node has reported,
+// from its current incarnation, that it has purged the namespace.
 func TestP7TombstoneStaysUntilAllPurged(t *testing.T) {
 	m := newCluster(t)
 	m.do(register("n1"))
@@ -306,7 +309,7 @@ func TestP7TombstoneStaysUntilAllPurged(t *testing.T) {
 	m.refused(CodeConflict, &ReportPurged{NodeID: "n2", Incarnation: "x", Namespaces: []uint64{id}})
 	m.do(report("n2"))
 
-	m.do(register("n3")) // it may take a snapshot that still has the rows
+	m.do(register("n3")) // Its full sync may still contain the rows.
 	m.refused(CodePrecondition, &DropTombstones{IDs: []uint64{id, 999}})
 	m.do(report("n3"))
 	wiped := register("n2")

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestGroupOf: commands work on the group of the node that they name. There is a second group only here.
+// A command applies to the group of the node that it names. Only this test has a second group.
 func TestGroupOf(t *testing.T) {
 	m := newCluster(t)
 	for _, id := range []string{"n1", "n2"} {

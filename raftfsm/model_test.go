@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// drawCommand draws a command over few names and ids, so that commands meet each other.
+// drawCommand draws a command from a small set of names and ids, so that commands often affect the same records.
 func drawCommand(t *rapid.T, i int) Command {
 	name := rapid.SampledFrom([]string{"a", "b", "c", "__x", ""})
 	id := rapid.Uint64Range(1, 40)
@@ -158,7 +158,7 @@ func dump(t fataler, s *State) []byte {
 
 type fataler interface{ Fatal(...any) }
 
-// model is a view that knows only deltas.
+// model is a view that is built only from deltas.
 type model struct {
 	revision   uint64
 	cluster    *atollpb.ClusterInfo
@@ -186,7 +186,7 @@ func (v *model) apply(d *atollpb.ViewFrame) {
 	v.revision = d.Revision
 }
 
-// merge applies removals and puts in the order that would show an id that is in both.
+// merge applies the puts before the removals, so that the model diverges if a delta lists an id in both.
 func merge[K comparable, M any](into map[K]M, removed []K, put []M, id func(M) K) {
 	for _, m := range put {
 		into[id(m)] = m
@@ -196,7 +196,7 @@ func merge[K comparable, M any](into map[K]M, removed []K, put []M, id func(M) K
 	}
 }
 
-// state is the model's content of a state, by its queries.
+// stateModel builds a model from a state, using the state's query methods.
 func stateModel(s *State) *model {
 	v := newModel()
 	v.revision, v.cluster = s.Revision(), s.Cluster()
@@ -223,7 +223,7 @@ func (v *model) equal(o *model) bool {
 		maps.EqualFunc(v.nodes, o.nodes, sameMessage) && maps.EqualFunc(v.groups, o.groups, sameMessage)
 }
 
-// checkIndexes looks at what the indexes say about each other.
+// checkIndexes checks that the state's indexes are consistent with each other.
 func checkIndexes(t *rapid.T, s *State) {
 	checkNamespaces(t, s)
 	byNamespace := 0
@@ -246,7 +246,7 @@ func checkIndexes(t *rapid.T, s *State) {
 	}
 }
 
-// checkNamespaces looks at the indexes of namespaces in their three states.
+// checkNamespaces checks the indexes of active namespaces, namespaces in their grace period, and tombstones.
 func checkNamespaces(t *rapid.T, s *State) {
 	names, active := 0, 0
 	for n := range s.Namespaces("") {
@@ -286,8 +286,8 @@ func checkNamespaces(t *rapid.T, s *State) {
 	}
 }
 
-// Applying everything gives what applying a part, a snapshot, a restore and the rest gives; the feed's
-// deltas give the state; and two state machines give the same bytes.
+// Applying all commands gives the same state as applying a prefix, restoring its snapshot and applying the rest. The feed's
+// deltas reproduce the state, and two state machines produce identical bytes.
 func TestEveryPrefixRestores(t *testing.T) {
 	commandsMax := sizetest.Pick(t, 15, 40)
 	rapid.Check(t, func(t *rapid.T) {

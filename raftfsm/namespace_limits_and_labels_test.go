@@ -93,7 +93,7 @@ func TestSettingsAreBounded(t *testing.T) {
 	m.do(&UpdateNamespace{ID: id, Labels: many[:LabelsMax]})
 }
 
-// Where no node is registered, none has to purge: a namespace in grace is kept all the same.
+// With no registered nodes, no purge report is needed. A namespace in its grace period must still be retained.
 func TestGraceWithoutNodes(t *testing.T) {
 	m := newCluster(t)
 	id := m.do(&CreateNamespace{Name: "a"}).NamespaceID
@@ -164,7 +164,7 @@ func TestRotation(t *testing.T) {
 	old.Label, old.Role, old.ExpiresMs = "app", atollpb.Role_ROLE_READ_ONLY, 1_000_000
 	m.do(&CreateToken{NamespaceID: id, Token: old})
 	next := token("next")
-	next.Role = atollpb.Role_ROLE_ADMIN // not used
+	next.Role = atollpb.Role_ROLE_ADMIN // Ignored: the new token inherits the role.
 	r := m.do(&RotateToken{TokenRef: TokenRef{ID: "old", NamespaceID: id}, Token: next, OverlapMs: 5000})
 	at := int64(m.index-1) * 1000
 	was, is := m.State().Token("old"), m.State().Token("next")
@@ -212,7 +212,7 @@ func TestUpdateToken(t *testing.T) {
 	}
 }
 
-// encodeAs writes a command as an older version of this program did.
+// encodeAs encodes a command in the given version of its format, as an older release would.
 func encodeAs(t *testing.T, version uint64, c Command) []byte {
 	t.Helper()
 	f := &fields{version: version}
@@ -262,7 +262,7 @@ func TestOldVersionsOfCommands(t *testing.T) {
 	if out := apply(ahead); out.Refusal == nil || !strings.Contains(out.Refusal.Message, "--discard-data") {
 		t.Fatalf("rows of an epoch that version 1 didn't tell: %+v", out)
 	}
-	// Version 1 of a restore left the graces as they were.
+	// Version 1 of the restore command doesn't extend grace periods.
 	graced := m.do(&CreateNamespace{Name: "b"}).NamespaceID
 	const purgeAt = 1 << 30
 	m.do(&DeleteNamespace{ID: graced, PurgeAtMs: purgeAt})

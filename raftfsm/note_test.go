@@ -8,12 +8,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// However often a command changes a record, the audit has it once, where it changed first: as it was before, and as it is after.
+// If a command changes a record several times, the audit log lists it once, in the order of its first change, with its initial
+// and final values.
 func TestNotes(t *testing.T) {
 	var x txn
 	label := func(s string) *atollpb.Token { return &atollpb.Token{Label: s} }
 	x.note("token", "1", label("a"), label("b"))
-	x.note("namespace", "1", nil, &atollpb.Namespace{Name: "n"}) // the same id, of another kind
+	x.note("namespace", "1", nil, &atollpb.Namespace{Name: "n"}) // the same id, but another record type
 	x.note("token", "2", label("c"), nil)
 	x.note("token", "1", label("b"), label("d"))
 	x.note("token", "2", nil, label("e"))
@@ -30,7 +31,7 @@ func TestNotes(t *testing.T) {
 	}
 }
 
-// BenchmarkDeleteNamespace deletes a namespace of so many tokens: the time for each token stays the same.
+// BenchmarkDeleteNamespace deletes namespaces with different numbers of tokens. The time per token should be constant.
 func BenchmarkDeleteNamespace(b *testing.B) {
 	for _, tokens := range []int{1_000, 40_000} {
 		b.Run(fmt.Sprint(tokens), func(b *testing.B) {

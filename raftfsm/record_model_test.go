@@ -11,7 +11,8 @@ import (
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
-// drawGroup draws a command about the group's record in a third of the cases, most of them such as the state takes, and nil otherwise.
+// drawGroup draws a command about the group's failover configuration in a third of the cases, and returns nil otherwise. Most
+// of the commands are valid in the current state.
 func drawGroup(t *rapid.T, s *State) Command {
 	if s.Format() < recordFormat || rapid.IntRange(0, 2).Draw(t, "group") > 0 {
 		return nil
@@ -46,7 +47,7 @@ func drawGroup(t *rapid.T, s *State) Command {
 	}}
 }
 
-// checkRecords looks at what groups say in their records and beside them.
+// checkRecords checks that each group's failover configuration is valid, and consistent with the group's legacy fields.
 func checkRecords(t *rapid.T, s *State) {
 	for g := range s.Groups() {
 		r, ok := grouprules.RecordOf(g)
@@ -73,7 +74,7 @@ func checkRecords(t *rapid.T, s *State) {
 	}
 }
 
-// checkWiped: the primary leaves its own set only with another disk.
+// checkWiped checks that a primary outside its own in-sync set has registered with a new incarnation, as after a disk was wiped.
 func checkWiped(t *rapid.T, g *atollpb.Group, r grouprules.Record) {
 	if memberIn(r, g.Primary).Incarnation == r.Primary.Incarnation {
 		t.Fatalf("the primary is not in sync: %v", g)

@@ -25,7 +25,8 @@ func recordIn(t *testing.T, m *machine) grouprules.Record {
 	return r
 }
 
-// TestRecordBegins: with the primary's boot, and the others join with theirs.
+// A group's failover configuration is created when the primary registers with a boot id. The other nodes join it when they
+// register with theirs.
 func TestRecordBegins(t *testing.T) {
 	m := newCluster(t)
 	m.do(registers("a", ""))
@@ -63,7 +64,8 @@ func TestRecordBegins(t *testing.T) {
 	}
 }
 
-// TestRestoreForgetsRecords: what has happened since the backup isn't in them. They begin anew, and what namespaces were promised stays.
+// A restore drops the groups' failover configurations, because they miss all changes since the backup. They are created again
+// when the primary registers. Namespaces retain their durability level.
 func TestRestoreForgetsRecords(t *testing.T) {
 	m := trio(t)
 	id := m.do(&CreateNamespace{Name: "a", Durability: durable}).NamespaceID
@@ -78,7 +80,7 @@ func TestRestoreForgetsRecords(t *testing.T) {
 	}
 }
 
-// trio is a cluster of three nodes in sync, a the primary.
+// trio returns a cluster with the three in-sync nodes a, b and c. a is the primary.
 func trio(t *testing.T) *machine {
 	t.Helper()
 	m := newCluster(t)
@@ -92,10 +94,10 @@ func trio(t *testing.T) *machine {
 	return m
 }
 
-// TestDrain: a drained node is out of the in-sync set until it is started again, or has to stay in it.
+// A drained node stays out of the in-sync set until it restarts. It isn't removed if it is the primary, or if min_insync needs it.
 func TestDrain(t *testing.T) {
 	m := trio(t)
-	m.do(&ConfigureMember{NodeID: "a", Draining: On}) // it is to hand over
+	m.do(&ConfigureMember{NodeID: "a", Draining: On}) // The primary stays in the set until its switchover.
 	if r := recordIn(t, m); len(r.InSync) != 3 {
 		t.Errorf("with a draining primary it is %+v", r)
 	}
@@ -122,7 +124,7 @@ func TestDrain(t *testing.T) {
 	}
 }
 
-// TestAuditOfGroups: each change of a group says in a few fields what it was.
+// The audit record of each change to a group describes the change in a few fields.
 func TestAuditOfGroups(t *testing.T) {
 	m := trio(t)
 	r := recordIn(t, m)

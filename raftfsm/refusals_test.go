@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-// What was turned away is in the audit, and nowhere else in the state.
+// Refused peers are recorded in the audit log, and nowhere else in the state.
 func TestRecordRefusals(t *testing.T) {
 	newMachine(t).refused(CodePrecondition, &RecordRefusals{Refusals: []Refusal{{Reason: RefusedUnknown, Count: 1}}})
 	m := newCluster(t)
@@ -34,7 +34,7 @@ func TestRecordRefusals(t *testing.T) {
 		}
 	}
 
-	// A record has room for every reason in full.
+	// One audit record has room for every reason, with nothing omitted.
 	var all []Refusal
 	for i := range 14 {
 		all = append(all, Refusal{Reason: fmt.Sprint("reason", i), Count: 1, SinceMs: 1, Source: "s"})

@@ -18,12 +18,12 @@ func restoreCommand() *RestoreCluster {
 	}
 }
 
-// A restore keeps what the backup holds, and nothing that was handed out before is handed out again.
+// A restore preserves the backup's contents, and never reuses a revision or an id from before the restore.
 func TestRestoreCluster(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a", Tokens: []NewToken{token("t1")}})
 	backup := dump(t, m.State())
-	b := m.do(&CreateNamespace{Name: "b"}) // is lost
+	b := m.do(&CreateNamespace{Name: "b"}) // Not in the backup, so it is lost.
 
 	f, err := Backup(bytes.NewReader(backup))
 	if err != nil {
@@ -53,7 +53,7 @@ func TestRestoreCluster(t *testing.T) {
 	}
 }
 
-// TestRestoreTakesInvitationsBack: one that was used after the backup can't be used again.
+// A restore revokes all invitations, so that an invitation that was used after the backup can't be used again.
 func TestRestoreTakesInvitationsBack(t *testing.T) {
 	m := newAuthority(t)
 	m.do(invite("i1", roleData))
@@ -70,8 +70,8 @@ func TestRestoreTakesInvitationsBack(t *testing.T) {
 	}
 }
 
-// TestRestoreExtendsGraces: what a backup has in grace may have been undeleted since, or be what it is restored for, and an old
-// time would have it purged at once.
+// A restore extends grace periods. A deleted namespace in the backup may have been undeleted since, or may be the reason for
+// the restore, and its old deadline would purge it at once.
 func TestRestoreExtendsGraces(t *testing.T) {
 	m := newCluster(t)
 	const until = 1 << 40

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// A secret that was revoked, or has run out, is another namespace's no more than one that lives.
+// Another namespace can't use a secret that was revoked or has expired, just as it can't use a valid one.
 func TestSecretsStayWithTheirNamespace(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a", Tokens: []NewToken{token("t1"), token("t2"), token("t3")}}).NamespaceID
@@ -37,23 +37,23 @@ func TestSecretsStayWithTheirNamespace(t *testing.T) {
 	m.FSM = restored.FSM
 	refused("t1")
 
-	m.do(&CreateToken{NamespaceID: a, Token: with("t1-again", "t1")}) // its own
+	m.do(&CreateToken{NamespaceID: a, Token: with("t1-again", "t1")}) // The same namespace may reuse it.
 	refused("t1")
 	m.do(&DeleteNamespace{ID: a, PurgeAtMs: 1 << 40})
 	for _, secret := range []string{"t1", "t2", "t3", "t2-next"} {
 		refused(secret)
 	}
-	m.do(&CreateNamespace{Name: "a", Tokens: []NewToken{with("t3-again", "t3")}}) // made again with what it had
+	m.do(&CreateNamespace{Name: "a", Tokens: []NewToken{with("t3-again", "t3")}}) // A recreated namespace may reuse it too.
 	refused("t3")
 
-	// A living namespace's former name gives nothing of it away.
+	// Taking the former name of a renamed namespace gives no right to that namespace's secrets.
 	m.do(&CreateNamespace{Name: "old", Tokens: []NewToken{token("t4")}})
 	m.do(&RevokeToken{TokenRef{ID: "t4"}})
 	m.do(&UpdateNamespace{ID: m.State().NamespaceByName("old").Id, Name: "new"})
 	m.refused(CodeTokenExists, &CreateNamespace{Name: "old", Tokens: []NewToken{with("x", "t4")}})
 }
 
-// By its hash a token comes back that went with its namespace, or was never here, and not one that somebody has revoked.
+// A token can be restored from its hash if it was deleted with its namespace, or never existed in this cluster. A revoked token can't.
 func TestTokensComeBackByTheirHashes(t *testing.T) {
 	m := newCluster(t)
 	short := token("short")
@@ -93,7 +93,7 @@ func TestTokensComeBackByTheirHashes(t *testing.T) {
 	}
 }
 
-// An expired admin token's record isn't another namespace's to remove.
+// Another namespace can't remove an expired admin token by reusing its secret.
 func TestExpiredAdminTokenStays(t *testing.T) {
 	m := newCluster(t)
 	admin := token("short")
@@ -112,7 +112,7 @@ func TestRevokedIsBounded(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a"}).NamespaceID
 	b := m.do(&CreateNamespace{Name: "b"}).NamespaceID
-	for i := range RevokedMax + 3 { // each SET revokes the token before
+	for i := range RevokedMax + 3 { // Each command revokes the previous token.
 		m.do(&ReplaceTokens{NamespaceID: a, Token: token(fmt.Sprint("t", i))})
 	}
 	n := 0

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// viewOf returns the frames of a whole view of a state, as a data node keeps them: one for each table.
+// viewOf returns a full view of a state, as a data node stores it, split into three frames.
 func viewOf(s *State) []*atollpb.ViewFrame {
 	frame := func() *atollpb.ViewFrame { return &atollpb.ViewFrame{Revision: s.Revision()} }
 	first, namespaces, tokens := frame(), frame(), frame()
@@ -31,7 +31,7 @@ func saveCommand() *BeginFromSave {
 	}
 }
 
-// A save's cluster has the namespaces and tokens of the one that was saved, and nothing else of it.
+// A cluster that is created from a save has the saved cluster's namespaces and tokens, and nothing else from it.
 func TestBeginFromSave(t *testing.T) {
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a", Tokens: []NewToken{token("t1"), token("t2")}})
@@ -79,7 +79,7 @@ func TestBeginFromSave(t *testing.T) {
 	if s.TokenByHash(token("rescue").Hash).GetRole() != atollpb.Role_ROLE_ADMIN || s.TokenByHash(token("admin").Hash).GetRole() != atollpb.Role_ROLE_ADMIN {
 		t.Error("an admin token doesn't work")
 	}
-	// The node of the rows registers; nobody else could have taken its place.
+	// The node with the saved data is the primary, even if another node registers first.
 	copied.do(&RegisterNode{NodeID: "n8", FormatVersion: rpc.FormatNewest, Incarnation: "i8", RESPAddr: "x:1", ClusterAddr: "x:2", NewHistoryID: "other"})
 	copied.do(&RegisterNode{NodeID: "n9", FormatVersion: rpc.FormatNewest, Incarnation: "i9", RESPAddr: "x:3", ClusterAddr: "x:4", HasData: true, DataHistoryID: "old", NewHistoryID: "other"})
 	copied.checkGroup("n9", "n8")
@@ -87,11 +87,12 @@ func TestBeginFromSave(t *testing.T) {
 		t.Errorf("id %d was handed out before", again.NamespaceID)
 	}
 	copied.refused(CodePrecondition, saveCommand())
-	m.refused(CodePrecondition, saveCommand()) // on a cluster
+	m.refused(CodePrecondition, saveCommand()) // on an existing cluster
 	newMachine(t).refused(CodePrecondition, saveCommand())
 }
 
-// Another disk can't register in the name of a restored primary. Logs of earlier format versions keep their outcome.
+// A node with an empty disk can't register under the id of a restored primary. Logs of earlier format versions must still
+// replay with their original outcome.
 func TestEmptyDiskAsRestoredPrimary(t *testing.T) {
 	for _, format := range []uint64{2, 3} {
 		view := viewOf(newCluster(t).State())
@@ -112,7 +113,7 @@ func TestEmptyDiskAsRestoredPrimary(t *testing.T) {
 	}
 }
 
-// An operator may bring the old cluster's admin token along.
+// An operator may reuse the saved cluster's admin token for the new cluster.
 func TestBeginFromSaveWithAKnownToken(t *testing.T) {
 	f, err := FromView(slices.Values(viewOf(newCluster(t).State())))
 	if err != nil {

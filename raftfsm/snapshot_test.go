@@ -18,7 +18,7 @@ import (
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
 
-// allocated is what the process has allocated so far, in bytes. Small pieces count late.
+// allocated returns the total bytes that the process has allocated. Small allocations are counted with a delay.
 func allocated() uint64 {
 	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)
@@ -38,7 +38,8 @@ func sampleOf(t testing.TB, format uint64) []byte {
 	return dump(t, m.State())
 }
 
-// Raft writes a state while others read it, and write it too: under the race detector.
+// Raft writes a snapshot of a state while other goroutines read it or write snapshots too, so WriteSnapshot must not modify the
+// state. This test relies on the race detector.
 func TestSnapshotsOnlyRead(t *testing.T) {
 	m := newCluster(t)
 	if err := m.Restore(bytes.NewReader(sample(t))); err != nil {
@@ -175,7 +176,7 @@ func FuzzCommand(f *testing.F) {
 			return
 		}
 		again, err := m.codec.encode(p, rpc.FormatNewest)
-		if err == nil && !bytes.Equal(again, data) && older(data) { // an old version is written as the newest
+		if err == nil && !bytes.Equal(again, data) && older(data) { // An old version is re-encoded as the newest.
 			_, err = m.Decode(again)
 		} else if err == nil && !bytes.Equal(again, data) {
 			err = errors.New("another encoding")
@@ -189,7 +190,7 @@ func FuzzCommand(f *testing.F) {
 	})
 }
 
-// older reports whether a command that can be decoded is of another version than the one that is written.
+// older reports whether a decodable command has a different version than this program would encode.
 func older(data []byte) bool {
 	f := &fields{buf: data, reading: true}
 	head := envelope{proposal: &Proposal{}}
@@ -203,7 +204,7 @@ func FuzzSnapshot(f *testing.F) {
 	f.Add(dump(f, empty.State()))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		m := newMachine(t)
-		// With a right trailer, what is inside is looked at too.
+		// Also try a valid trailer, so that the checksum doesn't stop the records from being parsed.
 		for _, data := range [][]byte{data, seal(data)} {
 			before := allocated()
 			err := m.Restore(bytes.NewReader(data))
@@ -218,7 +219,7 @@ func FuzzSnapshot(f *testing.F) {
 	})
 }
 
-// seal replaces the trailer of a snapshot by one that fits its records.
+// seal replaces a snapshot's trailer with the correct record count and checksum.
 func seal(data []byte) []byte {
 	const trailer = 1 + 8 + 4
 	if len(data) < trailer {
@@ -272,8 +273,8 @@ func BenchmarkSnapshot100k(b *testing.B) {
 	})
 }
 
-// Every released format stays readable, and a state of a format version is written as the programs of that version do. The file is
-// made by hand from sampleOf's bytes, once per format.
+// Every released snapshot format stays readable, and a state of each format version is written exactly as the releases of that
+// version write it. Each golden file is saved from sampleOf's output once, when its format is added.
 func TestGoldenSnapshot(t *testing.T) {
 	for name, format := range map[string]uint64{"testdata/snapshot-1": 0, "testdata/snapshot-2": 1, "testdata/snapshot-3": 2} {
 		golden, err := os.ReadFile(name)

@@ -5,8 +5,8 @@ import (
 	"unicode"
 )
 
-// What a Go release adds to its tables is noticed here. It must not simply be taken over: nodes of another
-// build would decide otherwise about a name.
+// This test fails if a Go release extends its Unicode tables. Don't just copy the additions into the frozen tables: nodes of
+// different builds would then disagree on whether a name is valid.
 func TestFrozenTablesAreThoseOfThisBuild(t *testing.T) {
 	for r := range rune(unicode.MaxRune + 1) {
 		if got, want := isFormat(r), unicode.Is(unicode.Cf, r); got != want {
