@@ -18,7 +18,7 @@ func TestMuxRoutesByFirstByte(t *testing.T) {
 	m := Split(l)
 	defer m.Close()
 
-	// A silent connection holds nobody up.
+	// A connection that sends nothing must not block other connections.
 	silent, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestMuxClose(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := Split(l)
-	conn, err := DialRaft(t.Context(), l.Addr().String()) // accepted by nobody
+	conn, err := DialRaft(t.Context(), l.Addr().String()) // This connection is never accepted.
 	if err != nil {
 		t.Fatal(err)
 	}
