@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// serve returns a client of a handler, with a list of the requests that it got.
+// serve returns a client for a test server with the handler h, and the list of requests that the server receives.
 func serve(t *testing.T, h http.HandlerFunc) (*Client, *[]string) {
 	t.Helper()
 	var got []string
@@ -25,8 +25,8 @@ func serve(t *testing.T, h http.HandlerFunc) (*Client, *[]string) {
 	return c, &got
 }
 
-// A path that a server or proxy would shorten names something else: revoking token ".." of a namespace
-// would delete the namespace.
+// The client must reject path segments that a server or proxy would normalize away. Otherwise, revoking the token ".." of a
+// namespace would delete the namespace.
 func TestPathsThatWouldBeShortened(t *testing.T) {
 	c, got := serve(t, func(http.ResponseWriter, *http.Request) {})
 	ctx := t.Context()
