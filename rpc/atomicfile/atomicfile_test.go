@@ -28,7 +28,7 @@ func TestWrite(t *testing.T) {
 	}
 }
 
-// TestWriteFails: what can't take the path's place leaves both as they were.
+// If the rename fails, Write returns an error and leaves no temporary file.
 func TestWriteFails(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "directory")
 	if err := os.MkdirAll(filepath.Join(path, "full"), 0o700); err != nil {
@@ -42,7 +42,7 @@ func TestWriteFails(t *testing.T) {
 	}
 }
 
-// TestSeal: a record that has been changed in any field has another checksum.
+// Changing a field of a sealed record invalidates its checksum.
 func TestSeal(t *testing.T) {
 	type record struct {
 		Name     string `json:"name"`
