@@ -21,7 +21,7 @@ func chain(n int) []Record {
 	return list
 }
 
-// Whatever is changed of a chain, Verify finds it, and where.
+// Verify detects any change to a chain, and returns the index of the first bad record.
 func TestVerify(t *testing.T) {
 	if i := Verify(chain(5)); i != -1 {
 		t.Errorf("record %d of a good chain", i)
@@ -71,7 +71,7 @@ func change(v reflect.Value) {
 	}
 }
 
-// Texts don't run together: moving a byte from one field to the next gives another hash.
+// Field boundaries are part of the hash: moving a byte from one field to the next changes it.
 func TestSumKeepsFieldsApart(t *testing.T) {
 	a, b := Record{Actor: "ab", Source: "c"}, Record{Actor: "a", Source: "bc"}
 	if a.Sum() == b.Sum() {
