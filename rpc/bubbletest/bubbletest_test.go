@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// With more than one processor this ends the program within milliseconds, if it runs with the race detector.
+// With more than one processor and the race detector, this test would crash within milliseconds. Run must prevent that.
 func TestTimersFireAtOnce(t *testing.T) {
 	Run(t, func(*testing.T) {
 		var all sync.WaitGroup
