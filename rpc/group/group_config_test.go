@@ -11,7 +11,7 @@ func member(node, boot string) Member { return Member{Node: node, Incarnation: "
 
 var a, b, c = member("a", "1"), member("b", "1"), member("c", "1")
 
-// trio is a group of three, all in the set, led by a in epoch 5.
+// trio returns a group of three in-sync nodes, with a as the primary in epoch 5.
 func trio() Record {
 	return Record{
 		Revision: 8, History: "h", Epoch: 5, Epochs: []EpochStart{{5, 1}}, Primary: a, InSync: []Member{a, b, c}, MinInSync: 2, MinSet: true, FailoverAfter: 3 * time.Second, Failover: On,
@@ -80,7 +80,7 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-// told is what a member promises that has written up to an index of an epoch.
+// told returns the Promise of a member whose log ends at index last, in the given epoch.
 func told(m Member, epoch, last uint64) Promise {
 	return Promise{Member: m, Epoch: 5, Log: logOf(last, EpochStart{epoch, 1})}
 }
@@ -98,7 +98,7 @@ func TestChoose(t *testing.T) {
 		promises []Promise
 		target   string
 		now      time.Duration
-		want     string // node; empty: nobody yet
+		want     string // the chosen node, or "" for none yet
 	}{
 		{"silent for too short", trio(), false, []Promise{told(b, 5, 4)}, "", 3 * time.Second, ""},
 		{"silent", trio(), false, []Promise{told(b, 5, 4)}, "", 4 * time.Second, "b"},
@@ -142,7 +142,8 @@ func TestConfigure(t *testing.T) {
 	}
 }
 
-// TestForced: the node that an operator has made the primary may get another epoch before it has begun the new history. Nobody else has anything of that.
+// A primary from a forced promotion may be chosen for another epoch before it has begun the new history, of which no other node
+// has any entries.
 func TestForced(t *testing.T) {
 	r := trio()
 	b := r.InSync[1]

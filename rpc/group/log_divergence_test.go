@@ -2,7 +2,7 @@ package group
 
 import "testing"
 
-// logOf returns a log whose epochs begin at the indexes that are given.
+// logOf returns a log with the given last index and epoch starts.
 func logOf(last uint64, starts ...EpochStart) Log {
 	return Log{History: "h", Epochs: starts, Last: last}
 }
@@ -57,7 +57,7 @@ func TestJoins(t *testing.T) {
 }
 
 func TestEpochsOfANewPrimary(t *testing.T) {
-	// Epoch 5 has begun after the log's end, at a primary that never wrote.
+	// Epoch 5 starts after the end of the log, because its primary never wrote an entry.
 	l := logOf(6, EpochStart{1, 1}, EpochStart{3, 4}, EpochStart{5, 7})
 	if got := l.withEpoch(9); len(got) != 3 || got[2] != (EpochStart{9, 7}) {
 		t.Errorf("the epochs are %v", got)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// leading returns a in its epoch, with a log up to 10 that b has too.
+// leading returns the state of the primary a, whose log ends at index 10. b has acknowledged all of it.
 func leading(t *testing.T) Primary {
 	t.Helper()
 	p, ok := Begin(a, trio(), logOf(0, EpochStart{5, 1}), 0, Vote{}, Note{}, Given{})
@@ -89,7 +89,7 @@ func TestLease(t *testing.T) {
 	}
 }
 
-// A node that was alone with its data must not wait for others after each power cut.
+// A primary that was alone in the in-sync set, and was already serving, must not wait out an earlier lease after each power cut.
 func TestOpensAfterAPowerCut(t *testing.T) {
 	r := trio()
 	r.InSync, r.MinInSync = []Member{a}, 1
@@ -107,7 +107,7 @@ func TestOpensAfterAPowerCut(t *testing.T) {
 	}
 }
 
-// BenchmarkAcknowledge is what a primary does for each answer of a member.
+// BenchmarkAcknowledge measures the primary's work for each acknowledgement from a member.
 func BenchmarkAcknowledge(b *testing.B) {
 	p, _ := Begin(a, trio(), Log{History: "h"}, 0, Vote{}, Note{}, Given{})
 	p = p.Heard(c, 1, 1, 1)

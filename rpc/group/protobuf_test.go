@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestRecordOnTheWire: nothing of a record is lost on its way, and what a program without records reads says the same.
+// A Record survives a round trip through protobuf, and the legacy fields that older releases read agree with it.
 func TestRecordOnTheWire(t *testing.T) {
 	r := trio()
 	r.Before = Term{4, r.InSync[1], true, true}
