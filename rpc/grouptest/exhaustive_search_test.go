@@ -15,7 +15,7 @@ var (
 	states = flag.Int("states", 1e8, "at which TestSearch ends")
 )
 
-// searches are what TestSearch takes. Each has its depth for the long tier. The quick tier takes one step less.
+// searches are the cases of TestSearch. depth applies to the long test tier. The quick tier searches one step less.
 var searches = []struct {
 	name  string
 	depth int
@@ -28,7 +28,8 @@ var searches = []struct {
 	{"operator", 5, Setup{Nodes: 3, MinInSync: 2, Writes: "r", Entries: 1, Epochs: 3, Faults: 1, Operations: 2}},
 	{"unheard", 7, Setup{Nodes: 3, MinInSync: 2, Outside: 1, Writes: "r", Entries: 2, Epochs: 3, Faults: 1, Unheard: true}},
 	{"lease", 8, Setup{Nodes: 2, MinInSync: 1, Epochs: 3, Faults: 2, FailoverAfter: time.Second, Drift: []time.Duration{-10, 10}}},
-	{"renewal", 10, Setup{Nodes: 2, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}}, // a primary that is alone in the set keeps its epoch
+	// A primary that is alone in the in-sync set stays in its epoch.
+	{"renewal", 10, Setup{Nodes: 2, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}},
 	{"leases", 10, Setup{Nodes: 3, MinInSync: 2, Epochs: 3, Faults: 1, FailoverAfter: time.Second, LeasesOnly: true}},
 }
 
