@@ -23,7 +23,8 @@ func TestGuardDelaysASourceAfterItsFreeFailures(t *testing.T) {
 			t.Fatalf("failure %d beyond: %v, %v", i, wait, cut)
 		}
 	}
-	for i := range failuresShare - most { // places are left to wait in, and those that will be cut add nothing
+	// The source is still below its limit of delayed connections. Failures that close the connection don't add to the delay.
+	for i := range failuresShare - most {
 		if wait, cut := fail("192.0.2.1:9", ""); wait != failureWaitMax || !cut {
 			t.Fatalf("failure %d beyond the longest wait: %v, %v", i, wait, cut)
 		}
@@ -64,7 +65,7 @@ func TestGuardDelaysAName(t *testing.T) {
 		}
 		g.Waited(fmt.Sprintf("[2001:db8:%x::1]:1", source))
 	}
-	for _, name := range []string{"", "default"} { // stand for every namespace
+	for _, name := range []string{"", "default"} { // These names apply to every namespace, so they are not limited.
 		for range 2 * failuresFree {
 			if wait, cut := fail(name); wait != 0 || cut {
 				t.Fatalf("name %q: %v, %v", name, wait, cut)
