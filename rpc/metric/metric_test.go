@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// A table tells a row for each combination of labels, counters by their name, and nothing where nothing was emitted.
+// A table exports one sample per combination of labels, and none if nothing was emitted. Metrics named *_total are counters.
 func TestTable(t *testing.T) {
 	sizes := map[string]int{}
 	table := New([]string{"part"}, func(emit func(int, ...string)) {
