@@ -22,14 +22,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// pinned returns the credentials of a process that has a token of the cluster.
+// pinned returns the credentials of a process that has no certificate yet, only a join token that pins the cluster's CA.
 func (c *cluster) pinned() credentials.TransportCredentials {
 	i := newIdentity("")
 	return i.pinnedCredentials(Invitation{Token: JoinToken{CA: sha256.Sum256(c.cert)}}, func(error) {})
 }
 
-// next returns the cluster with another authority, which its own has endorsed; during says that its own is still
-// trusted.
+// next returns the same cluster with a new CA, which the current CA has endorsed. If during is set, the current CA is still
+// trusted, as it is during a rotation.
 func (c *cluster) next(during bool) (*cluster, *Authority) {
 	c.t.Helper()
 	n := newCluster(c.t, c.id, time.Now())
@@ -52,7 +52,7 @@ func (c *cluster) endorses(by *Authority, n *cluster, during bool) *Authority {
 	return a
 }
 
-// renew gives an identity a certificate of an authority.
+// renew installs in i a new certificate that is issued by a.
 func renew(t *testing.T, i *Identity, a *Authority) {
 	t.Helper()
 	own, _ := i.Own()
@@ -74,8 +74,8 @@ func report1(t *testing.T, conn *grpc.ClientConn, opts ...grpc.CallOption) error
 	return err
 }
 
-// TestReplacement takes a server and a client through a change of the authority, in both orders: calls work at every
-// step on one client, new connections too, and in the end what hasn't renewed is out.
+// TestReplacement takes a server and a client through a CA rotation, with either renewing first. Calls must work at every step,
+// on both existing and new connections. In the end, a node that hasn't renewed is locked out.
 func TestReplacement(t *testing.T) {
 	t.Parallel()
 	for name, serverFirst := range map[string]bool{"the server first": true, "the client first": false} {
@@ -87,7 +87,7 @@ func TestReplacement(t *testing.T) {
 			s := serve(t, host, func(p Peer) error {
 				select {
 				case seen <- p:
-				default: // nobody looks any more
+				default: // The test is no longer reading.
 				}
 				return nil
 			})
@@ -148,8 +148,8 @@ func TestReplacement(t *testing.T) {
 	}
 }
 
-// outlives requires that a call which begins while connections of the old authority are still open doesn't end with
-// them: when the client renewed first, its connection is to a server that showed the old one.
+// outlives checks that a call which starts while connections under the old CA are still open survives when they are closed.
+// Such a connection exists if the client renewed first, while the server still presented its old certificate.
 func outlives(t *testing.T, s *server, conn *grpc.ClientConn, node *Identity, old *cluster) {
 	t.Helper()
 	began, release := make(chan struct{}), make(chan struct{})
@@ -183,7 +183,7 @@ func outlives(t *testing.T, s *server, conn *grpc.ClientConn, node *Identity, ol
 	}
 }
 
-// finished looks at a server that trusts the next authority alone.
+// finished checks a server that trusts only the new CA: it serves a renewed client, and rejects a client that hasn't renewed.
 func finished(t *testing.T, s *server, conn, stays *grpc.ClientConn, late *Identity) {
 	t.Helper()
 	until := time.Now().Add(10 * time.Second)
@@ -196,7 +196,7 @@ func finished(t *testing.T, s *server, conn, stays *grpc.ClientConn, late *Ident
 	if err := report1(t, conn); err != nil {
 		t.Errorf("one that has renewed: %v", err)
 	}
-	for range 2 { // the old one, and a new one
+	for range 2 { // first the existing connection, then a new one
 		if err := report1(t, stays); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "invite it again") {
 			t.Errorf("one that has not renewed: %v", err)
 		}
@@ -204,7 +204,7 @@ func finished(t *testing.T, s *server, conn, stays *grpc.ClientConn, late *Ident
 	}
 }
 
-// TestServerTellsReplaced is for a client that doesn't look: the server says why it turns it away.
+// If a client with a certificate from a replaced CA doesn't notice that itself, the server's error says why it is rejected.
 func TestServerTellsReplaced(t *testing.T) {
 	c := newCluster(t, "c1", time.Now())
 	_, a := c.next(false)
@@ -216,7 +216,7 @@ func TestServerTellsReplaced(t *testing.T) {
 	}
 }
 
-// TestEndorsements: an authority is not trusted because it says so.
+// A new CA is trusted only if a CA that is already trusted has endorsed it.
 func TestEndorsements(t *testing.T) {
 	now := time.Now()
 	c, stranger := newCluster(t, "c1", now), newCluster(t, "c1", now)
@@ -253,7 +253,7 @@ func TestEndorsements(t *testing.T) {
 	if _, err := node.check(fine[:2]); !errors.Is(err, ErrForeign) {
 		t.Errorf("without an endorsement: %v", err)
 	}
-	// A node's certificate endorses nothing, and an endorsement is no node's.
+	// A node certificate can't serve as an endorsement, and an endorsement can't serve as a node certificate.
 	if _, err := node.check([]*x509.Certificate{others[0], others[1], node.current.Load().leaf, fine[3]}); !errors.Is(err, ErrForeign) {
 		t.Errorf("by a node: %v", err)
 	}
@@ -275,7 +275,7 @@ func TestEndorsements(t *testing.T) {
 	}
 }
 
-// TestTrustIsTaken: what a node hears late changes nothing that it knows better.
+// An outdated list of CAs that a node receives late must not undo its newer knowledge of which CAs to trust.
 func TestTrustIsTaken(t *testing.T) {
 	c := newCluster(t, "c1", time.Now())
 	n, a := c.next(true)
@@ -296,11 +296,11 @@ func TestTrustIsTaken(t *testing.T) {
 	trusts(2)
 	trusts(1, n.cert)
 	trusts(1, c.cert, n.cert)
-	renew(t, i, a) // so does a renewal that another process was asked for
+	renew(t, i, a) // A renewal from a process that still trusts the old CA does restore that trust.
 	trusts(2, c.cert, n.cert)
 }
 
-// TestTokensOverAReplacement: a join token is good until its authority isn't, and says so then.
+// A join token is valid as long as its CA is trusted. After that, the error says that the CA was replaced.
 func TestTokensOverAReplacement(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -357,7 +357,7 @@ func TestTokensOverAReplacement(t *testing.T) {
 	}
 }
 
-// TestFilesOfAReplacement: every file says all of it, and the lineage goes on from one change to the next.
+// Each file stores the complete state of a CA rotation, and the list of replaced CAs carries over to the next rotation.
 func TestFilesOfAReplacement(t *testing.T) {
 	c := newCluster(t, "c1", time.Now())
 	n, a := c.next(true)

@@ -23,7 +23,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// cluster is an authority that signs for its test.
+// cluster is a test cluster's CA.
 type cluster struct {
 	t    *testing.T
 	id   string
@@ -50,7 +50,7 @@ func (c *cluster) authority() *Authority {
 	return a
 }
 
-// identity makes a node's, with a certificate that was signed at a time; the zero time leaves it without.
+// identity creates a node's identity with a certificate that was signed at the given time, or without one if the time is zero.
 func (c *cluster) identity(node string, signed time.Time, roles ...Role) *Identity {
 	c.t.Helper()
 	i, err := OpenIdentity(c.t.TempDir())
@@ -75,7 +75,7 @@ func (c *cluster) sign(i *Identity, node string, signed time.Time, roles ...Role
 	}
 }
 
-// server is a process with every service, which does nothing.
+// server is a test server with stubs of all gRPC services.
 type server struct {
 	atollpb.UnimplementedConsensusServer
 	atollpb.UnimplementedMetadataServer
@@ -149,7 +149,7 @@ func reportOf(node string) *atollpb.ReportRequest {
 	return &atollpb.ReportRequest{Report: &atollpb.NodeReport{NodeId: node}}
 }
 
-// TestCalls is who may call what, in whose name.
+// TestCalls checks which roles may call which methods, and on behalf of which node.
 func TestCalls(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -177,7 +177,7 @@ func TestCalls(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			// A stream that was refused already takes nothing more; why, Recv says.
+			// If the stream was already rejected, Send returns io.EOF, and Recv returns the reason.
 			if err := stream.Send(&atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Hello{Hello: &atollpb.SinkHello{NodeId: node}}}); err != nil && !errors.Is(err, io.EOF) {
 				return err
 			}
@@ -223,7 +223,7 @@ func TestCalls(t *testing.T) {
 	})
 }
 
-// TestEveryMethodHasItsRoles holds the table against the services.
+// Every gRPC method must have an entry in the table of allowed roles. Only Enroll is open to callers without a role.
 func TestEveryMethodHasItsRoles(t *testing.T) {
 	for _, service := range []grpc.ServiceDesc{
 		atollpb.Consensus_ServiceDesc, atollpb.Metadata_ServiceDesc, atollpb.Replication_ServiceDesc, atollpb.Enrolment_ServiceDesc,
@@ -244,7 +244,7 @@ func TestEveryMethodHasItsRoles(t *testing.T) {
 	}
 }
 
-// TestStrangers are certificates that a process must not take, on either side.
+// Foreign, expired and not yet valid certificates must be rejected by both clients and servers.
 func TestStrangers(t *testing.T) {
 	now := time.Now()
 	c, other := newCluster(t, "c1", now), newCluster(t, "c2", now)
@@ -267,7 +267,7 @@ func TestStrangers(t *testing.T) {
 			if status.Code(err) != codes.Unavailable {
 				t.Errorf("as a client: %v", err)
 			}
-			// Who checks first differs: the client may have turned the server down before it has shown itself.
+			// The client may reject the server before it sends its own certificate. The server then has nothing to report.
 			if stranger.foreignTo(good) {
 				if err := <-s.refused; err == nil {
 					t.Error("not told")
@@ -293,7 +293,7 @@ func TestStrangers(t *testing.T) {
 	}
 }
 
-// foreignTo reports whether the other side is the only one to object.
+// foreignTo reports whether i accepts o's certificates, so that only o can reject the handshake.
 func (i *Identity) foreignTo(o *Identity) bool {
 	_, err := i.check(o.certificates())
 	return err == nil
@@ -304,7 +304,7 @@ func (i *Identity) certificates() []*x509.Certificate {
 	return []*x509.Certificate{m.leaf, m.ca}
 }
 
-// TestRaftIsForMetadataNodes tries to speak Raft with a data node's certificate, with none, and to a data node.
+// Only metadata nodes may use Raft connections. A data node is rejected both as the client and as the server.
 func TestRaftIsForMetadataNodes(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -322,7 +322,7 @@ func TestRaftIsForMetadataNodes(t *testing.T) {
 		t.Error(err)
 	}
 
-	// The client of TLS 1.3 is done before the server has looked at its certificate.
+	// In TLS 1.3, the client's handshake completes before the server has verified the client's certificate.
 	if conn, err := data.DialRaft(t.Context(), s.addr); err == nil {
 		if _, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Error("a data node speaks Raft")
@@ -335,15 +335,14 @@ func TestRaftIsForMetadataNodes(t *testing.T) {
 	if _, err := meta.DialRaft(t.Context(), serve(t, data, known).addr); !errors.Is(err, ErrForeign) {
 		t.Errorf("Raft to a data node: %v", err)
 	}
-	// A data node that has come by a metadata node's address is asked nothing.
+	// A data node that has taken over a metadata node's address must not serve metadata calls.
 	_, err = atollpb.NewMetadataClient(serve(t, data, known).dial(t, data.DialOptions()...)).Report(t.Context(), reportOf("d1"))
 	if status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "doesn't have the role meta") {
 		t.Errorf("a data node as a metadata node: %v", err)
 	}
 }
 
-// TestFirstCertificateAndRenewal: handshakes wait for a process's first certificate, and the next one holds for new
-// connections without a restart.
+// Handshakes wait until the process has its first certificate. A renewed certificate applies to new connections without a restart.
 func TestFirstCertificateAndRenewal(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -371,7 +370,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 		t.Error("not due after 61 days")
 	}
 
-	// Another process on the same files, as a renewal by hand would be.
+	// Simulate a manual renewal: another process opens the same files.
 	again, err := OpenIdentity(i.dir)
 	if err != nil {
 		t.Fatal(err)
@@ -398,7 +397,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 	}
 }
 
-// TestSilentHandshakes: who connects and says nothing is gone after a while, and holds nobody up.
+// Connections that never start a handshake are closed after a timeout, and don't delay other clients.
 func TestSilentHandshakes(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
@@ -427,7 +426,7 @@ func TestSilentHandshakes(t *testing.T) {
 	}
 }
 
-// TestGuests: who has no certificate sends little, and there are few of them; members don't notice.
+// Clients without a certificate are limited in message size and in number of connections. The limits don't affect cluster members.
 func TestGuests(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -462,7 +461,7 @@ func TestGuests(t *testing.T) {
 	}
 }
 
-// TestFiles looks at what an identity takes from its directory.
+// TestFiles checks how an identity is stored in its directory, and loaded from it.
 func TestFiles(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)

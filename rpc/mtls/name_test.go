@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestNames are the names that certificates may have, and those that they may not, even if the authority has signed them.
+// TestNames checks which URI names a certificate may have. Invalid names are rejected even if the CA has signed them.
 func TestNames(t *testing.T) {
 	for _, tt := range []struct {
 		uris []string

@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// openStream is the server's end of a stream whose caller sends acknowledgements without end.
+// openStream is the server side of a fake stream whose client sends acknowledgements forever.
 type openStream struct {
 	grpc.ServerStream
 	ctx context.Context
@@ -33,7 +33,7 @@ func contextOf(p Peer) context.Context {
 	return peer.NewContext(context.Background(), &peer.Peer{Addr: &net.TCPAddr{}, AuthInfo: credentials.AuthInfo(infoOf(p))})
 }
 
-// TestOpenStreamsEnd: a stream that was opened by right ends once its caller is removed.
+// A stream that was authorized when it opened ends once its caller is removed from the cluster.
 func TestOpenStreamsEnd(t *testing.T) {
 	for direction, use := range map[string]func(grpc.ServerStream) error{
 		"received": func(s grpc.ServerStream) error { return s.RecvMsg(&atollpb.SinkMessage{}) },
@@ -77,8 +77,8 @@ func TestOpenStreamsEnd(t *testing.T) {
 	}
 }
 
-// TestConnectionsEndWithTheirCertificate: what was open when a peer's certificate ended is closed, on both sides, so
-// that a renewed one comes into use.
+// When a peer's certificate expires, both clients and servers close their open connections to it, so that they reconnect with
+// the renewed certificate.
 func TestConnectionsEndWithTheirCertificate(t *testing.T) {
 	now := time.Now()
 	c := newCluster(t, "c1", now)
@@ -143,12 +143,11 @@ func TestConnectionsEndWithTheirCertificate(t *testing.T) {
 	}
 }
 
-// TestEveryClaimIsChecked walks all that a server is sent: a field that names the caller is compared with its
-// certificate.
+// In every request type, each field that names the caller must be checked against the caller's certificate.
 func TestEveryClaimIsChecked(t *testing.T) {
 	p := Peer{Name: Name{"c1", "d1", []Role{Data}}}
 	found := 0
-	// claims tries each field node_id of a message, and of those inside.
+	// claims tests each node_id field of a message and of its nested messages.
 	var claims func(root protoreflect.Message, at protoreflect.Message, path string, depth int)
 	claims = func(root, at protoreflect.Message, path string, depth int) {
 		fields := at.Descriptor().Fields()
@@ -175,7 +174,7 @@ func TestEveryClaimIsChecked(t *testing.T) {
 			methods := file.Services().Get(i).Methods()
 			for j := range methods.Len() {
 				input := methods.Get(j).Input()
-				if input.Name() == "EnrollRequest" { // its caller has no certificate
+				if input.Name() == "EnrollRequest" { // Its caller has no certificate yet.
 					continue
 				}
 				m, err := protoregistry.GlobalTypes.FindMessageByName(input.FullName())
