@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// An outage of an hour with six failures a second is told in a few lines, which have them all; the next one is told at once.
+// An hour-long outage with six failures per second is logged in a few lines, whose counts cover the failures up to the last
+// line. The next outage is logged at once.
 func TestTeller(t *testing.T) {
 	var o Teller
 	now := time.Unix(1000, 0)
