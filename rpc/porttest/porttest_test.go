@@ -10,7 +10,7 @@ import (
 func TestAddr(t *testing.T) {
 	seen := map[string]bool{}
 	t.Run("held", func(t *testing.T) {
-		for range 500 { // without the marks some of 16,384 would come twice
+		for range 500 { // Without the reservations, some of the 16,384 ports would be returned twice.
 			addr := Addr(t)
 			if seen[addr] {
 				t.Fatalf("%s came twice", addr)
@@ -23,7 +23,7 @@ func TestAddr(t *testing.T) {
 		switch l, err := net.ListenPacket("udp", addr); {
 		case err == nil:
 			_ = l.Close()
-		case errors.Is(err, syscall.EADDRINUSE): // perhaps by another process's test
+		case errors.Is(err, syscall.EADDRINUSE): // Another process's test may hold it.
 			held++
 		default:
 			t.Fatal(err)
