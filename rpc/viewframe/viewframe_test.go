@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestCutter: all records are there, in their order; no frame holds more than it may, except for one record that is larger; the
-// first frame alone begins a view, and the last alone ends the change.
+// The frames contain all records in order. No frame exceeds the size limit, unless a single record does. Only the first frame
+// has Full set, and only the last has Last set.
 func TestCutter(t *testing.T) {
 	for _, sizes := range [][]int{nil, {1}, {40, 40}, {40, 50, 10}, {300}, {10, 300, 10}, {90, 1, 1, 1, 1, 1, 1, 1}} {
 		var got []*atollpb.ViewFrame
@@ -49,7 +49,7 @@ func TestCutter(t *testing.T) {
 	}
 }
 
-// TestCutterStops: after an error nothing more is sent.
+// After Send has failed, no more frames are sent.
 func TestCutterStops(t *testing.T) {
 	gone, sent := errors.New("gone"), 0
 	c := &Cutter{BytesMax: 10, Send: func(*atollpb.ViewFrame) error { sent++; return gone }}
