@@ -9,8 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
-// TestRandomPicksWalkSeldom makes many picks of a large collection: they cost a walk for as many of them
-// as it has elements.
+// TestRandomPicksWalkSeldom checks that random picks from a collection of n elements cost one pass per n picks.
 func TestRandomPicksWalkSeldom(t *testing.T) {
 	s, tx := storetest.Open(t), new(store.Tx)
 	in := s.Enter()
@@ -34,7 +33,7 @@ func TestRandomPicksWalkSeldom(t *testing.T) {
 	}
 }
 
-// TestMgetStopsAtTheLimit reads without a transaction, which it could not.
+// TestMgetStopsAtTheLimit: MGET must not read once the reply has overflowed. There is no transaction here, so a read would panic.
 func TestMgetStopsAtTheLimit(t *testing.T) {
 	c := &Ctx{Out: NewReply(1), Args: [][]byte{[]byte("MGET"), []byte("k")}}
 	c.Out.Bulk([]byte("too long"))
@@ -44,7 +43,7 @@ func TestMgetStopsAtTheLimit(t *testing.T) {
 	}
 }
 
-// A large reply asks the account for little more than it needs, and takes no more than it has asked for.
+// A large reply reserves little more memory than it needs, and allocates no more than it has reserved.
 func TestLargeRepliesAskForLittleMore(t *testing.T) {
 	for _, c := range []struct{ size, value int }{{33 << 20, 1 << 20}, {17 << 20, 100}} {
 		testLargeReply(t, c.size, make([]byte, c.value))
@@ -69,7 +68,7 @@ func testLargeReply(t *testing.T, size int, value []byte) {
 	}
 }
 
-// TestLargeRepliesUseMemoryAgain: one that comes after another of its kind allocates nothing, and keeps what it holds to itself.
+// TestLargeRepliesUseMemoryAgain: a large reply reuses the buffer of an earlier one, and no two replies share a buffer.
 func TestLargeRepliesUseMemoryAgain(t *testing.T) {
 	value := bytes.Repeat([]byte("v"), 100)
 	fill := func(r *Reply, n int) {
@@ -79,7 +78,7 @@ func TestLargeRepliesUseMemoryAgain(t *testing.T) {
 			r.Bulk(value)
 		}
 	}
-	for _, n := range []int{600, 1500} { // a little less than there is room for without asking, and more
+	for _, n := range []int{600, 1500} { // just below, and above, the size that needs no reservation
 		r, other := NewReply(0), NewReply(0)
 		fill(r, n)
 		if allocs := testing.AllocsPerRun(100, func() { fill(r, n) }); allocs > 1 {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzCursor reads the number of a cursor: what it takes is that number, and nothing is taken for another one.
+// FuzzCursor checks that any input that parseCursor accepts is parsed to the right number, without allocating.
 func FuzzCursor(f *testing.F) {
 	for _, s := range []string{"0", "", "+7", "-0", "-1", "007", "9007199254740993", "9223372036854775807", "9223372036854775808", "1x", " 1", "+", "--1"} {
 		f.Add([]byte(s))
@@ -27,8 +27,8 @@ func FuzzCursor(f *testing.F) {
 	})
 }
 
-// FuzzCursorTable continues and opens scans in any order: a cursor is found by its own scan alone, and the table stays
-// within its bounds.
+// FuzzCursorTable opens and continues scans in any order. A cursor must be found only by its own scan, and the table must stay within its
+// bounds.
 func FuzzCursorTable(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 4, 5})
 	f.Add(bytes.Repeat([]byte{0, 9}, 600))
