@@ -17,7 +17,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// pipelineOf makes commands of lines of words.
+// pipelineOf splits each line into words and returns one command per line.
 func pipelineOf(lines ...string) []redcon.Command {
 	cmds := make([]redcon.Command, len(lines))
 	for i, line := range lines {
@@ -29,7 +29,7 @@ func pipelineOf(lines ...string) []redcon.Command {
 	return cmds
 }
 
-// executeShared executes one pipeline of each session in one batch, and returns their replies.
+// executeShared executes one pipeline per session in a cross-connection batch, and returns each session's replies.
 func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session, pipelines [][]redcon.Command) []string {
 	t.Helper()
 	if !j.Begin() {
@@ -54,7 +54,7 @@ func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session
 	return replies
 }
 
-// TestShortBatchesFirst: a batch of few commands doesn't wait for a batch of many, even if that one arrived first.
+// TestShortBatchesFirst: a batch of few commands doesn't wait for a batch of many, even if the long batch arrived first.
 func TestShortBatchesFirst(t *testing.T) {
 	x := commandtest.New(t)
 	j, scratch := x.Executor.NewJoint(), new(command.BatchScratch)
@@ -73,15 +73,15 @@ func TestShortBatchesFirst(t *testing.T) {
 	var order []int
 	j.Execute(scratch, nil, func(r command.BatchResult) { order = append(order, r.Numbers...) })
 	j.End()
-	if !slices.Equal(order, []int{1, 0, 2}) { // the first and the last are of one namespace, and so of one run
+	if !slices.Equal(order, []int{1, 0, 2}) { // sessions 0 and 2 are in one namespace, so they share a batch
 		t.Errorf("sessions are answered in the order %v", order)
 	}
 }
 
-// TestSharedBatchMatchesSeparateBatches: connections that are executed together get the replies that they would have got one after
-// another, when none touches another's keys.
+// TestSharedBatchMatchesSeparateBatches: connections whose keys don't overlap get the same replies in a shared batch as in separate
+// batches.
 func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
-	batched, alone := commandtest.NewFrozen(t), commandtest.NewFrozen(t) // a TTL is the same a moment later
+	batched, alone := commandtest.NewFrozen(t), commandtest.NewFrozen(t) // frozen clocks, so that TTLs match
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret, commandtest.AWriteSecret}
 	var one, other []*command.Session
 	for i := range 12 {
@@ -91,7 +91,7 @@ func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 	j := batched.Executor.NewJoint()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	forms := []string{ // # is the session's number, ~ a small one
+	forms := []string{ // # stands for the session's number, ~ for a small random number
 		"SET k# v~", "GET k#", "INCR n#", "HSET h# f~ v", "HGET h# f~", "ZADD z# ~ m", "ZSCORE z# m", "DEL k#", "MSET k# a n# ~",
 		"INCR k#", "PING", "NOSUCH ~", "GET", "EXPIRE k# 100", "TTL k#", "HSET k# f v",
 	}
@@ -132,7 +132,7 @@ func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 	}
 }
 
-// TestPanicInSharedBatch: a command that panics fails alone.
+// TestPanicInSharedBatch: a command that panics fails only its own session's pipeline. The other sessions in the batch succeed.
 func TestPanicInSharedBatch(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant}
 	bad.Run = func(c *family.Ctx) {
@@ -151,7 +151,8 @@ func TestPanicInSharedBatch(t *testing.T) {
 	}
 }
 
-// TestSplitBatchIsChargedOnce: what is tried alone was paid for when it was tried together.
+// TestSplitBatchIsChargedOnce: when a shared batch fails and each session is retried alone, the rate limiter doesn't charge the commands
+// again.
 func TestSplitBatchIsChargedOnce(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
 	bad.Run = func(*family.Ctx) { panic(store.Damage{Err: fmt.Errorf("%w: block checksum", store.ErrUnreadable)}) }
@@ -166,7 +167,8 @@ func TestSplitBatchIsChargedOnce(t *testing.T) {
 	expect(t, b, good, "GET k", "$-1", "GET k", "-LIMIT commands per second:")
 }
 
-// TestFailedSharedBatchWritesNothing: where the commit fails, every session is told, and what is no write keeps its reply.
+// TestFailedSharedBatchWritesNothing: if the commit fails, every session that wrote gets an error. Commands that don't write keep their
+// replies.
 func TestFailedSharedBatchWritesNothing(t *testing.T) {
 	b := commandtest.New(t)
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)}
@@ -182,7 +184,7 @@ func TestFailedSharedBatchWritesNothing(t *testing.T) {
 	}
 }
 
-// TestLargeSharedBatch: a batch that makes large rows is cut into runs, and each session gets its replies in order.
+// TestLargeSharedBatch: a shared batch that writes large rows is split into several commits, and each session gets its replies in order.
 func TestLargeSharedBatch(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 64 << 10})
 	var sessions []*command.Session
@@ -202,8 +204,8 @@ func TestLargeSharedBatch(t *testing.T) {
 	}
 }
 
-// TestRepliesWaitForCommit: where a reply says that a write is on the disk, it has to wait for that, also one that has changed
-// nothing; a read hasn't. Somebody who waited for the write waits for the disk, too.
+// TestRepliesWaitForCommit: with local durability, the reply to a write waits for the fsync, even if the write changed nothing. A read
+// doesn't wait. A blocked client that the write serves also waits for the fsync.
 func TestRepliesWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
@@ -227,7 +229,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 		}
 	}
 	for _, line := range []string{"RPUSH l a", "DEL nothing"} {
-		if u := execute(line); u != nil { // else the disk has it already
+		if u := execute(line); u != nil { // nil if the entry is already fsynced
 			if err := u.Settled(); err != nil {
 				t.Error(err)
 			}
@@ -250,8 +252,8 @@ func TestRepliesWaitForCommit(t *testing.T) {
 	}
 }
 
-// TestCommandsExcludedFromSharedBatches: what may wait, or changes the session, is for a goroutine of its own; also a session that no
-// longer holds, which then is told so.
+// TestCommandsExcludedFromSharedBatches: a command that may take long or that changes the session runs on the connection's own goroutine.
+// So do the commands of an unauthenticated, muted, closed or revoked session. The revoked session gets its error there.
 func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	b := commandtest.New(t)
 	j := b.Executor.NewJoint()
@@ -290,8 +292,8 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	}
 }
 
-// TestLongPipelinesShareBatches: what one read brings is executed with the others', however many commands it is. A connection that
-// had a goroutine for it would compete with all others for a processor, and not take turns with them.
+// TestLongPipelinesShareBatches: all commands from one socket read join the shared batch, however many there are. On its own goroutine, the
+// connection would compete with all the others for a CPU instead of being scheduled fairly with them.
 func TestLongPipelinesShareBatches(t *testing.T) {
 	b := commandtest.New(t)
 	lines := slices.Repeat([]string{"INCR n"}, 2000)
@@ -301,8 +303,8 @@ func TestLongPipelinesShareBatches(t *testing.T) {
 	}
 }
 
-// TestSharedBatchRepliesAreBounded: a session whose replies get large keeps the rest of its commands for later, so that
-// they are sent meanwhile; the others' are executed.
+// TestSharedBatchRepliesAreBounded: when a session's replies grow large, its remaining commands are deferred so that the replies can be
+// sent first. The other sessions' commands are still executed.
 func TestSharedBatchRepliesAreBounded(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 64 << 10})
 	large, small := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -337,7 +339,7 @@ func TestSharedBatchRepliesAreBounded(t *testing.T) {
 	}
 }
 
-// TestPanicEndsASession: behind a broken command of a session nothing of it is executed.
+// TestPanicEndsASession: after a command panics, none of the session's later commands is executed.
 func TestPanicEndsASession(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant}
 	bad.Run = func(*family.Ctx) { panic("broken") }
@@ -352,8 +354,8 @@ func TestPanicEndsASession(t *testing.T) {
 	}
 }
 
-// TestPanicOutsideOfACommand: where the run itself breaks, here in what names the keys, its connections end without a
-// reply, the other runs of the batch go on, and no lock is left.
+// TestPanicOutsideOfACommand: if the batch itself panics (here, while finding a command's keys), its connections are closed without a
+// reply. Other namespaces' batches continue, and no lock stays held.
 func TestPanicOutsideOfACommand(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant, Run: func(*family.Ctx) {}}
 	bad.Keys.Find = func([][]byte, []int) []int { panic("broken") }
@@ -373,8 +375,8 @@ func TestPanicOutsideOfACommand(t *testing.T) {
 	}
 }
 
-// TestLargeRepliesAreSentAtOnce: a session whose reads have large replies is answered before the next one's are made. Another namespace's short run
-// still comes before all of them.
+// TestLargeRepliesAreSentAtOnce: a session whose reads have large replies is answered before the next session's replies are built. Another
+// namespace's short batch still goes before all of them.
 func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 	x := commandtest.New(t)
 	j := x.Executor.NewJoint()

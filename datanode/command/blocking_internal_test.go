@@ -2,8 +2,8 @@ package command
 
 import "testing"
 
-// TestMarkAllReadyWithoutWaiters holds that a key whose last waiter left after it was written does no harm to a command of the
-// same transaction that takes the whole namespace.
+// TestMarkAllReadyWithoutWaiters: a key can lose its last waiter after it was written. That must not break markAllReady, which a later
+// command of the same transaction calls if it affects the whole namespace.
 func TestMarkAllReadyWithoutWaiters(t *testing.T) {
 	var b blockedClients
 	sc := &scratch{ready: []dbKey{{0, "left"}, {0, "gone"}}}

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A waiter whose command reads damage fails by itself, and holds nothing of the transaction that would have served it.
+// If a waiter's command reads damaged data, the waiter fails on its own and doesn't block the transaction that tried to serve it.
 func TestServingWithDamage(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLMOVE src dst LEFT RIGHT 0")
@@ -26,18 +26,18 @@ func TestServingWithDamage(t *testing.T) {
 	}
 	expect(t, w.b, s, "MULTI", "+OK", "RPUSH src x", "+QUEUED", "EXEC", "-", "LLEN src", ":", "EXISTS src", ":")
 	unblocked := false
-	eventually(t, "end of the wait", func() bool { // CLIENT UNBLOCK doesn't reach a waiter during its own try
+	eventually(t, "end of the wait", func() bool { // CLIENT UNBLOCK misses a waiter while it is retrying
 		unblocked = w.b.Do(t, s, "CLIENT", "UNBLOCK", fmt.Sprint(w.session[0].ID)) == ":1\r\n"
 		return unblocked || len(w.replies[0]) > 0
 	})
 	if unblocked {
 		w.answered(0, "*-1\r\n")
-	} else if got := <-w.replies[0]; !strings.HasPrefix(got, "-") { // it has tried by itself
+	} else if got := <-w.replies[0]; !strings.HasPrefix(got, "-") { // the waiter has retried and failed
 		t.Errorf("the waiter got %q", got)
 	}
 }
 
-// What others serve a waiter with is paid for as any reply.
+// A reply that another client's batch produces for a waiter counts against the reply rate limit like any other.
 func TestServedRepliesAreCharged(t *testing.T) {
 	w, s := newWaiters(t)
 	clock(w.b)
@@ -50,7 +50,7 @@ func TestServedRepliesAreCharged(t *testing.T) {
 	expect(t, w.b, s, "GET k", "-LIMIT reply bytes per second")
 }
 
-// Waiters that write a key of their own keep to the namespace's keys, as everybody.
+// Waiters that write a destination key obey the namespace's key limit.
 func TestWaitersKeepToTheLimits(t *testing.T) {
 	w, s := newWaiters(t)
 	bound(t, w.b, &atollpb.Limits{Keys: hard(3)})
@@ -79,7 +79,7 @@ func TestWaitersKeepToTheLimits(t *testing.T) {
 	expect(t, w.b, s, "DBSIZE", ":3")
 }
 
-// A waiter that tries again has paid when it came.
+// A waiter is charged when its command arrives, and not again when it retries.
 func TestWaitersPayOnce(t *testing.T) {
 	w, s := newWaiters(t)
 	clock(w.b)
@@ -92,7 +92,7 @@ func TestWaitersPayOnce(t *testing.T) {
 	expect(t, w.b, s, "GET k", "-LIMIT commands per second")
 }
 
-// XREADGROUP ends when its stream does, also where that has run out.
+// A blocked XREADGROUP ends the same way whether its stream is deleted or expires.
 func TestStreamExpiresUnderItsReader(t *testing.T) {
 	w, s := newWaiters(t)
 	expect(t, w.b, s, "XGROUP CREATE k g $ MKSTREAM", "+OK")
@@ -106,7 +106,7 @@ func TestStreamExpiresUnderItsReader(t *testing.T) {
 	w.answered(1, deleted)
 }
 
-// What is queued has its price when it comes, whether or not it is executed.
+// A command in MULTI is charged when it is queued, whether or not it is ever executed.
 func TestQueuedCommandsPay(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b)

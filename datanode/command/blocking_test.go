@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// waiters are sessions whose command waits.
+// waiters tracks sessions that are blocked in a command.
 type waiters struct {
 	t       *testing.T
 	b       *commandtest.Bench
@@ -25,7 +25,7 @@ type waiters struct {
 	session []*command.Session
 }
 
-// wait has a new session of a token call a command, and returns once it waits.
+// wait sends a command on a new session with the given token, and returns once the command blocks.
 func (w *waiters) wait(secret string, line string) {
 	w.t.Helper()
 	s := w.b.Session(w.t, secret)
@@ -33,19 +33,19 @@ func (w *waiters) wait(secret string, line string) {
 	var call sync.WaitGroup
 	call.Go(func() { reply <- w.b.Do(w.t, s, strings.Fields(line)...) })
 	w.t.Cleanup(func() {
-		if !w.t.Failed() { // the test's context ends a command that still waits, unless that is the fault
+		if !w.t.Failed() { // the test's context cancels blocked commands; a failure may mean that it doesn't
 			call.Wait()
 		}
 	})
 	w.n++
 	w.blocked(w.n)
-	for !s.Waiting() && len(reply) == 0 { // a session counts as blocked before its run has ended
+	for !s.Waiting() && len(reply) == 0 { // a session counts as blocked before its batch has ended
 		time.Sleep(100 * time.Microsecond)
 	}
 	w.replies, w.session = append(w.replies, reply), append(w.session, s)
 }
 
-// blocked waits until so many sessions wait.
+// blocked waits until exactly n sessions are blocked.
 func (w *waiters) blocked(n int) {
 	w.t.Helper()
 	admin := w.b.Session(w.t, commandtest.AdminSecret)
@@ -58,7 +58,7 @@ func (w *waiters) blocked(n int) {
 	}
 }
 
-// answered requires that waiter i is answered, with that.
+// answered waits for the reply of waiter i and compares it with want.
 func (w *waiters) answered(i int, want string) {
 	w.t.Helper()
 	select {
@@ -81,8 +81,8 @@ func keyed(key, value string) string {
 	return fmt.Sprintf("*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
 }
 
-// TestWaitersAreServedWithinTheBatch holds that nobody sees what a waiter is served with, in the pipeline of the one who
-// pushed it or after.
+// TestWaitersAreServedWithinTheBatch checks that no client sees an element that is served to a waiter, not even the pusher later in the
+// same pipeline.
 func TestWaitersAreServedWithinTheBatch(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
@@ -111,7 +111,7 @@ func TestWaitersAreServedInOrder(t *testing.T) {
 	expect(t, w.b, s, "EXISTS k", ":0")
 }
 
-// TestWritesThatServe holds that every kind of write serves, and what a transaction does to the end.
+// TestWritesThatServe checks that every kind of write serves waiters, and that for a transaction only the final state counts.
 func TestWritesThatServe(t *testing.T) {
 	for name, tt := range map[string]struct {
 		wait   string
@@ -159,8 +159,8 @@ func TestWritesThatServe(t *testing.T) {
 	}
 }
 
-// TestWaitersForAWaitersWrite holds that serving one waiter serves those for what it writes, with locks that were planned for
-// it.
+// TestWaitersForAWaitersWrite checks that serving a waiter also serves the waiters on the key that it writes. The batch must have locked
+// those keys in advance.
 func TestWaitersForAWaitersWrite(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLMOVE a b LEFT LEFT 0")
@@ -172,7 +172,7 @@ func TestWaitersForAWaitersWrite(t *testing.T) {
 	w.answered(2, keyed("c", "v"))
 }
 
-// TestWaitersOfAnotherNamespace holds P6 for them.
+// TestP6WaitersOfAnotherNamespace checks guarantee P6 (tenant isolation) for blocked clients.
 func TestP6WaitersOfAnotherNamespace(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.BWriteSecret, "BLPOP k 0")
@@ -187,7 +187,7 @@ func TestP6WaitersOfAnotherNamespace(t *testing.T) {
 	w.answered(0, keyed("k", "w"))
 }
 
-// TestWaitsEnd holds each way in which waiting ends without an element, and that the next one goes to somebody else.
+// TestWaitsEnd checks each way in which a wait can end without an element, and that the former waiter doesn't take the next element.
 func TestWaitsEnd(t *testing.T) {
 	for name, tt := range map[string]struct {
 		wait string
@@ -219,11 +219,11 @@ func TestWaitsEnd(t *testing.T) {
 		}, "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) { // a timeout must not pass before the waiter was seen
-				b := commandtest.NewWith(t, command.All(), command.Limits{}) // where writes are passed on, waiters are, too
+			bubbletest.Run(t, func(t *testing.T) { // fake time: the timeout must not fire before the waiter is seen
+				b := commandtest.NewWith(t, command.All(), command.Limits{}) // no forwarding, or the waiter would be forwarded too
 				w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
 				w.wait(commandtest.AWriteSecret, tt.wait)
-				w.b.Executor.ReleaseWaiters() // which a primary doesn't
+				w.b.Executor.ReleaseWaiters() // has no effect on a primary
 				tt.end(w, s)
 				w.answered(0, tt.want)
 				w.blocked(0)
@@ -233,7 +233,8 @@ func TestWaitsEnd(t *testing.T) {
 	}
 }
 
-// TestWaitersOfAFailedBatch holds that a waiter whose element was not committed waits on, and is served by the next one.
+// TestWaitersOfAFailedBatch checks that a waiter keeps waiting if the push of its element fails to commit, and that the next push serves
+// it.
 func TestWaitersOfAFailedBatch(t *testing.T) { bubbletest.Run(t, testWaitersOfAFailedBatch) }
 
 func testWaitersOfAFailedBatch(t *testing.T) {
@@ -250,7 +251,8 @@ func testWaitersOfAFailedBatch(t *testing.T) {
 	w.answered(0, keyed("k", "v"))
 }
 
-// TestWaitersThatTryAgainCountOnce: a run serves until its replies are large, and those behind try by themselves.
+// TestWaitersThatTryAgainCountOnce: a batch serves waiters until its replies grow large, and the remaining waiters retry on their own. Each
+// command is still counted once.
 func TestWaitersThatTryAgainCountOnce(t *testing.T) {
 	w := &waiters{t: t, b: commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 1000})}
 	s, value := w.b.Session(t, commandtest.AWriteSecret), strings.Repeat("v", 2000)
@@ -266,15 +268,15 @@ func TestWaitersThatTryAgainCountOnce(t *testing.T) {
 	}
 }
 
-// TestBlockingOnReplicas holds that nothing waits there, nor is passed on.
+// TestBlockingOnReplicas checks that a replica refuses blocking writes. They neither block nor are forwarded.
 func TestBlockingOnReplicas(t *testing.T) {
 	w, s := newWaiters(t)
 	w.b.Node.SetReplica(true)
 	expect(t, w.b, s, "BLPOP k 0", "-READONLY ", "BLMOVE k l LEFT LEFT 0", "-READONLY ", "BZMPOP 0 1 k MIN", "-READONLY ")
 }
 
-// TestWaitersLoseNothing has elements go through lists by every blocking command, with timeouts and ends in between: each
-// arrives once.
+// TestWaitersLoseNothing moves elements through lists with the blocking list commands, while waits keep timing out. Each element must
+// arrive exactly once.
 func TestWaitersLoseNothing(t *testing.T) {
 	b := commandtest.New(t)
 	const pushers, each = 4, 400
@@ -304,7 +306,7 @@ func TestWaitersLoseNothing(t *testing.T) {
 			for i := 0; !over(); i++ {
 				line := lines[i%len(lines)]
 				parts := strings.Split(strings.TrimSuffix(b.Do(t, s, strings.Fields(line)...), "\r\n"), "\r\n")
-				for k := range parts { // elements alone begin with e
+				for k := range parts { // only elements begin with "e"
 					if strings.HasPrefix(parts[k], "e") && !strings.HasPrefix(line, "BLMOVE") {
 						took(parts[k])
 					}
@@ -348,7 +350,8 @@ func TestWaitersLoseNothing(t *testing.T) {
 	expect(t, b, s, "EXISTS a b c", ":0", "DBSIZE", ":0")
 }
 
-// TestWaitersPassedOver holds that one which another run looks at, in vain, hears of what comes for its other key meanwhile.
+// TestWaitersPassedOver checks that a waiter doesn't miss a push to one of its keys while another batch is trying, without success, to
+// serve it from its other key.
 func TestWaitersPassedOver(t *testing.T) {
 	w, s := newWaiters(t)
 	const many = 200
@@ -378,7 +381,7 @@ func TestWaitersPassedOver(t *testing.T) {
 	wg.Wait()
 }
 
-// TestWaiterThatLeaves holds that one which was to try by itself, and ends before it can, leaves nobody behind.
+// TestWaiterThatLeaves checks that if a waiter is told to retry and disconnects before it can, the waiters behind it are still served.
 func TestWaiterThatLeaves(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
@@ -386,7 +389,7 @@ func TestWaiterThatLeaves(t *testing.T) {
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
 	expect(t, w.b, s, "CLIENT PAUSE 1000000 WRITE", "+OK")
 	w.session[0].Retry()
-	for !w.session[0].Trying() { // when the pause is over
+	for !w.session[0].Trying() { // the pause holds up the retry
 		time.Sleep(100 * time.Microsecond)
 	}
 	w.session[0].Close()
@@ -397,7 +400,7 @@ func TestWaiterThatLeaves(t *testing.T) {
 	w.answered(1, "*3\r\n$1\r\nk\r\n$1\r\nm\r\n$1\r\n1\r\n")
 }
 
-// TestWaitersOfARevokedToken holds that they are not served any more, even before their connection is closed.
+// TestWaitersOfARevokedToken checks that waiters are no longer served once their token is revoked, even before their connection is closed.
 func TestWaitersOfARevokedToken(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AReadSecret, "XREAD BLOCK 0 STREAMS k $")

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// popBeside sends a BLPOP for the list l, and returns once that waits.
+// popBeside sends BLPOP for the list l on a new session, and returns once it blocks.
 func popBeside(t *testing.T, b *commandtest.Bench) (reply <-chan string) {
 	s, done := b.Session(t, commandtest.AWriteSecret), make(chan string, 1)
 	go func() { done <- b.Do(t, s, "BLPOP", "l", "30") }()
@@ -21,7 +21,8 @@ func popBeside(t *testing.T, b *commandtest.Bench) (reply <-chan string) {
 	return done
 }
 
-// TestRetriedPopTakesOneElement: a pop finds nothing at a primary that takes no writes yet. It is answered once, with the first element.
+// TestRetriedPopTakesOneElement: a pop finds nothing on a primary that doesn't accept writes yet. It is answered once, with the first
+// element.
 func TestRetriedPopTakesOneElement(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
@@ -38,7 +39,8 @@ func TestRetriedPopTakesOneElement(t *testing.T) {
 	})
 }
 
-// doubting is a group that keeps all runs except the first one for which due holds, and gives that up when over is closed.
+// doubting is a group that confirms every batch except the first one for which due returns true. That batch waits until over is closed, and
+// then fails with store.ErrMaybe.
 type doubting struct {
 	behind
 	due   func() bool
@@ -56,7 +58,8 @@ func (d *doubting) Keep(uint64, store.Durability) error {
 	return store.ErrMaybe
 }
 
-// TestPopServedWhileItsBatchFails: a pop has found nothing, and is served while its own run waits for the group in vain. An error would lose the element.
+// TestPopServedWhileItsBatchFails: a pop finds nothing, and is served while its own batch waits for a confirmation that never comes. The
+// pop must return the element, because an error would lose it.
 func TestPopServedWhileItsBatchFails(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{due: func() bool { return true }, over: make(chan struct{})}
@@ -70,7 +73,7 @@ func TestPopServedWhileItsBatchFails(t *testing.T) {
 	})
 }
 
-// TestPopServedByUnconfirmedBatch: the entry with the push and the pop may stay, so the waiter doesn't pop again.
+// TestPopServedByUnconfirmedBatch: the entry with the push and the pop is unconfirmed but may survive, so the waiter must not pop again.
 func TestPopServedByUnconfirmedBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{over: make(chan struct{})}
@@ -87,12 +90,12 @@ func TestPopServedByUnconfirmedBatch(t *testing.T) {
 	})
 }
 
-// TestPopServedByRestartedBatch: a script that touches an undeclared key has its run undone, and what stood before it executed again. The waiter is served
-// by that second run, so nobody sees its element.
+// TestPopServedByRestartedBatch: when a script touches an undeclared key, its batch is rolled back and the commands before it are executed
+// again. The second attempt serves the waiter, so no client sees the element.
 func TestPopServedByRestartedBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
-		b.Env.Elapsed = func() time.Duration { // lets a woken waiter in between the two runs
+		b.Env.Elapsed = func() time.Duration { // lets a woken waiter run between the two attempts
 			runtime.Gosched()
 			return 0
 		}

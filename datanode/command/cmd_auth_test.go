@@ -13,7 +13,7 @@ import (
 
 const wrongPass = "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
 
-// Whether the name, the token or the pair is wrong makes no difference to what is answered.
+// The error is the same whether the name is wrong, the token is wrong, or the two don't match.
 func TestRefusalsOfAuthLookAlike(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")
@@ -54,7 +54,7 @@ func TestFailedAuthIsSlowedAndARightOneIsNot(t *testing.T) {
 			t.Errorf("30 guesses took %v", took)
 		}
 		start := time.Now()
-		b.Session(t, commandtest.AWriteSecret) // of the same source
+		b.Session(t, commandtest.AWriteSecret) // from the same address
 		if got := b.Do(t, guesser, "AUTH", commandtest.BWriteSecret); got != "+OK\r\n" {
 			t.Errorf("got %q", got)
 		}
@@ -64,8 +64,8 @@ func TestFailedAuthIsSlowedAndARightOneIsNot(t *testing.T) {
 	})
 }
 
-// Guesses of one pipeline wait one after the other; of those in parallel that would wait too long a few wait
-// and end, the others end at once and aren't answered.
+// Wrong guesses in one pipeline are delayed one after the other. Among parallel guesses whose delay would be too long, a few wait and are
+// then disconnected. The rest are disconnected at once, without a reply.
 func TestGuessesInPipelinesAndInParallel(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
@@ -102,20 +102,21 @@ func TestGuessesInPipelinesAndInParallel(t *testing.T) {
 		if got := b.Pipeline(t, last, []string{"AUTH", commandtest.AWriteSecret}, []string{"PING"}, []string{"AUTH", "guess"}, []string{"PING"}); got != "+OK\r\n+PONG\r\n" {
 			t.Errorf("got %q", got)
 		}
-		time.Sleep(time.Minute) // the waiting end
+		time.Sleep(time.Minute) // lets the delayed guesses finish
 		if answered.Load() != 16 || ended.Load() != 40 {
 			t.Errorf("%d were answered and %d ended", answered.Load(), ended.Load())
 		}
 	})
 }
 
-// A transaction has one guess for each wait, like any other commands, and leaves the next one its place.
+// A transaction gets one guess per delay, like commands outside a transaction. Its other guesses don't lengthen the delay of the next
+// transaction.
 func TestGuessesInTransactions(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
 		for range 20 {
-			b.Do(t, s, "AUTH", "guess") // the free ones
+			b.Do(t, s, "AUTH", "guess") // uses up the failures that aren't delayed
 		}
 		start := time.Now()
 		for i := range 30 {
@@ -123,7 +124,7 @@ func TestGuessesInTransactions(t *testing.T) {
 			for range 50 {
 				b.Do(t, s, "AUTH", "guess")
 			}
-			b.Do(t, s, "AUTH", commandtest.AWriteSecret) // as good as the guesses before
+			b.Do(t, s, "AUTH", commandtest.AWriteSecret) // refused, like the guesses before it
 			if got := b.Do(t, s, "EXEC"); got != "*51\r\n"+strings.Repeat(wrongPass, 51) {
 				t.Fatalf("transaction %d: %.200q", i, got)
 			}
@@ -169,7 +170,7 @@ func TestAPauseEndsWithTheSession(t *testing.T) {
 	})
 }
 
-// What a session runs is for the namespace that it is in, also where it gets into one by itself.
+// A session's store handle is acquired for its current namespace, also when it enters the open default namespace without AUTH.
 func TestStoreHandlesAreForTheNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")

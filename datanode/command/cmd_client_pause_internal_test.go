@@ -2,7 +2,7 @@ package command
 
 import "testing"
 
-// TestPauseOver has the next run of anyone forget a pause that is over, so that nobody pays for it any longer.
+// TestPauseOver checks that any session's next batch removes an expired pause, so that later batches skip the check.
 func TestPauseOver(t *testing.T) {
 	var p pauses
 	p.set(7, pause{untilMS: 100}, 0)

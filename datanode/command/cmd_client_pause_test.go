@@ -28,7 +28,7 @@ func heldByPause(t *testing.T, b *commandtest.Bench, s *command.Session, lines .
 	return held
 }
 
-// CLIENT PAUSE WRITE holds whatever may write or publish, alone and in a transaction, and nothing else.
+// CLIENT PAUSE WRITE blocks every command that may write or publish, alone or in a transaction, and no other command.
 func TestPauseHoldsWhatMayWrite(t *testing.T) {
 	const library = "#!lua name=l\nredis.register_function('w', function() return 1 end)\n" +
 		"redis.register_function{function_name='r', callback=function() return 1 end, flags={'no-writes'}}"
@@ -62,7 +62,7 @@ func TestPauseHoldsWhatMayWrite(t *testing.T) {
 	}
 }
 
-// What isn't known yet when EXEC comes may write.
+// A script or function whose flags aren't known yet at EXEC is assumed to write.
 func TestPauseHoldsUnknownScripts(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -75,7 +75,7 @@ func TestPauseHoldsUnknownScripts(t *testing.T) {
 	}
 }
 
-// A paused replica forwards no script, as it forwards no other write.
+// A paused replica doesn't forward scripts, just as it doesn't forward other writes.
 func TestPauseHoldsForwardedScripts(t *testing.T) {
 	_, replica, _ := pair(t)
 	if !heldByPause(t, replica, replica.Session(t, commandtest.AWriteSecret), []string{"EVAL", "return redis.call('set','k',1)", "1", "k"}) {

@@ -15,7 +15,7 @@ import (
 
 func idOf(s *command.Session) string { return strconv.FormatInt(s.ID, 10) }
 
-// TestUnblockNeedsTheRole: who may not write doesn't end what one waits for who may.
+// TestUnblockNeedsTheRole: a read-only token can't unblock or kill a client that has a read-write token.
 func TestUnblockNeedsTheRole(t *testing.T) {
 	w, writer := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
@@ -27,7 +27,7 @@ func TestUnblockNeedsTheRole(t *testing.T) {
 	w.answered(0, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
 }
 
-// TestClientIDsAreTimestamps: and not how many others have connected.
+// TestClientIDsAreTimestamps: client IDs come from the clock, so they don't reveal how many other clients have connected.
 func TestClientIDsAreTimestamps(t *testing.T) {
 	r := command.NewRegistry()
 	now := time.Now()
@@ -44,14 +44,14 @@ func TestClientIDsAreTimestamps(t *testing.T) {
 	}
 }
 
-// local opens a session of this machine, which the open default namespace is for.
+// local opens a session from localhost, which may use the open default namespace without a token.
 func local(t *testing.T, b *commandtest.Bench) *command.Session {
 	s := b.Registry.Open(command.Peer{Remote: "127.0.0.1:1", Local: "127.0.0.1:6379", Loopback: true, SameHost: true}, 0, time.Now(), nil)
 	t.Cleanup(func() { b.Registry.Remove(s) })
 	return s
 }
 
-// TestOpenNamespaceSeesNoTenants: connections that authenticate for another namespace were never in the open one.
+// TestOpenNamespaceSeesNoTenants: the open default namespace sees no trace of connections that authenticate for another namespace.
 func TestOpenNamespaceSeesNoTenants(t *testing.T) {
 	b := commandtest.New(t)
 	open := local(t, b)
@@ -78,13 +78,13 @@ func TestOpenNamespaceSeesNoTenants(t *testing.T) {
 	if after := stats(); after != before {
 		t.Errorf("INFO says %s", after)
 	}
-	expect(t, b, wrong, "PING", "+PONG") // then it is one of the open namespace
+	expect(t, b, wrong, "PING", "+PONG") // only now does it join the open namespace
 	if got := b.Do(t, monitor, "ECHO", "end"); strings.Contains(strings.ToLower(got), `"auth"`) || strings.Contains(got, `"SET"`) {
 		t.Errorf("MONITOR shows %q", got)
 	}
 }
 
-// TestConnectedClients: a tenant's count is that of CLIENT LIST, however sessions come and go.
+// TestConnectedClients: a tenant's connected_clients matches CLIENT LIST as sessions enter and leave the namespace.
 func TestConnectedClients(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.DefaultSecret)
@@ -114,7 +114,7 @@ func TestConnectedClients(t *testing.T) {
 	}
 }
 
-// TestClientLine has what Redis 7.4 shows of a connection, in its order.
+// TestClientLine checks that CLIENT INFO has the fields of Redis 7.4, in the same order.
 func TestClientLine(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -137,7 +137,7 @@ func TestClientLine(t *testing.T) {
 	}
 }
 
-// TestWaitingClientsAreBlocked: also those that wait for replicas, or for the end of a pause.
+// TestWaitingClientsAreBlocked: clients that wait for replicas, or for a pause to end, also count as blocked.
 func TestWaitingClientsAreBlocked(t *testing.T) {
 	w, s := newWaiters(t)
 	expect(t, w.b, s, "SET k v", "+OK")
@@ -157,7 +157,7 @@ func TestWaitingClientsAreBlocked(t *testing.T) {
 	w.blocked(0)
 }
 
-// TestSlowLogOfWaiting: a command that waits is in the slow log once it is served, and never if nobody does.
+// TestSlowLogOfWaiting: a blocking command enters the slow log when it is served, and not at all if it is never served.
 func TestSlowLogOfWaiting(t *testing.T) {
 	w, s := newWaiters(t)
 	expect(t, w.b, w.b.Session(t, commandtest.AdminSecret), "CONFIG SET slowlog-log-slower-than 0", "+OK")
@@ -176,7 +176,7 @@ func TestSlowLogOfWaiting(t *testing.T) {
 	}
 }
 
-// TestPauseKeepsKeys: what runs out during a pause isn't there, but is deleted, and told, only after that.
+// TestPauseKeepsKeys: a key that expires during a pause is invisible, but it is deleted, and its event published, only after the pause.
 func TestPauseKeepsKeys(t *testing.T) {
 	var later atomic.Int64
 	began := time.Now()
@@ -205,7 +205,8 @@ func TestPauseKeepsKeys(t *testing.T) {
 	swept(commandtest.AID)
 }
 
-// Each id is answered once, however often it is asked for: a command of some megabytes would have a reply of hundreds.
+// CLIENT LIST ID lists each client once, however often its ID is repeated. Otherwise a command of a few megabytes could produce a reply of
+// hundreds of megabytes.
 func TestClientListNamesEachOnce(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

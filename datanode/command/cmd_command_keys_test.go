@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// TestKeySpecifications holds what COMMAND INFO says of each command's keys to what redis-server says.
+// TestKeySpecifications compares the key positions and key specifications in COMMAND INFO with those of redis-server.
 func TestKeySpecifications(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	everyCommand(t, redis, m, func(name string, want, got []compare.Value) {
@@ -30,7 +30,7 @@ func answer(t *testing.T, c compare.Conn, words ...string) compare.Value {
 	return got[0]
 }
 
-// withoutNotes takes the remarks out of key specifications.
+// withoutNotes removes the "notes" field from key specifications.
 func withoutNotes(v compare.Value) compare.Value {
 	v.List = slices.Clone(v.List)
 	for i := range v.List {

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// fields are the elements of a map, or of a list of names and values, by name.
+// fields converts a RESP map, or a flat list of names and values, to a Go map.
 func fields(v compare.Value) map[string]compare.Value {
 	m := make(map[string]compare.Value, len(v.List)/2)
 	for i := 0; i+1 < len(v.List); i += 2 {
@@ -23,7 +23,7 @@ func fields(v compare.Value) map[string]compare.Value {
 	return m
 }
 
-// docs are the entries of COMMAND DOCS by name, subcommands among them.
+// docs returns the entries of COMMAND DOCS by name, including subcommands.
 func docs(t *testing.T, c compare.Conn) map[string]map[string]compare.Value {
 	all := make(map[string]map[string]compare.Value)
 	var add func(compare.Value)
@@ -37,7 +37,8 @@ func docs(t *testing.T, c compare.Conn) map[string]map[string]compare.Value {
 	return all
 }
 
-// TestCommandDocs holds the facts of COMMAND DOCS to redis-server, and its sentences to be our own.
+// TestCommandDocs checks that COMMAND DOCS reports the same version and group as redis-server, and that the summaries aren't copied from
+// it.
 func TestCommandDocs(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	want, compared := docs(t, redis), 0
@@ -54,7 +55,7 @@ func TestCommandDocs(t *testing.T) {
 		compared++
 		for _, what := range []string{"since", "group"} {
 			a, b := theirs[what].Text, got[what].Text
-			if a == "2.9.50" { // the first that had it of what became 3.0.0
+			if a == "2.9.50" { // a prerelease of 3.0.0
 				a = "3.0.0"
 			}
 			if a != b {
@@ -70,7 +71,7 @@ func TestCommandDocs(t *testing.T) {
 	}
 }
 
-// shownArguments writes arguments of COMMAND DOCS as redis-cli does in its hints.
+// shownArguments formats the arguments in COMMAND DOCS as redis-cli does in its hints.
 func shownArguments(list compare.Value, between string) string {
 	var shown []string
 	for _, v := range list.List {
@@ -103,13 +104,13 @@ func shownArguments(list compare.Value, between string) string {
 	return strings.Join(shown, between)
 }
 
-// TestArguments holds what redis-cli shows of the arguments to what it shows of redis-server's.
+// TestArguments compares the argument hints that redis-cli would show for Atoll and for redis-server.
 func TestArguments(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	want, compared := docs(t, redis), 0
 	sameNames := strings.NewReplacer("groupname", "group", "consumername", "consumer", "connection-name", "name", "clientname", "name",
-		"command-name", "command", "categoryname", "category") // Redis has two for each
-	// What is newer than 7.0, or said more closely: otherwise the same words.
+		"command-name", "command", "categoryname", "category") // Redis uses both names of each pair
+	// These commands have arguments newer than Redis 7.0, or a more precise syntax. All others must match word for word.
 	other := strings.Fields("bitfield bitop client|kill client|list command|getkeys command|getkeysandflags hscan pfdebug replconf set zrank zrevrank")
 	for name, got := range docs(t, m) {
 		a, b := sameNames.Replace(shownArguments(want[name]["arguments"], " ")), shownArguments(got["arguments"], " ")
@@ -134,7 +135,7 @@ func TestArguments(t *testing.T) {
 	}
 }
 
-// everyCommand yields what redis-server and Atoll say of each command that both have, subcommands among them.
+// everyCommand yields the COMMAND INFO of redis-server and of Atoll for each command and subcommand that both have.
 func everyCommand(t *testing.T, redis, atoll compare.Conn, yield func(name string, want, got []compare.Value)) {
 	t.Helper()
 	compared := 0
@@ -143,7 +144,7 @@ func everyCommand(t *testing.T, redis, atoll compare.Conn, yield func(name strin
 		name := want.List[0].Text
 		got := answer(t, atoll, "COMMAND", "INFO", name).List[0]
 		if got.Kind == '_' {
-			return // it isn't there
+			return // Atoll doesn't have the command
 		}
 		compared++
 		yield(name, want.List, got.List)
@@ -159,10 +160,10 @@ func everyCommand(t *testing.T, redis, atoll compare.Conn, yield func(name strin
 	}
 }
 
-// TestCommandInfo holds flags, ACL categories and tips to redis-server.
+// TestCommandInfo compares flags, ACL categories and tips with those of redis-server.
 func TestCommandInfo(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
-	refusedInMulti := []string{"config|set"} // it goes to the metadata leader
+	refusedInMulti := []string{"config|set"} // it is sent to the metadata leader
 	everyCommand(t, redis, m, func(name string, want, got []compare.Value) {
 		for i, what := range map[int]string{2: "flags", 6: "categories", 7: "tips"} {
 			a, b := want[i], got[i]
@@ -173,7 +174,7 @@ func TestCommandInfo(t *testing.T) {
 			switch {
 			case i == 2 && slices.Contains(refusedInMulti, name):
 				add("no_multi")
-			case i == 2 && name == "wait": // since 7.2
+			case i == 2 && name == "wait": // since Redis 7.2
 				add("blocking")
 			case i == 6 && name == "wait":
 				add("@blocking")
@@ -190,15 +191,15 @@ func TestCommandInfo(t *testing.T) {
 	}
 }
 
-// TestWhatIsQueued sends every command behind MULTI: redis-server and Atoll queue and refuse the same.
+// TestWhatIsQueued sends every command after MULTI. redis-server and Atoll must queue and refuse the same commands.
 func TestWhatIsQueued(t *testing.T) {
 	redis, m := compare.Redis(t)(), &memoryServer{tb: t, bench: commandtest.New(t)}
 	m.session = m.bench.Session(t, commandtest.AdminSecret)
 	everyCommand(t, redis, m, func(name string, want, _ []compare.Value) {
 		switch name {
-		case "multi", "exec", "discard", "watch", "quit", "reset": // are executed at once
+		case "multi", "exec", "discard", "watch", "quit", "reset": // never queued
 			return
-		case "config|set", "cluster", "debug": // differ by intent
+		case "config|set", "cluster", "debug": // differ on purpose
 			return
 		}
 		words := strings.Split(name, "|")
@@ -216,7 +217,7 @@ func TestWhatIsQueued(t *testing.T) {
 	})
 }
 
-// TestHelp asks every container for its subcommands.
+// TestHelp checks that the HELP of every container command lists its subcommands.
 func TestHelp(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	for _, s := range command.All() {

@@ -15,14 +15,14 @@ var unequalLimits = datatype.Limits{
 	Set: datatype.Limit{Members: 7, Bytes: 300}, ZSet: datatype.Limit{Members: 8, Bytes: 400},
 }
 
-// TestPackedSettings: what CONFIG GET says of a type is where its form changes, in Redis too.
+// TestPackedSettings: the member limit that CONFIG GET reports for a type is the point at which its encoding changes, as in Redis.
 func TestPackedSettings(t *testing.T) {
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, unequalLimits)
 	for _, of := range []struct {
 		setting, old string
 		most         int
-		add          []string // and numbers
-		theirs       bool     // Redis 7.0 has a form for it
+		add          []string // the test appends a number
+		theirs       bool     // Redis 7.0 has the same encodings
 	}{
 		{"hash-max-listpack-entries", "hash-max-ziplist-entries", 5, []string{"HSET", "h", "f"}, true},
 		{"list-max-listpack-size", "list-max-ziplist-size", 6, []string{"RPUSH", "l"}, false},
@@ -59,13 +59,13 @@ func TestPackedSettings(t *testing.T) {
 	}
 }
 
-// TestPackedSizes: so it is with the length of a member, though Atoll counts all of them.
+// TestPackedSizes is like TestPackedSettings for the byte limit. Redis applies it to each member, Atoll to all members together.
 func TestPackedSizes(t *testing.T) {
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, unequalLimits)
 	for _, of := range []struct {
 		settings []string
 		most     int
-		add      []string // and a member
+		add      []string // the test appends a member
 	}{
 		{[]string{"hash-max-listpack-value", "hash-max-ziplist-value"}, 100, []string{"HSET", "h", "f"}},
 		{nil, 200, []string{"RPUSH", "l"}},
@@ -95,8 +95,8 @@ func TestPackedSizes(t *testing.T) {
 	}
 }
 
-// TestOracleOfOtherLimits changes how much one row may have from pipeline to pipeline, as restarts with other settings do: who asks for the
-// data doesn't see it.
+// TestOracleOfOtherLimits changes the limits of the packed encodings between pipelines, as restarts with different settings would. The
+// replies must not be affected.
 func TestOracleOfOtherLimits(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
 	setChecks(t, 1, len(families))

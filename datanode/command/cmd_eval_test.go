@@ -14,8 +14,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// TestScriptTries: whatever way a script has to be run in, and whatever stands beside it in a pipeline, the replies are those of one after
-// the other.
+// TestScriptTries: a pipeline with scripts replies as if its commands ran one by one, even when a script has to be retried because it uses
+// undeclared keys, runs long or publishes.
 func TestScriptTries(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -37,18 +37,19 @@ func TestScriptTries(t *testing.T) {
 	}
 }
 
-// TestScriptsOfTransactions: a transaction calls a script that it loads itself, and none that it has flushed.
+// TestScriptsOfTransactions: a transaction can call a script that it has loaded, but not a script that it has flushed.
 func TestScriptsOfTransactions(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	const sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db" // of return 1
+	const sha = "e0e1f9fabfc9d4800c877a703b823ac0578ff8db" // SHA-1 of "return 1"
 	got := b.Pipeline(t, s, []string{"MULTI"}, []string{"SCRIPT", "LOAD", "return 1"}, []string{"EVALSHA", sha, "0"}, []string{"SCRIPT", "FLUSH"}, []string{"EVALSHA", sha, "0"}, []string{"EXEC"})
 	if want := "*4\r\n$40\r\n" + sha + "\r\n:1\r\n+OK\r\n-NOSCRIPT No matching script. Please use EVAL.\r\n"; !strings.HasSuffix(got, want) {
 		t.Errorf("got %q", got)
 	}
 }
 
-// TestScriptsAtOnce: scripts that move something between keys, declared or not, never lose any, and nobody sees them half done.
+// TestScriptsAtOnce: concurrent scripts transfer amounts between declared or undeclared keys. The sum never changes, and no client sees
+// half a transfer.
 func TestScriptsAtOnce(t *testing.T) {
 	b := commandtest.New(t)
 	const move = `local from, to = KEYS[1] or ARGV[1], KEYS[2] or ARGV[2]
@@ -86,7 +87,7 @@ return redis.call('GET', 'a') + redis.call('GET', 'b')`
 	wg.Wait()
 }
 
-// TestScriptEnds: a script that raises an error keeps what it has written, as in Redis; one that is ended leaves nothing.
+// TestScriptEnds: a script that raises an error keeps its writes, as in Redis. A script that exceeds a limit is rolled back.
 func TestScriptEnds(t *testing.T) {
 	short := commandtest.NewWith(t, command.All(), command.Limits{ScriptTime: 300 * time.Millisecond, ScriptBytes: 8 << 20})
 	roomy := commandtest.NewWith(t, command.All(), command.Limits{ScriptTime: time.Hour, ScriptBytes: 8 << 20})
@@ -98,7 +99,7 @@ func TestScriptEnds(t *testing.T) {
 		{"local t = {} while true do t[#t + 1] = {} end", "-ERR the script needs more memory", ":0"},
 		{"local x = string.rep('x', 1e9)", "-ERR the script needs more memory", ":0"},
 	} {
-		b := roomy // where only one of the limits can end the script, however slow the machine is
+		b := roomy // only the memory limit can end the script here, however slow the machine is
 		if strings.Contains(c.reply, "script-time") {
 			b = short
 		}
@@ -114,7 +115,8 @@ func TestScriptEnds(t *testing.T) {
 	}
 }
 
-// TestBusyScript: who needs what a long script has locked is told so, everybody else goes on, and SCRIPT KILL ends it, though it has written.
+// TestBusyScript: commands that need a long script's locks get BUSY, and other commands proceed. SCRIPT KILL ends the script even though it
+// has written.
 func TestBusyScript(t *testing.T) {
 	b := commandtest.New(t)
 	admin, s, other := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -136,7 +138,7 @@ func TestBusyScript(t *testing.T) {
 			select {
 			case got := <-done:
 				t.Fatalf("the script has ended with %q", got)
-			case <-time.After(time.Millisecond): // it has not begun yet
+			case <-time.After(time.Millisecond): // the script hasn't started yet
 			}
 		}
 		for _, line := range [][]string{c.free, {"SCRIPT", "EXISTS", "x"}} {
@@ -188,7 +190,8 @@ func TestScriptsInSharedBatch(t *testing.T) {
 	}
 }
 
-// TestScriptWords: what a script has written stays, whatever words its next commands have, also where a value is long enough to be kept as it came.
+// TestScriptWords: a script's later commands don't overwrite the arguments of its earlier writes, even when a value is large enough to be
+// stored without a copy.
 func TestScriptWords(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -208,7 +211,7 @@ return 'ok'`
 	}
 }
 
-// TestScriptPanics: a panic of the interpreter ends the connection whose script it was, and is in nobody else's way.
+// TestScriptPanics: a panic in the interpreter closes the script's connection, and doesn't affect other clients.
 func TestScriptPanics(t *testing.T) {
 	b := commandtest.NewWith(t, append(command.All(), command.BrokenScript()), command.Limits{})
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -223,7 +226,8 @@ func TestScriptPanics(t *testing.T) {
 	}
 }
 
-// TestLargeScriptTriesAgain: what a script has shown of itself is known at its next try, also where the cache has no room for it.
+// TestLargeScriptTriesAgain: what one attempt has learned about a script (here, that it uses undeclared keys) carries over to the retry,
+// even if the script is too large for the cache.
 func TestLargeScriptTriesAgain(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{ScriptBytes: 1 << 20})
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// library is the code of a library with one function.
+// library returns the source of a library with one function.
 func library(name, function, body, flags string) string {
 	return fmt.Sprintf("#!lua name=%s\nredis.register_function{function_name='%s', callback=function(keys, args) %s end, flags={%s}}", name, function, body, flags)
 }
@@ -33,7 +33,8 @@ const (
 	writes = "return redis.call('INCR', keys[1])"
 )
 
-// TestFunctionsOnAReplica: a function that only reads runs on the replica, also in the first call after a change, and any other one is passed on.
+// TestFunctionsOnAReplica: a read-only function runs on the replica, even in the first call after the library has changed. Any other
+// function is forwarded.
 func TestFunctionsOnAReplica(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -58,7 +59,8 @@ func TestFunctionsOnAReplica(t *testing.T) {
 	}
 }
 
-// TestFunctionsChangeWhileCalled: a call meets the functions as they were before a change, or after it, whatever they say of themselves.
+// TestFunctionsChangeWhileCalled: a call sees a library as it was either before or after a concurrent change, even if the change alters the
+// function's flags.
 func TestFunctionsChangeWhileCalled(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -89,7 +91,7 @@ func TestFunctionsChangeWhileCalled(t *testing.T) {
 	callers.Wait()
 }
 
-// TestFunctionCallsBeginAnew: a call finds the library's variables as its code has made them, and the function as it is now.
+// TestFunctionCallsBeginAnew: every call starts with the library's variables freshly initialized, and runs the function's current version.
 func TestFunctionCallsBeginAnew(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -99,7 +101,7 @@ func TestFunctionCallsBeginAnew(t *testing.T) {
 	expect(t, b, s, "EVAL return#KEYS 1 k", ":1", "FCALL f 0", "-ERR user_function:2: Script attempted to access nonexistent global variable 'KEYS'", "EVAL return#KEYS 1 k", ":1")
 }
 
-// TestFunctionKill: FUNCTION STATS shows the function that runs, FUNCTION KILL ends it, SCRIPT KILL doesn't, and nothing that it has written stays.
+// TestFunctionKill: FUNCTION STATS shows the running function. FUNCTION KILL ends it and rolls back its writes. SCRIPT KILL doesn't end it.
 func TestFunctionKill(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -118,8 +120,8 @@ func TestFunctionKill(t *testing.T) {
 	expect(t, b, s, "EXISTS k", ":0", "FUNCTION KILL", "-NOTBUSY")
 }
 
-// TestFunctionCounts: INFO and FUNCTION STATS count the functions as they are at that moment, each namespace's for itself, and also in a transaction
-// that changes them.
+// TestFunctionCounts: INFO and FUNCTION STATS report the current counts of the caller's namespace, also inside a transaction that changes
+// them.
 func TestFunctionCounts(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -150,7 +152,8 @@ func TestFunctionCounts(t *testing.T) {
 	}
 }
 
-// TestFunctionLimits: functions count in the namespace's bytes, and there may be neither too many nor any that other nodes don't know.
+// TestFunctionLimits: functions count against the namespace's byte limit, and their number is limited. They can't be loaded until the
+// cluster's format version supports them.
 func TestFunctionLimits(t *testing.T) {
 	bubbletest.Run(t, testFunctionLimits) // on a slow machine, registering 10,000 functions takes longer than script.LoadTime
 }
@@ -188,7 +191,7 @@ func testFunctionLimits(t *testing.T) {
 	expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
 }
 
-// TestFunctionDumpsAreCompatibleWithRedis: what one server dumps the other restores, under each policy, and what it refuses changes nothing.
+// TestFunctionDumpsAreCompatibleWithRedis: each server restores the other's dump under every policy, and a refused restore changes nothing.
 func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
@@ -224,7 +227,7 @@ func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
 						}
 						reply := do(c, append([]string{"FUNCTION", "RESTORE", dump}, policy...)...)
 						results[i] = fmt.Sprint(reply, do(c, "FUNCTION", "LIST", "WITHCODE").Sorted(1))
-						if reply.Kind == '-' && len(sets[from]) > 1 { // which of them Redis names depends on its hashes
+						if reply.Kind == '-' && len(sets[from]) > 1 { // the name in Redis's error depends on its hash table order
 							_, results[i], _ = strings.Cut(results[i], "already exists")
 						}
 					}

@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// importing sends commands of an importer, each with what the reply begins with. A word "" is one without bytes.
+// importing sends commands on a new session. The last element of each line is the expected prefix of the reply. An empty string is sent as
+// an empty argument.
 func importing(t *testing.T, b *commandtest.Bench, lines ...[]string) {
 	t.Helper()
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -25,10 +26,10 @@ func importing(t *testing.T, b *commandtest.Bench, lines ...[]string) {
 
 func line(s string, more ...string) []string { return append(strings.Fields(s), more...) }
 
-// form0 is a string as an RDB file has it.
+// form0 encodes a short string as an RDB value of type 0.
 func form0(s string) string { return "\x00" + string(rune(len(s))) + s }
 
-// TestImportOnce: a batch is executed only where the import is at its beginning, and all of it or nothing.
+// TestImportOnce: a batch is applied only if the import is at the batch's start position, and it is applied atomically.
 func TestImportOnce(t *testing.T) {
 	b := commandtest.New(t)
 	importing(t, b,
@@ -60,7 +61,8 @@ func TestImportOnce(t *testing.T) {
 	)
 }
 
-// TestImportHolds: while an import has the namespace, clients read, and nothing runs out that the source may still give more time.
+// TestImportHolds: while an import holds the namespace, clients can only read. Expired keys aren't deleted, because the source may still
+// extend their TTL.
 func TestImportHolds(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	b := commandtest.NewClocked(t, func() time.Time { return now })
@@ -100,7 +102,7 @@ func TestImportHolds(t *testing.T) {
 	}
 }
 
-// TestImportReplaces: what clients had before an import has emptied the namespace can be brought back, and the rest of a copy that was cut isn't kept.
+// TestImportReplaces: UNFLUSH can restore the data that an import has replaced. The partial data of an interrupted import isn't retained.
 func TestImportReplaces(t *testing.T) {
 	b := commandtest.New(t)
 	importing(t, b,
@@ -118,7 +120,7 @@ func TestImportReplaces(t *testing.T) {
 	)
 }
 
-// TestImportsBounded: nodes keep positions in memory, so a client can't note as many as it likes.
+// TestImportsBounded: nodes hold import positions in memory, so the number of imports is limited.
 func TestImportsBounded(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// infoFields reads the sections of INFO, and their fields.
+// infoFields calls INFO and returns its section titles and fields.
 func infoFields(t *testing.T, c compare.Conn, args ...string) (sections []string, fields map[string]string) {
 	t.Helper()
 	fields = make(map[string]string)
@@ -29,7 +29,7 @@ func infoFields(t *testing.T, c compare.Conn, args ...string) (sections []string
 	return sections, fields
 }
 
-// TestInfoSections holds INFO to have every section of redis-server's, for the same arguments.
+// TestInfoSections checks that INFO has every section that redis-server returns for the same arguments.
 func TestInfoSections(t *testing.T) {
 	redis, m := compare.Redis(t)(), &memoryServer{tb: t, bench: commandtest.New(t)}
 	m.session = m.bench.Session(t, commandtest.AdminSecret)
@@ -44,7 +44,7 @@ func TestInfoSections(t *testing.T) {
 	}
 }
 
-// TestInfoIsReal looks at fields that follow what a node does.
+// TestInfoIsReal checks INFO fields that depend on the node's activity.
 func TestInfoIsReal(t *testing.T) {
 	w, s := newWaiters(t)
 	admin := &memoryServer{tb: t, bench: w.b, session: w.b.Session(t, commandtest.AdminSecret)}
@@ -70,7 +70,7 @@ func TestInfoIsReal(t *testing.T) {
 	check(&memoryServer{tb: t, bench: w.b, session: w.b.Session(t, commandtest.BWriteSecret)}, "total_blocking_keys:0", "pubsub_clients:0")
 }
 
-// TestInfoLatency holds the percentiles to what LATENCY HISTOGRAM shows, in redis-server's form.
+// TestInfoLatency checks that the latency percentiles have redis-server's format, and are positive and ascending.
 func TestInfoLatency(t *testing.T) {
 	redis, m := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	form := regexp.MustCompile(`^p50=(\d+\.\d{3}),p99=(\d+\.\d{3}),p99\.9=(\d+\.\d{3})$`)

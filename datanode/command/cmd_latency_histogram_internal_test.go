@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The buckets' names are those that redis-server 7.0 shows.
+// The bucket bounds are those that redis-server 7.0 reports.
 func TestHistogramBuckets(t *testing.T) {
 	var names []int64
 	for i := range histogramBuckets {
@@ -27,7 +27,7 @@ func TestHistogramBuckets(t *testing.T) {
 	}
 }
 
-// A share of the calls took at most the end of the bucket that has the last of them.
+// A percentile is the upper bound of the bucket that it falls into.
 func TestHistogramWithin(t *testing.T) {
 	var h histogram
 	for i, n := range map[int]uint64{0: 50, 3: 49, 10: 1} {

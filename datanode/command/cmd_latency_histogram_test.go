@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 )
 
-// timeless is a reply of LATENCY HISTOGRAM without what differs from one server, and one moment, to the next: of each
-// histogram the last sum alone, and its place.
+// timeless strips the timing-dependent parts of a LATENCY HISTOGRAM reply. It reduces each histogram to its last cumulative count, and adds
+// the bucket bounds to buckets.
 func timeless(v compare.Value, buckets map[string]bool) compare.Value {
 	v.List = slices.Clone(v.List)
 	for i := 1; i < len(v.List); i += 2 {
@@ -27,8 +27,8 @@ func timeless(v compare.Value, buckets map[string]bool) compare.Value {
 	return v
 }
 
-// TestLatencyHistogramAsRedis runs the same commands here and on a real server: what is counted, under which names, and
-// the reply's form.
+// TestLatencyHistogramAsRedis runs the same commands on Atoll and redis-server, and compares the counts, the command names and the reply's
+// format.
 func TestLatencyHistogramAsRedis(t *testing.T) {
 	dial := compare.Redis(t)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.AdminSecret} {
@@ -61,7 +61,7 @@ func TestLatencyHistogramAsRedis(t *testing.T) {
 				"LATENCY HISTOGRAM config|nosuch config|set", "LATENCY HISTOGRAM latency", "LATENCY HISTOGRAM |", "LATENCY HISTOGRAM mget",
 			} {
 				got, want := both(line)
-				got, want = timeless(got, ours).Sorted(2), timeless(want, theirs).Sorted(2) // Redis' order is a hash table's
+				got, want = timeless(got, ours).Sorted(2), timeless(want, theirs).Sorted(2) // Redis replies in hash table order
 				if got.String() != want.String() {
 					t.Errorf("%s, HELLO %s: %s answered\n%v\nRedis answers\n%v", secret, proto, line, got, want)
 				}
@@ -75,14 +75,14 @@ func TestLatencyHistogramAsRedis(t *testing.T) {
 	}
 }
 
-// TestLatencyHistogramTimes holds the sums, and who sees and resets whose.
+// TestLatencyHistogramTimes checks the cumulative counts, and which sessions can see and reset which histograms.
 func TestLatencyHistogramTimes(t *testing.T) {
 	b := commandtest.New(t)
 	admin, a, reader, other := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
 	at, step := time.Duration(0), time.Duration(0)
 	b.Env.Elapsed = func() time.Duration { at += step; return at }
 	get := func(s *command.Session, d time.Duration, n int) {
-		// A run looks at the clock when it begins, before its first command, behind each, and when it ends.
+		// A batch reads the clock when it begins, before its first command, after each command, and when it ends.
 		step = time.Duration(n) * d / time.Duration(n+2)
 		lines := make([][]string, n)
 		for i := range lines {

@@ -20,12 +20,12 @@ const (
 	nothing = "*-1\r\n"
 )
 
-// TestExecIsOneEntry holds that a transaction is one part of one entry of the log, whatever else a pipeline holds.
+// TestExecIsOneEntry checks that a transaction is written to a single log entry, however many commands it has.
 func TestExecIsOneEntry(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	before := b.Node.Data.Applied().Index
-	const many = 300 // more than a run takes otherwise
+	const many = 300 // more commands than a batch normally takes
 	lines := [][]string{{"MULTI"}}
 	for i := range many {
 		lines = append(lines, []string{"SET", "k" + strconv.Itoa(i), "v"})
@@ -42,7 +42,7 @@ func TestExecIsOneEntry(t *testing.T) {
 func TestWatchSeesOthers(t *testing.T) {
 	for name, tt := range map[string]struct {
 		write string
-		by    string // whose
+		by    string // the writer's token
 		want  string
 	}{
 		"another session's write":   {"SET k w", commandtest.AWriteSecret, nothing},
@@ -68,7 +68,7 @@ func TestWatchSeesOthers(t *testing.T) {
 	}
 }
 
-// TestWatchSeesWhatChangesNothing: Redis counts such writes too.
+// TestWatchSeesWhatChangesNothing: some writes abort a watching transaction although they change nothing, as in Redis.
 func TestWatchSeesWhatChangesNothing(t *testing.T) {
 	for write, before := range map[string]string{"LTRIM k 0 -1": "RPUSH k a b", "SET k 1 EXAT 1": "PING"} {
 		b := commandtest.New(t)
@@ -82,7 +82,7 @@ func TestWatchSeesWhatChangesNothing(t *testing.T) {
 	}
 }
 
-// TestWatchSeesSubRows holds that a write which leaves the key row of a spread collection as it is counts.
+// TestWatchSeesSubRows checks that WATCH detects a write that changes only the member rows of a large collection, and not its key row.
 func TestWatchSeesSubRows(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -99,8 +99,8 @@ func TestWatchSeesSubRows(t *testing.T) {
 	}
 }
 
-// TestWatchSeesExpiry holds that a key which has run out since counts, whether or not its row was swept, and that one
-// that had run out before doesn't.
+// TestWatchSeesExpiry checks that a key that expires after WATCH aborts the transaction, whether or not its row was swept. A key that had
+// expired before WATCH doesn't.
 func TestWatchSeesExpiry(t *testing.T) {
 	for _, swept := range []bool{false, true} {
 		c := newClockedServer(t, datatype.DefaultLimits)
@@ -126,8 +126,8 @@ func TestWatchSeesExpiry(t *testing.T) {
 	}
 }
 
-// TestTransactionsCount has sessions count with WATCH, GET, MULTI, SET, EXEC: every transaction that was executed
-// counts once.
+// TestTransactionsCount increments a counter from several sessions with WATCH, GET, MULTI, SET and EXEC. Every successful transaction must
+// count exactly once.
 func TestTransactionsCount(t *testing.T) {
 	b := commandtest.New(t)
 	const sessions, each = 8, 60
@@ -160,8 +160,8 @@ func TestTransactionsCount(t *testing.T) {
 	}
 }
 
-// TestWatchedButNotWritten holds that EXEC and the writers of what it only watches take turns: of two sessions that each
-// write what the other watches one is too late.
+// TestWatchedButNotWritten checks that EXEC is serialized with writes to keys that it only watches. If two sessions each write the key that
+// the other watches, at most one succeeds.
 func TestWatchedButNotWritten(t *testing.T) {
 	b := commandtest.New(t)
 	keys := [2]string{"x", "y"}
@@ -193,7 +193,8 @@ func TestWatchedButNotWritten(t *testing.T) {
 	}
 }
 
-// TestExecIsRefusedWhole holds that what the rules or the store refuse of a transaction they refuse all of.
+// TestExecIsRefusedWhole checks that a transaction is refused as a whole if a limit, a read-only namespace or the node's state refuses any
+// part of it.
 func TestExecIsRefusedWhole(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -219,13 +220,14 @@ func TestExecIsRefusedWhole(t *testing.T) {
 	expect(t, b, s, "PING", "+PONG", "EXISTS z", ":0")
 }
 
-// TestTransactionsOnReplicas holds what a replica does by itself: it executes what only reads, and knows of no writer.
+// TestTransactionsOnReplicas checks a replica without a connection to its primary: it executes read-only transactions and refuses those
+// that write.
 func TestTransactionsOnReplicas(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "SET k w", queued)
 	b.Node.SetReplica(true)
-	expect(t, b, s, "EXEC", "*-1", "WATCH k", "-READONLY ", // the primary by now may have changed what was watched here
+	expect(t, b, s, "EXEC", "*-1", "WATCH k", "-READONLY ", // the new primary may have changed the watched key
 		"MULTI", "+OK", "GET k", queued, "EXEC", "*1\r\n$1\r\nv",
 		"MULTI", "+OK", "SET k w", queued, "EXEC", "-EXECABORT Transaction discarded because of: READONLY")
 	if got := len(b.Node.Calls); got != 0 {
@@ -233,7 +235,7 @@ func TestTransactionsOnReplicas(t *testing.T) {
 	}
 }
 
-// TestWatchAcrossEpochs holds that nothing is known of what others wrote while this node wasn't the primary.
+// TestWatchAcrossEpochs checks that a new epoch aborts a watching transaction, because another primary may have written the key in between.
 func TestWatchAcrossEpochs(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -246,7 +248,7 @@ func TestWatchAcrossEpochs(t *testing.T) {
 	expect(t, b, s, "EXEC", nothing)
 }
 
-// TestTransactionStaysInItsNamespace holds that AUTH in the middle can't take a transaction elsewhere.
+// TestTransactionStaysInItsNamespace checks that AUTH inside a transaction can't move it to another namespace.
 func TestTransactionStaysInItsNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -267,7 +269,7 @@ func TestTransactionInRESP3(t *testing.T) {
 		"HELLO 3", "%7", "WATCH h", "+OK", "HSET h f w", ":0", "MULTI", "+OK", "EXEC", "_\r\n")
 }
 
-// TestTransactionIsSeen holds what operators see of one, and that what it holds is on the session's account.
+// TestTransactionIsSeen checks that CLIENT LIST shows an open transaction, and that its queued commands count as the session's memory.
 func TestTransactionIsSeen(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -298,12 +300,12 @@ func TestTransactionIsSeen(t *testing.T) {
 		b.Do(t, watchers[i], "WATCH", "k")
 	}
 	for _, w := range watchers {
-		b.Registry.Remove(w) // as at the end of its connection
+		b.Registry.Remove(w) // as when the connection closes
 	}
 	expect(t, b, s, "SET k v", "+OK")
 }
 
-// TestFailedTransactionLeavesTheSession: it listens to what it did, on the database that it was on.
+// TestFailedTransactionLeavesTheSession: a failed transaction leaves the session's subscriptions and selected database unchanged.
 func TestFailedTransactionLeavesTheSession(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -317,7 +319,7 @@ func TestFailedTransactionLeavesTheSession(t *testing.T) {
 		}
 		expect(t, b, s, "SELECT 1", queued, "SET more v", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys", "GET k", "$1\r\nv")
 	}
-	fails("SUBSCRIBE a b", "PSUBSCRIBE *", "UNSUBSCRIBE a") // and then a RESP2 connection that listens may not GET
+	fails("SUBSCRIBE a b", "PSUBSCRIBE *", "UNSUBSCRIBE a") // a subscribed RESP2 connection would refuse the GET
 	expect(t, b, other, "PUBLISH a 1", ":0", "PUBSUB NUMPAT", ":0")
 	b.Do(t, s, "HELLO", "3")
 	expect(t, b, s, "SUBSCRIBE a", frame(">", "subscribe", "a", 1))
@@ -329,7 +331,8 @@ func TestFailedTransactionLeavesTheSession(t *testing.T) {
 	expect(t, b, s, "UNSUBSCRIBE", frame(">", "unsubscribe", "a", 0))
 }
 
-// TestMessageDuringATransaction: it is sent behind EXEC's reply, unless its session has left all channels by then.
+// TestMessageDuringATransaction: a message published during a transaction is sent after EXEC's reply, unless the session has unsubscribed
+// from all channels by then.
 func TestMessageDuringATransaction(t *testing.T) {
 	var b *commandtest.Bench
 	meanwhile := family.Spec{Name: "meanwhile", Arity: 2, Scope: family.ScopeTenant, Flags: family.FlagSession, Run: func(c *family.Ctx) {
@@ -346,7 +349,7 @@ func TestMessageDuringATransaction(t *testing.T) {
 	}
 }
 
-// A transaction that was refused leaves the connection as it was: a client of RESP2 can't read the other protocol.
+// A refused transaction leaves the connection's settings unchanged. After a failed HELLO 3, a RESP2 client couldn't parse RESP3 replies.
 func TestRefusedTransactionChangesNoSetting(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -16,7 +16,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// pushed returns what others have sent a session.
+// pushed takes and returns the push messages that are queued for a session.
 func pushed(s *command.Session) string {
 	var b strings.Builder
 	if p := s.Pushes(); p != nil {
@@ -27,7 +27,7 @@ func pushed(s *command.Session) string {
 	return b.String()
 }
 
-// frame is a RESP array of bulk strings, and numbers where they are given as such.
+// frame encodes an array (kind "*") or a push (kind ">") of bulk strings, integers and nulls.
 func frame(kind string, parts ...any) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s%d\r\n", kind, len(parts))
@@ -37,14 +37,14 @@ func frame(kind string, parts ...any) string {
 			fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(p), p)
 		case int:
 			fmt.Fprintf(&b, ":%d\r\n", p)
-		case nil: // the absent value, in the protocol of the kind
+		case nil: // a null, in the protocol that kind implies
 			b.WriteString(map[string]string{"*": "$-1\r\n", ">": "_\r\n"}[kind])
 		}
 	}
 	return b.String()
 }
 
-// TestP6Channels: the channels of one namespace are no other's, by whatever way one listens or asks.
+// TestP6Channels: channels are private to a namespace, for every kind of subscription and every introspection command.
 func TestP6Channels(t *testing.T) {
 	b := commandtest.New(t)
 	a, own := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
@@ -78,8 +78,7 @@ func TestP6Channels(t *testing.T) {
 	expect(t, b, own, "PUBLISH c 1", ":0\r\n", "PUBSUB NUMPAT", ":0\r\n", "PUBSUB CHANNELS", "*0\r\n", "PUBSUB SHARDCHANNELS", "*0\r\n")
 }
 
-// TestMessageBehindItsConfirmation: nothing of a channel is sent before the confirmation was, and nothing after that of
-// the end.
+// TestMessageBehindItsConfirmation: no message is sent before the confirmation of SUBSCRIBE, or after the confirmation of UNSUBSCRIBE.
 func TestMessageBehindItsConfirmation(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -120,7 +119,7 @@ func TestMessageBehindItsConfirmation(t *testing.T) {
 	}
 }
 
-// TestPubSubWithoutReplies: CLIENT REPLY keeps neither messages nor confirmations back.
+// TestPubSubWithoutReplies: CLIENT REPLY suppresses neither messages nor subscription confirmations.
 func TestPubSubWithoutReplies(t *testing.T) {
 	for proto, kind := range map[string]string{"2": "*", "3": ">"} {
 		b := commandtest.New(t)
@@ -142,8 +141,8 @@ func TestPubSubWithoutReplies(t *testing.T) {
 	}
 }
 
-// TestSubscriptionsEndWithTheNamespace: a session that goes over to another is told that it listens no more; RESET tells
-// nothing.
+// TestSubscriptionsEndWithTheNamespace: a session that switches namespaces gets an unsubscribe message for each subscription. RESET sends
+// none.
 func TestSubscriptionsEndWithTheNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -181,7 +180,7 @@ func TestSubscribedConnectionsInClientList(t *testing.T) {
 	expect(t, b, other, "CLIENT KILL TYPE normal", ":0\r\n", "CLIENT KILL TYPE pubsub", ":1\r\n")
 }
 
-// TestSubscriptionLimits: what is beyond them is refused whole.
+// TestSubscriptionLimits: a command that would exceed a subscription limit is refused as a whole.
 func TestSubscriptionLimits(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)
@@ -209,8 +208,7 @@ func TestSubscriptionLimits(t *testing.T) {
 	b.Do(t, third, line...)
 }
 
-// TestMessageToManyIsOne: however many a message is for, it is in memory once for each protocol, and what waits for all
-// counts as that.
+// TestMessageToManyIsOne: a message is held in memory, and accounted for, once per protocol, however many subscribers it has.
 func TestMessageToManyIsOne(t *testing.T) {
 	b := commandtest.New(t)
 	publisher, many := b.Session(t, commandtest.AWriteSecret), make([]*command.Session, sizetest.Pick(t, 50, 2000))
@@ -235,7 +233,7 @@ func TestMessageToManyIsOne(t *testing.T) {
 	}
 }
 
-// TestSlowSubscriberIsDropped: alone, and the others get everything.
+// TestSlowSubscriberIsDropped: only the slow subscriber is disconnected. The others get every message.
 func TestSlowSubscriberIsDropped(t *testing.T) {
 	b := commandtest.New(t)
 	publisher, slow, quick := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AReadSecret)
@@ -262,7 +260,7 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 	}
 }
 
-// TestPublishedBytesAreCharged: what others are sent is owed for by the namespace.
+// TestPublishedBytesAreCharged: messages sent to subscribers count against the namespace's reply rate limit.
 func TestPublishedBytesAreCharged(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -271,7 +269,7 @@ func TestPublishedBytesAreCharged(t *testing.T) {
 	expect(t, b, other, "PUBLISH c "+strings.Repeat("m", 10_000), ":1\r\n", "PUBLISH c m", "-LIMIT reply bytes per second")
 }
 
-// TestOrderOfMessages: all who listen get the messages of all channels in one order, which is each publisher's own.
+// TestOrderOfMessages: all subscribers get the messages of all channels in the same order, which preserves each publisher's order.
 func TestOrderOfMessages(t *testing.T) {
 	const publishers, each = 4, 500
 	b := commandtest.New(t)
@@ -285,7 +283,7 @@ func TestOrderOfMessages(t *testing.T) {
 		}
 		listeners = append(listeners, s)
 	}
-	passed := make(map[string]int) // by publisher, of what goes to other nodes
+	passed := make(map[string]int) // number of messages sent to other nodes, by publisher
 	var mu sync.Mutex
 	b.Node.OnPublish = func(m *command.Message) {
 		mu.Lock()
@@ -307,7 +305,7 @@ func TestOrderOfMessages(t *testing.T) {
 		})
 	}
 	churn := b.Session(t, commandtest.AReadSecret)
-	all.Go(func() { // comes and goes meanwhile
+	all.Go(func() { // subscribes and unsubscribes concurrently
 		for range each {
 			b.Do(t, churn, "SUBSCRIBE", "c0")
 			b.Do(t, churn, "UNSUBSCRIBE", "c0")
@@ -335,7 +333,7 @@ func TestOrderOfMessages(t *testing.T) {
 	}
 }
 
-// TestPublishInATransaction: it is sent when all of it is committed, and else not at all.
+// TestPublishInATransaction: a message is published only if the whole transaction commits.
 func TestPublishInATransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -364,8 +362,8 @@ func TestPublishInATransaction(t *testing.T) {
 	}
 }
 
-// TestHostilePatterns holds that patterns which are made to take long don't hold up a message, and that it still gets to those
-// who subscribe to the channel itself.
+// TestHostilePatterns checks that patterns designed to be slow to match don't delay a message, and that the channel's direct subscribers
+// still get it.
 func TestHostilePatterns(t *testing.T) {
 	b := commandtest.New(t)
 	bad, good, s := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
@@ -383,7 +381,7 @@ func TestHostilePatterns(t *testing.T) {
 		t.Errorf("%d messages have met the bound", got)
 	}
 	words = []string{"PSUBSCRIBE"}
-	for i := range 10_000 { // ordinary ones
+	for i := range 10_000 { // ordinary patterns stay within the budget
 		words = append(words, fmt.Sprintf("news.*.topic-%05d.[a-f]*", i))
 	}
 	other := b.Session(t, commandtest.BWriteSecret)

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// BGSAVE, SAVE and LASTSAVE answer as Redis does, and INFO says how the node's saves are.
+// BGSAVE, SAVE and LASTSAVE reply as in Redis, and INFO reports the status of the node's saves.
 func TestSaves(t *testing.T) {
 	bubbletest.Run(t, testSaves) // INFO counts the seconds of a running save
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// In a namespace that ignores SELECT every client is in database 0, as in Kvrocks, and nothing gets into another one.
+// In a namespace that ignores SELECT, clients stay in database 0, as in Kvrocks, and no command can move data into another database.
 func TestIgnoredSelect(t *testing.T) {
 	b := commandtest.New(t)
 	s, before := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)

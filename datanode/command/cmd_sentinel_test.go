@@ -15,7 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// groupOf is the change of a view by which the group has the nodes of these addresses. The first one is the primary; the bench is the node of self.
+// groupOf returns a view in which the group has nodes at these addresses. The first is the primary, and self is the address of the node
+// under test.
 func groupOf(revision uint64, self string, addresses ...string) *atollpb.ViewFrame {
 	f := commandtest.FullView(revision)
 	f.Nodes, f.Groups[0].Primary = nil, ""
@@ -34,7 +35,7 @@ func groupOf(revision uint64, self string, addresses ...string) *atollpb.ViewFra
 	return f
 }
 
-// from opens a session of a client at an address, which may be on a port of Sentinel's.
+// from opens a session for a client at the address remote. If sentinel is true, the client has connected to a Sentinel port.
 func from(t *testing.T, b *commandtest.Bench, remote string, sentinel bool) *memoryServer {
 	t.Helper()
 	s := b.Registry.Open(command.Peer{Remote: remote, Local: "192.0.2.2:26379", Sentinel: sentinel}, 0, time.Now(), nil)
@@ -42,7 +43,7 @@ func from(t *testing.T, b *commandtest.Bench, remote string, sentinel bool) *mem
 	return &memoryServer{tb: t, bench: b, session: s}
 }
 
-// same compares a reply with its rendering.
+// same sends a command and compares the formatted reply with want.
 func same(t *testing.T, c compare.Conn, command, want string) {
 	t.Helper()
 	if got := answer(t, c, strings.Fields(command)...).String(); got != want {
@@ -55,7 +56,7 @@ const (
 	noAuth              = "(error) NOAUTH Authentication required."
 )
 
-// TestSentinelWithoutToken asks for the primary as clients do that have no password for the Sentinel, and are told nothing else.
+// TestSentinelWithoutToken: a client without a Sentinel password can discover the primary and the replicas, and nothing else.
 func TestSentinelWithoutToken(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
@@ -80,7 +81,8 @@ func TestSentinelWithoutToken(t *testing.T) {
 	same(t, c, "SUBSCRIBE news", noAuth)
 }
 
-// TestSentinelNames: redis-py looks for its name in the list, which therefore has the own namespace's, and nobody else's.
+// TestSentinelNames: redis-py looks for its service name in SENTINEL MASTERS, so the list includes the caller's namespace, but no other
+// namespace.
 func TestSentinelNames(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelNames: []string{"cache", "queue"}})
 	for secret, want := range map[string]string{"": "cache queue", commandtest.AReadSecret: "cache queue a", commandtest.AdminSecret: "cache queue"} {
@@ -111,7 +113,8 @@ func TestSentinelToken(t *testing.T) {
 	}
 }
 
-// TestSentinelIsNoServerToStackExchange: that client would take a node that answers for a Sentinel, and send it no data commands.
+// TestSentinelIsNoServerToStackExchange: StackExchange.Redis treats a node that answers SENTINEL MASTERS as a Sentinel and sends it no data
+// commands, so a data port refuses that command for this client.
 func TestSentinelIsNoServerToStackExchange(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB))
@@ -128,7 +131,7 @@ func TestSentinelIsNoServerToStackExchange(t *testing.T) {
 	}
 }
 
-// TestSentinelPort needs no token, and knows no command on data.
+// TestSentinelPort: a Sentinel port needs no token and has no data commands.
 func TestSentinelPort(t *testing.T) {
 	b := commandtest.New(t)
 	c := from(t, b, "192.0.2.9:1", true)
@@ -149,10 +152,11 @@ func TestSentinelPort(t *testing.T) {
 	same(t, c, "GET k", "(error) ERR unknown command 'GET', with args beginning with: 'k' ")
 }
 
-// heard returns what was sent to a session that listens, as words.
+// heard returns a session's queued push messages, with spaces in place of line breaks.
 func heard(s *command.Session) string { return strings.Join(strings.Fields(pushed(s)), " ") }
 
-// TestSwitchMaster moves the primary: whoever listens is told by the name that he, or another connection of his, has asked by, and by nobody else's.
+// TestSwitchMaster changes the primary. Each subscriber gets +switch-master for the default name and for the name that a connection from
+// its host has asked about, but not for other clients' names.
 func TestSwitchMaster(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB))
@@ -182,7 +186,7 @@ func TestSwitchMaster(t *testing.T) {
 			}
 		}
 	}
-	b.Install(t, groupOf(103, nodeA, nodeB, nodeA)) // nobody has moved
+	b.Install(t, groupOf(103, nodeA, nodeB, nodeA)) // the primary stays the same
 	b.Executor.TellPlaces(b.Node.Views.Current())
 	for name, s := range listeners {
 		if got := heard(s); got != "" {
@@ -191,7 +195,7 @@ func TestSwitchMaster(t *testing.T) {
 	}
 }
 
-// TestSentinelAnnouncesReplicas has the events by which rueidis looks for another replica.
+// TestSentinelAnnouncesReplicas checks the events that make rueidis choose another replica.
 func TestSentinelAnnouncesReplicas(t *testing.T) {
 	b := commandtest.New(t)
 	c := from(t, b, "192.0.2.9:1", true)
@@ -213,7 +217,7 @@ func TestSentinelAnnouncesReplicas(t *testing.T) {
 	}
 }
 
-// TestAnonymousClientsLearnNothing: the commands that need no token tell nothing of tenants' messages, or of the node's disk.
+// TestAnonymousClientsLearnNothing: the commands that need no token reveal nothing about tenants' messages or the node's disk.
 func TestAnonymousClientsLearnNothing(t *testing.T) {
 	b := commandtest.New(t)
 	c := from(t, b, "192.0.2.9:1", false)
@@ -231,14 +235,14 @@ func TestAnonymousClientsLearnNothing(t *testing.T) {
 	same(t, c, "PING", "PONG")
 }
 
-// TestReplicaAsSentinel: a replica names only the nodes that it has reason to believe in.
+// TestReplicaAsSentinel: a replica reports a node as up only if it has recent evidence of that.
 func TestReplicaAsSentinel(t *testing.T) {
 	roster := func(primary, other bool) []*atollpb.RosterEntry {
 		return []*atollpb.RosterEntry{{NodeId: "node at " + nodeA, Serving: primary}, {NodeId: commandtest.NodeID, Serving: true}, {NodeId: "node at " + nodeC, Serving: other}}
 	}
 	for name, tt := range map[string]struct {
 		facts command.Facts
-		up    int // replicas; -1: no primary is named
+		up    int // replicas reported as up; -1 if no primary is reported
 	}{
 		"all serve":                      {command.Facts{SourceUp: true, Roster: roster(true, true)}, 2},
 		"the other replica loads":        {command.Facts{SourceUp: true, Roster: roster(true, false)}, 1},
@@ -264,7 +268,8 @@ func TestReplicaAsSentinel(t *testing.T) {
 	}
 }
 
-// TestAnonymousClientsAreBounded: hosts without a listener are forgotten, and one too many still gets its answers.
+// TestAnonymousClientsAreBounded: hosts without a subscriber are evicted, and a host over the limit still gets replies. An anonymous
+// client's subscriptions are limited too.
 func TestAnonymousClientsAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	for i := range 5000 {
@@ -283,7 +288,7 @@ func TestAnonymousClientsAreBounded(t *testing.T) {
 	}
 }
 
-// TestFailover names the node that is to lead by its address for clients.
+// TestFailover checks the arguments and errors of FAILOVER. TO identifies the new primary by its client address.
 func TestFailover(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestConfigSetAsRedis holds replies to an admin against those of a real server: the transcripts' sessions are tenants'.
+// TestConfigSetAsRedis compares an admin's replies with those of redis-server. The transcripts can't, because they use tenant sessions.
 func TestConfigSetAsRedis(t *testing.T) {
 	redis := compare.Redis(t)()
 	m := &memoryServer{tb: t, bench: commandtest.New(t)}
@@ -49,7 +49,7 @@ func TestConfigSetAsRedis(t *testing.T) {
 	}
 }
 
-// everythingIsSlow has every command in the slow log, and returns the admin that has set it.
+// everythingIsSlow makes the slow log record every command, and returns the admin session that changed the setting.
 func everythingIsSlow(t *testing.T, b *commandtest.Bench) *command.Session {
 	t.Helper()
 	admin := b.Session(t, commandtest.AdminSecret)
@@ -90,7 +90,7 @@ func TestSlowLogEntries(t *testing.T) {
 	})
 }
 
-// TestSlowLogsAreTenants holds who sees whose entries, and that admins' are nobody else's.
+// TestSlowLogsAreTenants checks that a tenant sees only its own entries, and that only admins see admins' entries.
 func TestSlowLogsAreTenants(t *testing.T) {
 	b := commandtest.New(t)
 	admin := everythingIsSlow(t, b)
@@ -139,7 +139,7 @@ func TestSlowLogIsBounded(t *testing.T) {
 	play(t, b, s, []exchange{{"PING", "+PONG\r\n"}, {"SLOWLOG LEN", ":0\r\n"}})
 }
 
-// ticking makes every look at the time take a step.
+// ticking advances the elapsed-time clock by step on every read.
 func ticking(b *commandtest.Bench, step time.Duration) {
 	at := time.Duration(0)
 	b.Env.Elapsed = func() time.Duration {
@@ -148,14 +148,14 @@ func ticking(b *commandtest.Bench, step time.Duration) {
 	}
 }
 
-// TestSlowIsACommandsOwnTime: in a run of many commands each is as slow as it was itself.
+// TestSlowIsACommandsOwnTime: each command in a batch is timed separately.
 func TestSlowIsACommandsOwnTime(t *testing.T) {
 	b := commandtest.New(t)
 	b.Env.Elapsed = func() time.Duration { return 0 } // a slow AUTH would be in the slow log
 	s := b.Session(t, commandtest.AWriteSecret)
 	at, looks := time.Duration(0), 0
 	b.Env.Elapsed = func() time.Duration {
-		if looks++; looks == 4 { // behind the second command
+		if looks++; looks == 4 { // the clock read after the second command
 			at += 20 * time.Millisecond
 		}
 		return at
@@ -192,7 +192,7 @@ func TestLatencyEvents(t *testing.T) {
 	if got := b.Do(t, admin, "LATENCY", "LATEST"); !strings.HasPrefix(got, "*2\r\n") {
 		t.Errorf("the node's events are %q", got)
 	}
-	ticking(b, 0) // else LATENCY is late itself
+	ticking(b, 0) // or LATENCY itself would cause a latency event
 	play(t, b, other, []exchange{{"LATENCY LATEST", "*0\r\n"}, {"LATENCY RESET", ":0\r\n"}})
 	play(t, b, s, []exchange{{"LATENCY RESET command nosuch", ":1\r\n"}, {"LATENCY RESET", ":1\r\n"}})
 }
@@ -230,7 +230,7 @@ func TestACLShowsTokens(t *testing.T) {
 	frame.Tokens = append(frame.Tokens, commandtest.Token("t-viewer", commandtest.DefaultID, "a viewer's secret", atollpb.Role_ROLE_VIEWER),
 		commandtest.Token("t-operator", commandtest.DefaultID, "an operator's secret", atollpb.Role_ROLE_OPERATOR))
 	b.Install(t, frame)
-	// They are tokens of the admin API alone: AUTH takes none of them.
+	// Viewer and operator tokens are only for the admin API. AUTH doesn't accept them.
 	play(t, b, admin, []exchange{{"AUTH an-operator", "-WRONGPASS…"}, {"ACL USERS", "*3\r\n$7\r\ndefault\r\n$7\r\nt-admin\r\n$9\r\nt-default\r\n"},
 		{"ACL GETUSER t-viewer", "$-1\r\n"}, {"ACL DRYRUN t-operator get k", "-ERR User 't-operator' not found\r\n"}})
 	if got := b.Do(t, s, "ACL", "CAT", "admin"); !strings.Contains(got, "$7\r\nmonitor\r\n") || strings.Contains(got, "$3\r\nget\r\n") {

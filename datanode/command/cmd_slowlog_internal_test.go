@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestSlowLogsOfAllAreBounded: of namespaces and of bytes, whatever slowlog-max-len is; nobody's log pushes out another's.
+// TestSlowLogsOfAllAreBounded: the number of logs and their total bytes are bounded, whatever slowlog-max-len is. A busy namespace doesn't
+// evict another namespace's entries.
 func TestSlowLogsOfAllAreBounded(t *testing.T) {
 	var l slowLogs
 	l.add(7, slowEntry{args: []string{"mine"}}, 128)
@@ -20,7 +21,7 @@ func TestSlowLogsOfAllAreBounded(t *testing.T) {
 	if l.bytes > slowBytesMax || l.count(7) != 1 || len(l.rings) != slowNamespacesMax {
 		t.Errorf("%d bytes of %d namespaces, %d of the quiet one's", l.bytes, len(l.rings), l.count(7))
 	}
-	l.add(8, slowEntry{}, 128) // 7 has had none for longest
+	l.add(8, slowEntry{}, 128) // evicts namespace 7, whose last entry is the oldest
 	if l.count(7) != 0 || l.count(8) != 1 || len(l.rings) != slowNamespacesMax {
 		t.Errorf("%d namespaces, %d of the oldest's", len(l.rings), l.count(7))
 	}
@@ -30,7 +31,7 @@ func TestSlowLogsOfAllAreBounded(t *testing.T) {
 	}
 }
 
-// TestSlowLogList: the newest of all logs, in order.
+// TestSlowLogList: list returns the newest entries first, merged across namespaces for an admin.
 func TestSlowLogList(t *testing.T) {
 	var l slowLogs
 	for i := range 12 {

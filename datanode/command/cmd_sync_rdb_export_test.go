@@ -20,7 +20,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// synced returns the file that SYNC sends, and what stands before its length or its mark.
+// synced sends SYNC or PSYNC. It returns the text before the RDB file's length or EOF marker, and the file.
 func synced(t *testing.T, b *commandtest.Bench, s *command.Session, words ...string) (before, file string) {
 	t.Helper()
 	reply := b.Do(t, s, words...)
@@ -39,7 +39,7 @@ func synced(t *testing.T, b *commandtest.Bench, s *command.Session, words ...str
 	return before, file
 }
 
-// manyCommands make keys of all types, small and large, in all databases, some of which run out.
+// manyCommands returns commands that create small and large keys of all types, some with a TTL, and that use all databases.
 func manyCommands() (list [][]string) {
 	add := func(format string, args ...any) { list = append(list, strings.Fields(fmt.Sprintf(format, args...))) }
 	for db := range 16 {
@@ -71,7 +71,8 @@ func manyCommands() (list [][]string) {
 	return append(list, []string{"SET", "large", strings.Repeat("0123456789abcdef", 200_000)})
 }
 
-// TestSyncLoads: what SYNC sends, redis-server loads, and then has what it has from the same commands, key by key. A read-only token is enough.
+// TestSyncLoads: redis-server loads the file that SYNC sends, and then matches, key by key, a redis-server that ran the same commands. SYNC
+// needs only a read-only token.
 func TestSyncLoads(t *testing.T) {
 	sizetest.LongOnly(t)
 	const library = "#!lua name=l\nredis.register_function('f', function() return 7 end)"
@@ -140,7 +141,7 @@ func TestSyncLoads(t *testing.T) {
 	backAgain(t, b, file)
 }
 
-// backAgain restores all of a file into another namespace, which then exports the same.
+// backAgain restores every key of an RDB file into another namespace, and checks that this namespace exports the same records.
 func backAgain(t *testing.T, b *commandtest.Bench, file string) {
 	s := b.Session(t, commandtest.BWriteSecret)
 	b.Do(t, s, "FLUSHALL")
@@ -181,7 +182,8 @@ func backAgain(t *testing.T, b *commandtest.Bench, file string) {
 	}
 }
 
-// TestSyncOfFields: a hash whose fields run out makes the file one of Redis 7.4, which earlier ones refuse. Functions alone are what rdb-filter-only asks for.
+// TestSyncOfFields: a hash with field TTLs gives the file the RDB version of Redis 7.4, which older versions refuse. With "rdb-filter-only
+// functions" the file has only the functions.
 func TestSyncOfFields(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

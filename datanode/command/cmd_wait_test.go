@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// begun executes a command on a goroutine, once it waits, and returns what its reply will come from.
+// begun runs a command on a new goroutine. Once the command blocks, it returns a channel for the reply.
 func begun(t *testing.T, b *commandtest.Bench, s *command.Session, words ...string) <-chan string {
 	t.Helper()
 	reply := make(chan string, 1)
@@ -31,7 +31,7 @@ func TestWaitForReplicas(t *testing.T) {
 	b.Do(t, s, "SET", "k", "v")
 	play(t, b, s, []exchange{{"WAIT 0 0", ":0\r\n"}, {"WAIT 1 1", ":0\r\n"}, {"WAITAOF 1 0 0", "*2\r\n:1\r\n:0\r\n"}})
 	reply := begun(t, b, s, "WAIT", "2", "0")
-	play(t, b, other, []exchange{{"SET k w", "+OK\r\n"}, {"FLUSHALL", "+OK\r\n"}}) // nobody else waits
+	play(t, b, other, []exchange{{"SET k w", "+OK\r\n"}, {"FLUSHALL", "+OK\r\n"}}) // WAIT blocks no other client
 	b.Node.Ack(1, 0)
 	b.Node.Ack(2, 0)
 	if got := <-reply; got != ":2\r\n" {
@@ -48,7 +48,7 @@ func TestWaitForReplicas(t *testing.T) {
 	})
 }
 
-// In a transaction nobody waits, as under Redis' deny of blocking.
+// WAIT and WAITAOF don't block in a transaction, as in Redis.
 func TestWaitInTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -109,11 +109,11 @@ func TestClientPause(t *testing.T) {
 	if got := <-write; got != "+OK\r\n" {
 		t.Errorf("the paused write answered %q", got)
 	}
-	<-read // before or behind the write
+	<-read // may run before or after the write
 	play(t, b, admin, []exchange{{"CLIENT PAUSE 1000000", "+OK\r\n"}})
 	write = begun(t, b, neighbour, "SET", "k", "2")
-	play(t, b, s, []exchange{{"CLIENT UNPAUSE", "+OK\r\n"}}) // its own pause, which there isn't
-	for !neighbour.Waiting() {                               // it looks again whenever a pause changes
+	play(t, b, s, []exchange{{"CLIENT UNPAUSE", "+OK\r\n"}}) // ends only the tenant's own pause, and there is none
+	for !neighbour.Waiting() {                               // the session wakes briefly whenever a pause changes
 		select {
 		case got := <-write:
 			t.Fatalf("a tenant has ended an admin's pause: %q", got)
@@ -124,7 +124,7 @@ func TestClientPause(t *testing.T) {
 	if got := <-write; got != "" {
 		t.Errorf("the write of a connection that is gone answered %q", got)
 	}
-	other = b.Session(t, commandtest.BWriteSecret) // one that comes during a pause may authenticate, and do no more
+	other = b.Session(t, commandtest.BWriteSecret) // during a pause, a new client can only authenticate
 	read = begun(t, b, other, "GET", "k")
 	fresh := b.Session(t, "")
 	play(t, b, fresh, []exchange{{"HELLO 2 AUTH default " + commandtest.AdminSecret, "*14\r\n…"}, {"CLIENT UNPAUSE", "+OK\r\n"}})
@@ -134,7 +134,7 @@ func TestClientPause(t *testing.T) {
 	}
 }
 
-// TestPauseIsOver: a pause ends by itself, and what is behind it in the pipeline goes on in order.
+// TestPauseIsOver: a pause times out, and the rest of the pipeline then runs in order.
 func TestPauseIsOver(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -150,7 +150,7 @@ func TestMonitor(t *testing.T) {
 	admin, boss := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AdminSecret)
 	play(t, b, m, []exchange{{"MONITOR", "+OK\r\n"}, {"GET k", "-ERR Replica can't interact with the keyspace\r\n"}, {"PING", "+PONG\r\n"}})
 	play(t, b, boss, []exchange{{"MONITOR", "+OK\r\n"}})
-	tenant := b.Session(t, commandtest.DefaultSecret) // of the namespace that admins are in, too
+	tenant := b.Session(t, commandtest.DefaultSecret) // admins are in this namespace too
 	play(t, b, tenant, []exchange{{"MONITOR", "+OK\r\n"}})
 	b.Pipeline(t, s, []string{"SET", "k", "\x00\n\"q"}, []string{"nosuch"}, []string{"CONFIG", "GET", "save"}, []string{"AUTH", "a", commandtest.AWriteSecret},
 		[]string{"HELLO", "2", "AUTH", "a", commandtest.AWriteSecret}, []string{"HELLO", "AUTH", "a", commandtest.AWriteSecret}, []string{"HELLO", "auth", commandtest.AWriteSecret},
@@ -201,7 +201,7 @@ func TestMonitor(t *testing.T) {
 	play(t, b, m, []exchange{{"RESET", "+RESET\r\n"}, {"AUTH a-read-secret", "+OK\r\n"}, {"GET k", "$…"}})
 }
 
-// TestMonitorsAreBounded: one that reads nothing is cut, and a namespace has a number of them.
+// TestMonitorsAreBounded: a monitor that doesn't read is disconnected, and the number of monitors per namespace is limited.
 func TestMonitorsAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	cut := make(chan struct{})
@@ -229,7 +229,7 @@ func TestMonitorsAreBounded(t *testing.T) {
 	t.Error("a monitor that doesn't read is never cut")
 }
 
-// TestMonitorOfLargeCommands: one that reads is not cut, whatever single commands are like.
+// TestMonitorOfLargeCommands: a large command is truncated, so that it can't get a monitor disconnected that keeps reading.
 func TestMonitorOfLargeCommands(t *testing.T) {
 	b := commandtest.New(t)
 	m, s := b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestWritable holds the answer to what a write gets at that moment, on the primary and by way of a replica.
+// TestWritable checks that WRITABLE gives the reply that a write would get, on the primary and through a replica.
 func TestWritable(t *testing.T) {
 	primary, replica, _ := pair(t)
 	agree := func(when, want string) {
@@ -45,7 +45,7 @@ func TestWritable(t *testing.T) {
 	replica.Node.OnForward = nil
 	expect(t, replica, near, "WRITABLE", "-READONLY the primary \"node-1\" can't be reached from this replica: start it, or")
 	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
-		reply(command.ForwardReply{Refused: "the forwarded command is malformed"}) // as nodes answer that don't know the question
+		reply(command.ForwardReply{Refused: "the forwarded command is malformed"}) // the reply of a node without WRITABLE
 		return nil
 	}
 	expect(t, replica, near, "WRITABLE", "+OK")
@@ -58,7 +58,7 @@ func TestWritable(t *testing.T) {
 	expect(t, refusing, s, "WRITABLE", "-STALEVIEW ")
 }
 
-// forgotten is the word of a group that has another primary, or can't be asked.
+// forgotten is a group that has another primary, or is unreachable.
 type forgotten struct{}
 
 func (forgotten) Kept(uint64, store.Durability) bool  { return false }
@@ -66,8 +66,8 @@ func (forgotten) Takes() (now, soon bool)             { return false, false }
 func (forgotten) Appending(uint64)                    {}
 func (forgotten) Keep(uint64, store.Durability) error { return store.ErrMaybe }
 
-// TestPrimaryOnlyByView: a node that only the view calls the primary doesn't say that it is one, and a primary that nobody confirms doesn't say that it takes
-// writes.
+// TestPrimaryOnlyByView: a node doesn't report the primary role merely because the view says so. A primary that its group doesn't confirm
+// doesn't report that it is writable.
 func TestPrimaryOnlyByView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

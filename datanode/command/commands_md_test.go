@@ -32,7 +32,7 @@ func TestCommandReference(t *testing.T) {
 	}
 }
 
-// commandReference renders the table, group by group.
+// commandReference renders the command table as Markdown, with one section per command group.
 func commandReference() string {
 	var b strings.Builder
 	b.WriteString("# Commands\n\nThis page is generated from the command table by `go test ./datanode/command -run TestCommandReference -update`.\n" +

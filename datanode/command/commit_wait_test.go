@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// unleased is the word of a group that has every entry, and that may have another primary by now.
+// unleased is a group whose members have every entry, but whose primary has lost its lease.
 type unleased struct{}
 
 func (unleased) Kept(_ uint64, d store.Durability) bool {
@@ -22,7 +22,8 @@ func (unleased) Takes() (now, soon bool)                 { return true, true }
 func (unleased) Appending(uint64)                        {}
 func (unleased) Keep(_ uint64, _ store.Durability) error { return store.ErrMaybe }
 
-// TestNoOpWritesNeedTheLease: a write that has changed nothing answers with what this node has, as a read does. So the node must still be the one to answer.
+// TestNoOpWritesNeedTheLease: the reply to a write that changes nothing reflects this node's data, as a read's does. So the node must still
+// hold the lease.
 func TestNoOpWritesNeedTheLease(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
@@ -41,7 +42,8 @@ func TestNoOpWritesNeedTheLease(t *testing.T) {
 	}
 }
 
-// gathering is the word of a new primary whose members have yet to come, until they have, or it has waited for long enough.
+// gathering is the group of a new primary that waits for its members. here means that they have connected, late that the wait has timed
+// out.
 type gathering struct{ here, late atomic.Bool }
 
 func (*gathering) Kept(uint64, store.Durability) bool      { return true }
@@ -49,9 +51,9 @@ func (g *gathering) Takes() (now, soon bool)               { return g.here.Load(
 func (*gathering) Appending(uint64)                        {}
 func (*gathering) Keep(_ uint64, _ store.Durability) error { return nil }
 
-// TestWritesWaitForMembers: a new primary refuses no guaranteed write because its members need a moment to find it.
+// TestWritesWaitForMembers: a new primary holds a replicated write, and doesn't refuse it, while its members are still connecting.
 func TestWritesWaitForMembers(t *testing.T) {
-	bubbletest.Run(t, testWritesWaitForMembers) // the group must not change between two looks of one write
+	bubbletest.Run(t, testWritesWaitForMembers) // the group must not change between two checks of one write
 }
 
 func testWritesWaitForMembers(t *testing.T) {

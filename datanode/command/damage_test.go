@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// TestDamageRefusesWrites: a command that reads damage answers with a code of its own; from then on writes do
-// too, as PING does, and reads of the rest go on.
+// TestDamageRefusesWrites: a command that reads damaged data fails with DAMAGED. From then on, so do writes and PING. Reads of intact data
+// still work.
 func TestDamageRefusesWrites(t *testing.T) {
 	broken := family.Spec{Name: "broken", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant}
 	broken.Run = func(*family.Ctx) { panic(store.Damage{Err: fmt.Errorf("%w: block checksum", store.ErrDamage)}) }

@@ -10,19 +10,19 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// hotCommands are those whose path through the executor and the types must allocate nothing beyond what the
-// store does for one commit.
+// hotCommands must allocate nothing in the executor and the data types, beyond what the store allocates for one commit.
 var hotCommands = []string{
 	"GET string", "SET string 0123456789012345678901234567890123456789", "INCR counter", "HSET hash field1 value", "HGET hash field2", "HGETALL hash",
 	"SADD set member1", "SADD spreadset member1", "SISMEMBER set member2", "SISMEMBER spreadset member2", "SMEMBERS set", "SRANDMEMBER spreadset",
 	"ZADD zset 5 member1", "ZADD zset 1 member1", "ZINCRBY zset 1 member2", "ZSCORE zset member2", "ZRANGE zset 0 -1", "MSET a 1 b 2 c 3", "MGET a b c", "EXISTS string", "TTL string",
-	// What is pushed is popped in the same run, so that lists stay as they are.
+	// Each push is popped in the same batch, so that the lists keep their length.
 	"LPUSH list 0123456789; LPOP list", "RPUSH list 0123456789; RPOP list", "LRANGE list 0 99", "LINDEX list 50", "LMOVE list list LEFT RIGHT", "XADD stream * field 0123456789", "XADD stream MAXLEN ~ 1000 * field 0123456789", "XADD stream MAXLEN 1000 * field 0123456789",
 	"SETBIT large 4000000 1; SETBIT large 4000000 0", "GETBIT large 4000000", "GETRANGE large 500000 500100", "STRLEN large",
 	"LPUSH spread 0123456789; LPOP spread", "RPUSH spread 0123456789; RPOP spread", "LRANGE spread 0 99", "LINDEX spread 50", "LMOVE spread spread LEFT RIGHT",
 }
 
-// runner returns a function that executes a line, of commands between semicolons, on a session, with what the hot commands read in place.
+// runner creates the data that the hot commands read. It returns a function that turns a line of semicolon-separated commands into a
+// function that executes them.
 func runner(tb testing.TB) func(line string) func() {
 	b := commandtest.New(tb)
 	s := b.Session(tb, commandtest.AWriteSecret)
@@ -78,7 +78,7 @@ func BenchmarkCommands(b *testing.B) {
 	}
 }
 
-// BenchmarkPipeline is what a command costs among 16 of one pipeline: all alike, or each another than the one before.
+// BenchmarkPipeline measures pipelines of 16 commands, which are either all the same or alternate.
 func BenchmarkPipeline(b *testing.B) {
 	bench := commandtest.New(b)
 	s := bench.Session(b, commandtest.AWriteSecret)
@@ -117,14 +117,14 @@ func BenchmarkPipeline(b *testing.B) {
 	}
 }
 
-// One allocation is the test node's lease; a write has those of the store's commit, as SET shows them.
+// A read may allocate once, for the test node's store handle. A write may also allocate what the store's commit does, measured with SET.
 func TestHotPathsAllocateNothing(t *testing.T) {
 	run := runner(t)
 	measure := func(line string) float64 {
 		f := run(line)
 		f()
 		least := math.Inf(1)
-		for range 8 { // what the store does beside falls into some of them
+		for range 8 { // some samples include the store's background allocations
 			least = min(least, testing.AllocsPerRun(50, f))
 		}
 		return least
@@ -136,7 +136,7 @@ func TestHotPathsAllocateNothing(t *testing.T) {
 	}
 	set := measure("SET string abc")
 	for _, line := range []string{"INCR counter", "HSET hash field1 value", "HINCRBY hash n 1", "SADD set member1", "ZINCRBY zset 1 member2", "SETEX string 100 abc", "APPEND string x", "LPUSH short 1; LPOP short", "RPUSH short 1; RPOP short", "LPUSH spread 1; LPOP spread", "LMOVE spread spread LEFT RIGHT", "XADD stream * field value"} {
-		if n := measure(line); n > set+1 { // a commit's own number varies by one
+		if n := measure(line); n > set+1 { // a commit's allocations vary by one
 			t.Errorf("%s allocates %v times, and SET %v", line, n, set)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestDumpBytes: strings are dumped as Redis does, byte for byte, however they are compressed.
+// TestDumpBytes: the DUMP of a string matches Redis byte for byte, including its compression.
 func TestDumpBytes(t *testing.T) {
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	seed := seedtest.Seed(t)

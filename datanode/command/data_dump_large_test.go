@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// withRunMemory returns a node on which one run may hold so many bytes.
+// withRunMemory returns a node on which one batch may use the given number of bytes.
 func withRunMemory(t *testing.T, bytes int) *commandtest.Bench {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.RunsBytes = bytes / 3 * 4
@@ -32,13 +32,13 @@ func plainDump(form byte, n int, element func(i int) string) string {
 	return sealed(10, string(b))
 }
 
-// compressedZeros is a string of n zero bytes as a dump has it.
+// compressedZeros returns n zero bytes as an LZF-compressed RDB string.
 func compressedZeros(n int) string {
 	packed, _ := rdb.AppendLZF(nil, make([]byte, n), n)
 	return string(rdb.AppendLength(rdb.AppendLength([]byte{0xc3}, uint64(len(packed))), uint64(n))) + string(packed)
 }
 
-// A dump counts against a run's memory by what reading it allocates, not by what it could unpack to.
+// A dump counts against the batch's memory by what reading it allocates, not by its total uncompressed size.
 func TestRestoreMemory(t *testing.T) {
 	sizetest.LongOnly(t)
 	const most = 12 << 20
@@ -75,7 +75,7 @@ func TestRestoreMemory(t *testing.T) {
 	}
 }
 
-// A value that is split into commands arrives as RESTORE would have written it, in every form of dump.
+// A dump that is split into commands produces the same value as RESTORE, for every dump encoding.
 func TestSplitEqualsRestore(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -9,12 +9,12 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// rawID is an id as a dump has it among what is pending, and before a node.
+// rawID encodes a stream ID as a dump does in pending entry lists and node keys.
 func rawID(ms, seq byte) string {
 	return strings.Repeat("\x00", 7) + string([]byte{ms}) + strings.Repeat("\x00", 7) + string([]byte{seq})
 }
 
-// packedNumbers are parts of a listpack.
+// packedNumbers encodes small integers as listpack elements.
 func packedNumbers(list ...byte) string {
 	var b strings.Builder
 	for _, n := range list {
@@ -23,10 +23,10 @@ func packedNumbers(list ...byte) string {
 	return b.String()
 }
 
-// millis is a time.
+// millis encodes a time in milliseconds as a dump does.
 func millis(ms uint64) string { return string(binary.LittleEndian.AppendUint64(nil, ms)) }
 
-// The parts of a stream's dump: entries 5-1 and 5-4, with one between them that was deleted, and a group where both are pending.
+// The parts of a stream's dump: entries 5-1 and 5-4, a deleted entry between them, and a group in which both are pending.
 var (
 	nodeHead  = packedNumbers(2, 1, 1) + "\x81f\x02" + packedNumbers(0)
 	nodeParts = nodeHead + packedNumbers(2, 0, 1, 7, 4) + packedNumbers(3, 0, 2, 8, 4) + packedNumbers(0, 0, 4, 2) + "\x81f\x02\x01\x01" + "\x81g\x02\x81x\x02" + packedNumbers(8)
@@ -38,7 +38,7 @@ var (
 	rest      = "\x01" + rawID(5, 1)
 )
 
-// streamDumps are those of Redis 5, 7.0 and 7.2, and damage.
+// streamDumps returns valid stream dumps in the formats of Redis 5 and 7.0, and corrupt ones.
 func streamDumps() []olderDump {
 	group := func(numbers, times string) string {
 		return "\x01\x01g" + numbers + pending + "\x02" + "\x01a" + times + pendingOf + "\x01b" + times + rest
@@ -65,7 +65,7 @@ func streamDumps() []olderDump {
 	return list
 }
 
-// A stream whose stored length differs from the entries in its nodes has those entries. Redis loads such files too.
+// If a stream's stored length differs from the number of entries in its nodes, the entries win. Redis loads such files too.
 func TestRestoreStreamWithWrongLength(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -77,7 +77,8 @@ func TestRestoreStreamWithWrongLength(t *testing.T) {
 	}
 }
 
-// TestRestoreStreamOf72: Redis 7.2 adds when a consumer last got something, and that is -1 if it never did. DUMP writes what 7.0 reads.
+// TestRestoreStreamOf72: Redis 7.2 adds each consumer's active time, which is -1 if it never got an entry. DUMP writes the format of Redis
+// 7.0.
 func TestRestoreStreamOf72(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -97,7 +98,8 @@ func TestRestoreStreamOf72(t *testing.T) {
 	}
 }
 
-// TestRestoreStreamTooLarge: a node says the fields of its entries once, and their rows would each have them.
+// TestRestoreStreamTooLarge: a stream node stores its field names once, but every entry's row repeats them, so a small dump can be too
+// large to write.
 func TestRestoreStreamTooLarge(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -116,8 +118,8 @@ func TestRestoreStreamTooLarge(t *testing.T) {
 	expect(t, b, s, "GET k", "$4\r\nhere")
 }
 
-// TestRestoreStreamOfDeletedEntries: an entry that was deleted takes a few bytes of a dump, however long the names of its fields are, and no more time. These
-// would have 4 TB to be copied.
+// TestRestoreStreamOfDeletedEntries: a deleted entry takes a few bytes of a dump however long its field names are, and must be as cheap to
+// skip. Copying the names of these entries would move 4 TB.
 func TestRestoreStreamOfDeletedEntries(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)

@@ -15,13 +15,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// bulkOf is the content of a bulk reply.
+// bulkOf returns the content of a bulk reply.
 func bulkOf(reply string) string {
 	_, rest, _ := strings.Cut(reply, "\r\n")
 	return strings.TrimSuffix(rest, "\r\n")
 }
 
-// TestRestoreWithinALimit: a dump counts with what it is when it isn't compressed.
+// TestRestoreWithinALimit: a dump counts against the byte limit with its uncompressed size.
 func TestRestoreWithinALimit(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -41,7 +41,7 @@ func TestRestoreWithinALimit(t *testing.T) {
 	}
 }
 
-// TestRestoreTooLarge: what one run can't write is refused before anything is written, however small its dump is.
+// TestRestoreTooLarge: a value that is too large for one batch is refused before anything is written, however small its dump is.
 func TestRestoreTooLarge(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)
@@ -56,8 +56,8 @@ func TestRestoreTooLarge(t *testing.T) {
 	expect(t, b, s, "GET k", "$4\r\nhere")
 }
 
-// TestDamagedDumps flips and cuts dumps of all types, with checksums that are right again: whatever is restored is whole, and
-// what isn't changes nothing.
+// TestDamagedDumps flips bits in dumps of all types, truncates some, and recomputes the checksums. A restored value must be consistent, and
+// a refused dump must change nothing.
 func TestDamagedDumps(t *testing.T) {
 	b := commandtest.New(t)
 	b.Env.Data.Limits = datatype.LimitsOf(8, 200)
@@ -90,7 +90,7 @@ func TestDamagedDumps(t *testing.T) {
 			case got == "+OK\r\n":
 				restored++
 				if b.Do(t, s, "EXISTS", "k") == ":0\r\n" && words[1] == "timed" {
-					continue // all of it has run out
+					continue // all its fields have expired
 				}
 				again := bulkOf(b.Do(t, s, "DUMP", "k"))
 				if got := b.Do(t, s, "RESTORE", "k", "0", again, "REPLACE"); got != "+OK\r\n" {
@@ -112,20 +112,20 @@ func TestDamagedDumps(t *testing.T) {
 	}
 }
 
-// listpack makes the packed form of Redis 7 of so many parts.
+// listpack wraps n encoded elements in a Redis 7 listpack.
 func listpack(n byte, parts string) string {
 	return lengthened(string([]byte{byte(len(parts) + 7), 0, 0, 0, n, 0}) + parts + "\xff")
 }
 
-// timedDumps are of hashes with fields that run out, in the forms that Redis 7.4 writes (rdb.c: HASH_METADATA, HASH_LISTPACK_EX). The
-// times lie far ahead, but for 1 ms.
+// timedDumps are dumps of hashes with field TTLs, in the encodings of Redis 7.4 (rdb.c: HASH_METADATA, HASH_LISTPACK_EX). The expiry times
+// are far in the future, except for one at Unix time 1 ms.
 var timedDumps = []struct{ name, dump, times string }{
 	{"pairs", sealed(12, "\x18\x00\x13\xef\xcdK\x02\x00\x00\x03\x01\x01a\xc0\x01\x43\xe9\x01b\xc0\x02\x00\x01c\xc0\x03"), ":2524600800000 :2524600801000 :-1"},
 	{"triples", sealed(12, "\x19\x01\x00\x00\x00\x00\x00\x00\x00", listpack(9,
 		"\x81b\x02\x01\x01\x01\x01"+"\x81a\x02\x01\x01\xf4\x00\x13\xef\xcd\x4b\x02\x00\x00\x09"+"\x81c\x02\x82de\x03\x00\x01")), ":2524600800000 :-2 :-1"},
 }
 
-// TestRestoreTimedHashes restores them, packed and spread. Fields that have run out are left out, and wrong times are damage.
+// TestRestoreTimedHashes restores timedDumps in the packed and spread layouts. Expired fields are omitted, and invalid times are refused.
 func TestRestoreTimedHashes(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 90)} {
 		b := commandtest.New(t)
@@ -151,7 +151,7 @@ func TestRestoreTimedHashes(t *testing.T) {
 	}
 }
 
-// FuzzRestore restores anything behind a right checksum.
+// FuzzRestore restores arbitrary bytes with a valid checksum.
 func FuzzRestore(f *testing.F) {
 	for _, d := range append(olderDumps(), streamDumps()...) {
 		if len(d.dump) > 10 {
@@ -177,7 +177,7 @@ func FuzzRestore(f *testing.F) {
 			return
 		}
 		if b.Do(t, s, "EXISTS", "k") == ":0\r\n" {
-			return // its fields have run out
+			return // all its fields have expired
 		}
 		dump := bulkOf(b.Do(t, s, "DUMP", "k"))
 		if got := b.Do(t, s, "RESTORE", "again", "0", dump); got != "+OK\r\n" {

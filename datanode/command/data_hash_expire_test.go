@@ -16,8 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// clockedServer is a memoryServer whose clock stands still. "PASS n" moves it by n milliseconds, and "SWEEP" removes what
-// has run out.
+// clockedServer is a memoryServer with a manual clock. "PASS n" advances it by n milliseconds, and "SWEEP" removes expired data.
 type clockedServer struct {
 	*memoryServer
 	now atomic.Int64 // Unix milliseconds
@@ -59,7 +58,7 @@ func (c *clockedServer) Do(commands ...[]string) ([]compare.Value, error) {
 	return replies, nil
 }
 
-// TestTranscripts74 holds what Redis 7.4 brought to its documentation and tests, as the files say.
+// TestTranscripts74 checks the features of Redis 7.4 against its documentation and tests. Each file names its source.
 func TestTranscripts74(t *testing.T) {
 	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
 		t.Run(name, func(t *testing.T) {
@@ -68,7 +67,7 @@ func TestTranscripts74(t *testing.T) {
 	}
 }
 
-// HLEN counts fields that have run out, so no other connection's commands may wait for it in a common run.
+// HLEN has to count the expired fields, which can be slow, so it must not join a cross-connection batch.
 func TestHashLengthIsNotShort(t *testing.T) {
 	i := slices.IndexFunc(command.All(), func(s family.Spec) bool { return s.Name == "hlen" })
 	if command.All()[i].Flags&family.FlagShort != 0 {
@@ -76,8 +75,7 @@ func TestHashLengthIsNotShort(t *testing.T) {
 	}
 }
 
-// A field that has run out before its hash is watched is no change of it, while one that does so later is, and so is the end
-// of the hash.
+// A field that expired before WATCH doesn't count as a change. A field that expires after WATCH does, also if it is the hash's last field.
 func TestWatchedFieldsExpire(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		c := newClockedServer(t, limits)
@@ -116,7 +114,8 @@ func TestFieldsExpireTwice(t *testing.T) {
 	}
 }
 
-// TestWatchedHashIsGone: a hash whose fields have all run out isn't there. Who watches it then sees it made anew, but not that what is left of it is removed.
+// TestWatchedHashIsGone: a hash whose fields have all expired doesn't exist. WATCH detects that the key is created again, but not that the
+// leftover rows are removed.
 func TestWatchedHashIsGone(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		for line, want := range map[string]string{"DEL h": "*0\r\n", "SWEEP": "*0\r\n", "HSET h a 1": nothing, "SET h v": nothing} {
@@ -135,10 +134,10 @@ func TestWatchedHashIsGone(t *testing.T) {
 	}
 }
 
-// TestWritesEndFields: a write that comes before the sweeper removes what has run out itself, tells of it before all else, and counts it. Of a hash that
-// stays, one in rows of its own loses only the fields that the command names.
+// TestWritesEndFields: a write that comes before the sweeper removes the expired fields itself, publishes their event first, and counts
+// them. If the hash survives and has the spread layout, only the expired fields that the command names are removed.
 func TestWritesEndFields(t *testing.T) {
-	for _, test := range []struct{ command, packed, spread string }{ // how many fields have ended, and what is told
+	for _, test := range []struct{ command, packed, spread string }{ // the number of expired fields, and the events
 		{"HSET h d 4", "2 hexpired h, hset h", "0 hset h"},
 		{"HSET h a 4", "2 hexpired h, hset h", "1 hexpired h, hset h"},
 		{"HDEL h a", "0 ", "1 hexpired h"},
@@ -162,7 +161,7 @@ func TestWritesEndFields(t *testing.T) {
 			}
 			t.Run(test.command+"/"+name, func(t *testing.T) {
 				got := ""
-				for range 5 { // the sweeper may be first, but not always
+				for range 5 { // retried, because the sweeper sometimes runs first
 					if got = endFields(t, limits, test.command); got == want {
 						return
 					}
@@ -173,7 +172,8 @@ func TestWritesEndFields(t *testing.T) {
 	}
 }
 
-// endFields has the fields a and b of two hashes run out, one of which has another one, and returns what a command then tells and counts.
+// endFields expires fields a and b in two hashes, one of which has a third field, and then runs a command. It returns the number of fields
+// counted as expired, and the events.
 func endFields(t *testing.T, limits datatype.Limits, line string) string {
 	c := newClockedServer(t, limits)
 	b, s := c.bench, c.session

@@ -8,7 +8,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestCountIsNotedWhereItMayBe: PFCOUNT is a read for whoever may only read, and notes the count for whoever may write.
+// TestCountIsNotedWhereItMayBe: PFCOUNT is a pure read for a caller that can't write, and caches the count in the value for a caller that
+// can.
 func TestCountIsNotedWhereItMayBe(t *testing.T) {
 	b := commandtest.New(t)
 	s, reader := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
@@ -39,7 +40,7 @@ func TestCountIsNotedWhereItMayBe(t *testing.T) {
 	}
 }
 
-// TestHLLWithinALimit: a namespace takes no more bytes than it may, however long a HyperLogLog gets by one element.
+// TestHLLWithinALimit: the byte limit holds however much a single element makes a HyperLogLog grow.
 func TestHLLWithinALimit(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// What Redis 7.2 does otherwise than 7.0, which the transcripts are compared with.
+// Covers list behavior in which Redis 7.2 differs from 7.0, the version that the transcripts are compared with.
 func TestListsAsInRedis72(t *testing.T) {
 	b := commandtest.New(t)
 	b.Env.Data.Limits = datatype.LimitsOf(3, 1000)
@@ -21,13 +21,13 @@ func TestListsAsInRedis72(t *testing.T) {
 		{"LPUSH l d", ":4\r\n"},
 		{"OBJECT ENCODING l", "$9\r\nquicklist\r\n"},
 		{"LPOP l 3", "*3\r\n$1\r\nd\r\n$1\r\na\r\n$1\r\nb\r\n"},
-		{"OBJECT ENCODING l", "$9\r\nquicklist\r\n"}, // once and for good
-		{"MEMORY USAGE l", ":42\r\n"},                // 32, the key, an index, an element
+		{"OBJECT ENCODING l", "$9\r\nquicklist\r\n"}, // the encoding never changes back
+		{"MEMORY USAGE l", ":42\r\n"},                // 32 bytes of overhead, plus the key, an index and an element
 		{"LMPOP 9223372036854775807 l LEFT", "-ERR syntax error\r\n"},
 	})
 }
 
-// A list that is far beyond any packed form, with large elements in it, goes through every command.
+// Runs the list commands on a list that is far too long for the packed layout and has large elements.
 func TestLargeLists(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// redis8 starts the redis-server on the path, and skips the test if that is older than Redis 8.4.
+// redis8 starts the redis-server in PATH, and skips the test if it is older than Redis 8.4.
 func redis8(t *testing.T, options ...string) func() compare.Conn {
 	t.Helper()
 	dial := compare.Redis(t, options...)
@@ -35,7 +35,7 @@ func TestTranscripts8(t *testing.T) {
 	})
 }
 
-// The events are those of Redis 8, in its order.
+// The keyspace events, and their order, match Redis 8.
 func TestEventsOfRedis8(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
@@ -81,7 +81,7 @@ func TestLimitsOfRedis8(t *testing.T) {
 	expect(t, b, b.Session(t, commandtest.AReadSecret), "HGETEX h FIELDS 1 a", "-NOPERM")
 }
 
-// A reply that doesn't fit is dropped whole, so the command must delete none of the fields, as LPOP takes no element.
+// A reply that doesn't fit is dropped as a whole, so the command must not delete any field, just as LPOP removes no element.
 func TestOversizedReplyDeletesNoField(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -95,7 +95,8 @@ func TestOversizedReplyDeletesNoField(t *testing.T) {
 	expect(t, b, s, "HGETEX h PXAT 1 FIELDS 2 small small", "*2\r\n$1\r\nv\r\n$-1\r\n")
 }
 
-// While an import holds the namespace, KEEPTTL keeps a time that has passed by this node's clock: the source may still extend it.
+// While an import holds the namespace, KEEPTTL preserves an expiry time that has passed on this node's clock, because the source may still
+// extend it.
 func TestImportOfRedis8(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	b := commandtest.NewClocked(t, func() time.Time { return now })

@@ -29,8 +29,8 @@ func ask(t interface{ Fatalf(string, ...any) }, c compare.Conn, words ...string)
 	return replies[0]
 }
 
-// Whatever comes, goes and changes between the steps of a scan, what is there from start to end is returned,
-// and in SCAN once.
+// A scan returns every element that exists from its start to its end, whatever changes between its steps. SCAN returns each such key
+// exactly once.
 func TestScanReturnsWhatStays(t *testing.T) {
 	c := newMemoryServer(t, datatype.LimitsOf(8, 200))
 	for _, kind := range []string{"SCAN", "HSCAN", "ZSCAN"} {
@@ -76,7 +76,7 @@ func checkScan(t *rapid.T, c compare.Conn, kind string) {
 				remove(name)
 			}
 		}
-		if kind == "ZSCAN" { // another score for one that stays
+		if kind == "ZSCAN" { // change the score of a member that stays
 			add(rapid.SampledFrom(stay).Draw(t, "moved"))
 		}
 	}
@@ -110,7 +110,7 @@ func checkScan(t *rapid.T, c compare.Conn, kind string) {
 	}
 }
 
-// A pattern with a fixed start is a range: other keys aren't looked at.
+// A pattern with a literal prefix becomes a range scan, which doesn't visit other keys.
 func TestScanMatchIsARange(t *testing.T) {
 	c := newMemoryServer(t, datatype.DefaultLimits)
 	for i := range 200 {
@@ -169,7 +169,7 @@ func TestScanCursors(t *testing.T) {
 	ask(t, a, "SELECT", "0")
 	ask(t, a, "HSCAN", "spread", inHash)
 
-	// Scans that nobody goes on with push out only each other, and only those of their namespace.
+	// The cursors of abandoned scans evict only each other, and only within their namespace.
 	safe := ask(t, other, "SCAN", "0", "COUNT", "3").List[0].Text
 	old := ask(t, a, "SCAN", "0", "COUNT", "3").List[0].Text
 	for range 1100 {
@@ -178,7 +178,7 @@ func TestScanCursors(t *testing.T) {
 	invalid(a, "SCAN", old)
 	ask(t, other, "SCAN", safe)
 
-	// A scan that goes on outlives any number of finished ones.
+	// The cursor of an unfinished scan survives any number of finished scans.
 	slow := ask(t, a, "SCAN", "0", "COUNT", "3").List[0].Text
 	for range 400 {
 		for c := "0"; ; {
@@ -190,7 +190,7 @@ func TestScanCursors(t *testing.T) {
 	ask(t, a, "SCAN", slow)
 }
 
-// Random elements are elements, different ones if asked for, and each comes up.
+// HRANDFIELD and ZRANDMEMBER return existing elements, distinct ones for a positive count, and eventually every element.
 func TestRandomElements(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(3, 50)} {
 		c := newMemoryServer(t, limits)
@@ -237,7 +237,7 @@ func TestRandomElements(t *testing.T) {
 	}
 }
 
-// A count that no reply can hold ends the connection at its output limit, without collecting it first.
+// A count too large for any reply closes the connection at its output limit, without building the whole reply first.
 func TestRandomCountIsBounded(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Registry.Open(command.Peer{Remote: "192.0.2.1:1", Local: "192.0.2.2:6379"}, 1<<20, time.Now(), nil)
@@ -250,7 +250,7 @@ func TestRandomCountIsBounded(t *testing.T) {
 	}
 }
 
-// A pattern may be made to take its length for each byte of a name. Nobody else may have to wait for that.
+// A crafted pattern can cost its full length for each byte of a name. Matching is bounded, so that other clients don't have to wait.
 func TestPatternsAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -272,7 +272,7 @@ func TestPatternsAreBounded(t *testing.T) {
 	}
 }
 
-// A hostile pattern costs what a harmless one does.
+// A pattern that would make a naive matcher backtrack exponentially costs no more than a harmless one.
 func TestKeysIsBounded(t *testing.T) {
 	c := newMemoryServer(t, datatype.DefaultLimits)
 	name, pattern := slices.Repeat([]byte("a"), 500), slices.Repeat([]byte("a*"), 500)
@@ -282,7 +282,7 @@ func TestKeysIsBounded(t *testing.T) {
 	}
 }
 
-// Names that are too long to remember make a step of a scan longer, and no cursor larger.
+// A scan step continues past names that are too long to store in a cursor, so cursors stay small.
 func TestScanOfLongNames(t *testing.T) {
 	c := newMemoryServer(t, datatype.LimitsOf(1, 40))
 	long := strings.Repeat("n", 300<<10)
@@ -299,10 +299,11 @@ func TestScanOfLongNames(t *testing.T) {
 	for range 20 {
 		ask(t, c, "HSCAN", "h"+long, "0", "COUNT", "1")
 	}
-	ask(t, c, "HSCAN", "h"+long, first) // which the other ones left room for
+	ask(t, c, "HSCAN", "h"+long, first) // the later cursors haven't evicted the first
 }
 
-// TestPicksAmongOwnRows: many random members of a set that the run itself has made take no longer than most of them, which are one walk.
+// TestPicksAmongOwnRows: in a set that the same transaction has created, picking a few random members isn't much slower than picking half
+// of them, which takes a single pass.
 func TestPicksAmongOwnRows(t *testing.T) {
 	sizetest.LongOnly(t)
 	const members = 60_000

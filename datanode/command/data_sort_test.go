@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestSortTakesTheNamespaceWhereItMust: only a call that reads keys that it doesn't name is a run of its own.
+// TestSortTakesTheNamespaceWhereItMust: SORT locks the whole namespace only if it reads keys that its arguments don't name.
 func TestSortTakesTheNamespaceWhereItMust(t *testing.T) {
 	specs := map[string]family.Spec{}
 	for _, s := range command.All() {
@@ -34,7 +34,7 @@ func TestSortTakesTheNamespaceWhereItMust(t *testing.T) {
 	}
 }
 
-// TestSortSeesOneMoment: weights that are always changed together are never seen apart, while others write them.
+// TestSortSeesOneMoment: SORT reads a point-in-time state. Two weights that concurrent writers always set together never differ.
 func TestSortSeesOneMoment(t *testing.T) {
 	b := commandtest.New(t)
 	reader := b.Session(t, commandtest.AReadSecret)
@@ -58,7 +58,7 @@ func TestSortSeesOneMoment(t *testing.T) {
 	writers.Wait()
 }
 
-// TestSortWithinALimit: what is stored counts with what GET names.
+// TestSortWithinALimit: the stored result counts against the limits, including the values that GET fetches.
 func TestSortWithinALimit(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -69,7 +69,7 @@ func TestSortWithinALimit(t *testing.T) {
 	expect(t, b, s, "SORT l ALPHA STORE n", "-LIMIT keys", "SORT l ALPHA STORE t", ":3", "SORT none STORE t", ":0")
 }
 
-// TestSortOfMany: a few of the first are the same ones as of all, whatever is held meanwhile.
+// TestSortOfMany: SORT with LIMIT returns the same elements as that range of a full sort, although it may hold fewer in memory.
 func TestSortOfMany(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -92,7 +92,7 @@ func TestSortOfMany(t *testing.T) {
 	}
 }
 
-// FuzzSortOptions reads the words of SORT: whatever they are, the keys and flags of a call come from the same reading as what it does.
+// FuzzSortOptions checks that, for any arguments, key extraction and execution agree on whether SORT has a STORE destination.
 func FuzzSortOptions(f *testing.F) {
 	for _, line := range []string{"k BY w_*->f GET # GET x* LIMIT 1 2 STORE t ALPHA DESC", "k BY *", "k GET *->", "k STORE", "k LIMIT -1 -1", "k BY a\x00*", "k GET #\x00"} {
 		f.Add(line)
@@ -124,7 +124,7 @@ func FuzzSortOptions(f *testing.F) {
 	})
 }
 
-// TestSortInATransaction: EXEC takes the namespace for itself where one of its commands must.
+// TestSortInATransaction: EXEC locks the whole namespace if one of its commands needs that.
 func TestSortInATransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

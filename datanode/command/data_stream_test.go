@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// What Redis 7.2 does otherwise than 7.0, which the transcripts are compared with: a consumer comes to be by asking,
-// whatever it gets, and when it asked is told apart from when it got anything.
+// Covers stream behavior in which Redis 7.2 differs from 7.0, the version that the transcripts are compared with. A read creates its
+// consumer even if it returns nothing, and a consumer's last attempt and last successful read have separate times.
 func TestStreamsAsInRedis72(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -33,7 +33,7 @@ func TestStreamsAsInRedis72(t *testing.T) {
 		{"XGROUP DELCONSUMER s g d", ":0\r\n"},
 		{"XGROUP DELCONSUMER s g e", ":0\r\n"},
 		{"XPENDING s g - + 10", "*1\r\n*4\r\n$3\r\n1-2\r\n$1\r\nc\r\n:0\r\n:1\r\n"},
-		{"XGROUP CREATECONSUMER s g e", ":1\r\n"}, // it had been there until it was deleted
+		{"XGROUP CREATECONSUMER s g e", ":1\r\n"}, // XAUTOCLAIM created e, and DELCONSUMER removed it
 	})
 	full := b.Do(t, s, "XINFO", "STREAM", "s", "FULL")
 	if !strings.Contains(full, "$9\r\nseen-time\r\n:") || !strings.Contains(full, "$11\r\nactive-time\r\n:-1\r\n") {
@@ -41,7 +41,7 @@ func TestStreamsAsInRedis72(t *testing.T) {
 	}
 }
 
-// A call that would wait answers at once where there is something, and is checked as any other.
+// A call with BLOCK replies at once if there are entries, and its arguments are validated as usual.
 func TestStreamsThatNeedNotWait(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -62,7 +62,8 @@ func TestStreamsThatNeedNotWait(t *testing.T) {
 	})
 }
 
-// Who waits for a stream gets what comes, and $ stays what it was; of a group one gets it, and all learn that it is gone.
+// A blocked reader gets new entries, and $ keeps the ID that it had when the call blocked. Within a group, only one consumer gets an entry.
+// All blocked consumers get an error when their group is deleted.
 func TestStreamsThatAreWaitedFor(t *testing.T) {
 	w, s := newWaiters(t)
 	entry := func(key, id string) string {
@@ -96,8 +97,8 @@ func TestStreamsThatAreWaitedFor(t *testing.T) {
 	}
 }
 
-// What is to be about so much: an approximate trimming leaves less than a hundred more than it may, and takes no more
-// than its limit. Redis' own depends on how full its nodes are.
+// An approximate trim leaves fewer than 100 entries above the threshold, and removes no more than LIMIT. In Redis the result depends on how
+// full the stream's nodes are.
 func TestStreamApproximateTrims(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -121,7 +122,7 @@ func TestStreamApproximateTrims(t *testing.T) {
 	}
 }
 
-// Ids that are given follow the clock, and never go back.
+// Generated IDs follow the clock and never decrease.
 func TestStreamGivenIDs(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -146,7 +147,7 @@ func TestStreamGivenIDs(t *testing.T) {
 	})
 }
 
-// A stream far beyond one node of Redis', with large entries and much that is pending, goes through every command.
+// Runs the stream commands on a stream that is far larger than a Redis stream node, with a large entry and many pending entries.
 func TestLargeStreams(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -190,14 +191,15 @@ func TestLargeStreams(t *testing.T) {
 	}
 }
 
-// On a replica XREAD is a read and XREADGROUP a write, unless they would wait.
+// On a replica, XREAD runs locally and XREADGROUP is forwarded. With BLOCK both are refused, because this replica has no forwarded
+// sessions.
 func TestStreamsOnAReplica(t *testing.T) {
 	primary, replica, _ := pair(t)
 	s, p := replica.Session(t, commandtest.AWriteSecret), primary.Session(t, commandtest.AWriteSecret)
 	play(t, replica, s, []exchange{
 		{"XADD s 1-1 f v", "$3\r\n1-1\r\n"},
 		{"XGROUP CREATE s g 0", "+OK\r\n"},
-		{"XREAD STREAMS s 0", "*-1\r\n"}, // the replica has a store of its own here
+		{"XREAD STREAMS s 0", "*-1\r\n"}, // the test doesn't replicate to the replica's store
 		{"XREAD BLOCK 0 STREAMS s 0", "-READONLY You can't write against a read only replica.\r\n"},
 		{"XREADGROUP GROUP g c BLOCK 0 STREAMS s >", "-READONLY You can't write against a read only replica.\r\n"},
 		{"XREADGROUP GROUP g c STREAMS s >", "*1\r\n*2\r\n$1\r\ns\r\n*1\r\n*2\r\n$3\r\n1-1\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n"},
@@ -205,8 +207,8 @@ func TestStreamsOnAReplica(t *testing.T) {
 	play(t, primary, p, []exchange{{"XACK s g 1-1", ":1\r\n"}})
 }
 
-// Groups that come and go in one transaction leave no ranges that every read would look at, where they are small; a transaction
-// that removes many large ones is refused whole.
+// Destroying a small group leaves no range deletion, which every read would have to check. A transaction that destroys too many groups with
+// pending entries is refused as a whole.
 func TestStreamGroupsInOneTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

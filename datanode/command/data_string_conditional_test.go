@@ -18,7 +18,8 @@ const (
 	wrongArgs = "-ERR wrong number of arguments for "
 )
 
-// conditionReplies are commands with a condition on a string and their whole replies, without the last line's end: Redis 7.0 has none of them.
+// conditionReplies alternates conditional string commands with their exact replies, without the final CRLF. Redis 7.0 has none of these
+// conditions, so the transcripts can't cover them.
 var conditionReplies = []string{
 	"SET k new IFEQ old", "$-1", "EXISTS k", ":0", "SET k new IFEQ old GET", "$-1", "EXISTS k", ":0",
 	"SET k a IFNE old", "+OK", "SET k b IFNE a", "$-1", "SET k b ifeq a", "+OK", "SET k c IFEQ a", "$-1", "SET k c IFEQ bb", "$-1", "GET k", "$1\r\nb",
@@ -51,7 +52,7 @@ var conditionReplies = []string{
 	"COMMAND GETKEYSANDFLAGS DELEX k", "*1\r\n*2\r\n$1\r\nk\r\n*2\r\n+RM\r\n+delete",
 }
 
-// TestConditions holds every reply of the commands that compare a string before they change it.
+// TestConditions checks the replies of the commands that compare a string before they change it.
 func TestConditions(t *testing.T) {
 	c := newClockedServer(t, datatype.DefaultLimits)
 	for i := 0; i < len(conditionReplies); i += 2 {
@@ -61,7 +62,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// A key that has run out is none, also while its row is still there.
+// An expired key counts as missing, even while its row still exists.
 func TestConditionsOfExpiredKeys(t *testing.T) {
 	c := newClockedServer(t, datatype.DefaultLimits)
 	for line, want := range map[string]string{
@@ -73,7 +74,7 @@ func TestConditionsOfExpiredKeys(t *testing.T) {
 	}
 }
 
-// Strings that lie in pieces are compared whole, with the zeros that nobody has written.
+// A string that is stored in several rows is compared in full, including its implicit zero padding.
 func TestConditionsOfLongStrings(t *testing.T) {
 	c := newClockedServer(t, datatype.LimitsOf(3, 40))
 	b, s := c.bench, c.session
@@ -86,7 +87,8 @@ func TestConditionsOfLongStrings(t *testing.T) {
 	}
 }
 
-// Who listens is told what SET and DEL tell, and nothing where nothing was changed. Who watches is held up by changes alone.
+// Conditional commands publish the events of SET and DEL, and none if they change nothing. Only an actual change aborts a watching
+// transaction.
 func TestConditionsPublishEvents(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
@@ -110,7 +112,8 @@ func TestConditionsPublishEvents(t *testing.T) {
 	}
 }
 
-// What may make a string longer is refused at a limit, as SET is, and what gives back a lock never is. A read-only token may do neither.
+// A command that can lengthen a string is refused at a limit, like SET. A conditional delete, which releases a lock, never is. A read-only
+// token may do neither.
 func TestConditionsAtLimits(t *testing.T) {
 	b := commandtest.New(t)
 	s, reader := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
@@ -125,7 +128,7 @@ func TestConditionsAtLimits(t *testing.T) {
 	expect(t, b, s, "SET k "+long+" IFEQ w", "-LIMIT bytes:", "CAS k w "+long, "-LIMIT bytes:", "GET k", "$1\r\nw", "DELIFEQ full "+long, ":1", "CAS k w v", ":1", "CAD k v", ":1")
 }
 
-// A replica passes them on.
+// A replica forwards the conditional commands to the primary.
 func TestConditionsOnAReplica(t *testing.T) {
 	primary, replica, _ := pair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -134,11 +137,11 @@ func TestConditionsOnAReplica(t *testing.T) {
 	expect(t, replica, s, "DELIFEQ k x", ":1")
 }
 
-// TestRaceForALock: one client at a time has a lock that it takes by SET with NX and gives back by DELIFEQ, and no CAS is lost.
+// TestRaceForALock: a lock taken with SET NX and released with DELIFEQ has one holder at a time, and no CAS update is lost.
 func TestRaceForALock(t *testing.T) {
 	b := commandtest.New(t)
 	const rounds = 200
-	held, taken := 0, 0 // which the lock guards
+	held, taken := 0, 0 // guarded by the lock under test
 	var wg sync.WaitGroup
 	for _, id := range []string{"one", "two"} {
 		s := b.Session(t, commandtest.AWriteSecret)
@@ -160,7 +163,7 @@ func TestRaceForALock(t *testing.T) {
 					t.Errorf("%s with the lock: %q", id, got)
 				}
 			}
-			for n := 0; n < rounds; { // each adds 1 as often
+			for n := 0; n < rounds; { // each client increments count this many times
 				old := strings.Split(b.Do(t, s, "GET", "count")+"\r\n", "\r\n")[1]
 				if old == "" {
 					b.Do(t, s, "SET", "count", "0", "NX")

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// Who has emptied the namespace by mistake gets all of it back, and can change that back too.
+// UNFLUSH restores all data after an accidental flush, and can itself be undone.
 func TestUnflush(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

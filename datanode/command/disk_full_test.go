@@ -14,7 +14,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// smallDisk says how much room it has.
+// smallDisk is a file system whose free space the test sets.
 type smallDisk struct {
 	vfs.FS
 	available atomic.Uint64
@@ -24,7 +24,7 @@ func (d *smallDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.available.Load(), TotalBytes: 1 << 40}, nil
 }
 
-// TestFullDisk: a tenant can free space on a disk that is short of it, whoever else tries to write; and reads go on.
+// TestFullDisk: on a full disk a tenant can still delete data, even next to writes that are refused, and reads still work.
 func TestFullDisk(t *testing.T) {
 	disk := &smallDisk{FS: vfs.NewMem()}
 	disk.available.Store(1 << 30)

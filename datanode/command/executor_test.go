@@ -129,9 +129,9 @@ func TestOpenDefaultNamespace(t *testing.T) {
 	})
 }
 
-// TestPingReportsDamageToLocalClients: it has no token, and connects from this machine.
+// TestPingReportsDamageToLocalClients: a client on the same host gets DAMAGED even without a token. A remote client gets NOAUTH.
 func TestPingReportsDamageToLocalClients(t *testing.T) {
-	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelToken: true}) // else PING needs no token
+	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelToken: true}) // otherwise PING needs no token
 	near := b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil)
 	open := b.Registry.Open(command.Peer{SameHost: true, Loopback: true}, 0, b.Env.Clock(), nil)
 	far := b.Registry.Open(command.Peer{}, 0, b.Env.Clock(), nil)
@@ -212,7 +212,7 @@ func TestNamespaceCommands(t *testing.T) {
 		t.Error("a refused change reached the leader")
 	}
 
-	// The leader hears who asks.
+	// The metadata leader receives the caller's token ID and address.
 	b.Node.OnNamespaces, s.Peer.Remote = nil, "10.0.0.1:5"
 	play(t, b, s, []exchange{{"NAMESPACE DEL x", "+OK\r\n"}})
 	if asked := b.Node.Calls[n:]; len(asked) != 1 || asked[0].TokenID != "t-admin" || asked[0].Client != "10.0.0.1:5" {
@@ -220,7 +220,8 @@ func TestNamespaceCommands(t *testing.T) {
 	}
 }
 
-// TestPanicInAPlan: it ends its connection alone, and holds up no change of role.
+// TestPanicInAPlan: a panic while a batch is planned reaches only that connection, and releases the store handle, so that the node can
+// still change its role.
 func TestPanicInAPlan(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: func(*family.Ctx) {},
 		More: func([][]byte) family.Flags { panic("broken") }}
@@ -242,6 +243,6 @@ func TestPanicInAPlan(t *testing.T) {
 	select {
 	case <-stopped:
 	case <-time.After(time.Minute):
-		t.Fatal("a lease is held") // and the store can't be closed
+		t.Fatal("a lease is held") // Fatal, because the store can't be closed either
 	}
 }

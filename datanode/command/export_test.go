@@ -5,7 +5,7 @@ import (
 	"github.com/atolldb/atoll/datanode/script"
 )
 
-// NamespaceStates is of how many namespaces the executor keeps counters.
+// NamespaceStates returns the number of namespaces for which the executor has counters.
 func (e *Executor) NamespaceStates() (n int) {
 	e.stats.namespaces.Range(func(any, any) bool {
 		n++
@@ -14,7 +14,7 @@ func (e *Executor) NamespaceStates() (n int) {
 	return n
 }
 
-// Retry has a session that waits try by itself, as after the run that was to serve it has failed.
+// Retry makes a blocked session retry its command, as it does when the batch that tried to serve it fails.
 func (s *Session) Retry() {
 	w := s.block.waiter.Load()
 	w.in.mu.Lock()
@@ -22,13 +22,13 @@ func (s *Session) Retry() {
 	w.requestRetry()
 }
 
-// DroppedMessages is how many messages of writes were dropped.
+// DroppedMessages returns how many messages published by writes were dropped.
 func (e *Executor) DroppedMessages() uint64 { return e.stats.droppedMessages.Load() }
 
-// PatternBudgetExceeded is how many messages were not held against all patterns.
+// PatternBudgetExceeded returns how many messages weren't matched against all patterns because the matching budget ran out.
 func (e *Executor) PatternBudgetExceeded() uint64 { return e.stats.patternBudgetExceeded.Load() }
 
-// Trying reports whether a session that waits is to try by itself.
+// Trying reports whether a blocked session is retrying its command.
 func (s *Session) Trying() bool {
 	w := s.block.waiter.Load()
 	w.in.mu.Lock()
@@ -36,14 +36,14 @@ func (s *Session) Trying() bool {
 	return w.state == stateTrying
 }
 
-// BrokenScript is EVAL where the interpreter panics at the script's end, outside of any command.
+// BrokenScript returns a variant of EVAL whose interpreter panics at the end of the script, outside any command.
 func BrokenScript() family.Spec {
 	return scriptSpec("broken", "1.0.0", "Panics.", "2# RW access update", 0, func(c *Ctx) {
 		c.runScript(&script.Execution{Script: c.planned.script})
 	})
 }
 
-// AnonymousHosts is how many hosts are remembered from which somebody has asked for the primary without a token.
+// AnonymousHosts returns the number of remembered hosts that have asked for the primary without a token.
 func (e *Executor) AnonymousHosts() int {
 	e.sentinel.anonymous.mu.Lock()
 	defer e.sentinel.anonymous.mu.Unlock()

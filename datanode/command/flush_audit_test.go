@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// Who empties a namespace is counted once for each flush that happened.
+// Each executed flush is counted once for the audit log, with the caller's token and address.
 func TestFlushesAreCounted(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -61,7 +61,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 	held("after the session", 0, 0)
 }
 
-// TestForwardedReadsNeverAnswerMaybe: where the connection to the primary breaks, only what may have written is in doubt.
+// TestForwardedReadsNeverAnswerMaybe: if the connection to the primary breaks, only commands that may have written get MAYBE.
 func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
 	_, replica := newReplicaAndPrimary(t)
 	broken := errors.New("reset")

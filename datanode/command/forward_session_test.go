@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestForwardedSessions has clients of a replica watch, wait, and run transactions.
+// TestForwardedSessions runs WATCH, blocking commands and transactions from a client of a replica.
 func TestForwardedSessions(t *testing.T) {
 	primary, replica := newReplicaAndPrimary(t)
 	p, s := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
@@ -24,7 +24,7 @@ func TestForwardedSessions(t *testing.T) {
 	expect(t, primary, p, "SELECT 1", "+OK", "GET k", "$1\r\nv", "SELECT 2", "+OK", "GET k", "$1\r\nw")
 	expect(t, replica, s, "WATCH k", "+OK")
 	replica.Node.WaitedFor = nil
-	expect(t, replica, s, "GET k", "$-1") // this bench has a store of its own
+	expect(t, replica, s, "GET k", "$-1") // the test doesn't replicate to the replica's store
 	if at := primary.Node.Data.Applied().Index; !slices.Equal(replica.Node.WaitedFor, []uint64{at}) {
 		t.Errorf("the read behind WATCH waited for entries %d, want %d", replica.Node.WaitedFor, at)
 	}
@@ -36,7 +36,7 @@ func TestForwardedSessions(t *testing.T) {
 	expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "EXEC", "*1\r\n*3\r\n:1\r\n+x\r\n*2\r\n$1\r\na")
 }
 
-// newReplicaAndPrimary is a pair whose replica takes any command.
+// newReplicaAndPrimary is like pair, but the replica also opens forwarded sessions, so it accepts every command.
 func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica, _ = pair(t)
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
@@ -45,7 +45,8 @@ func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	return primary, replica
 }
 
-// TestBlockingInForwardedSession: a client of a replica that waits for a key is unblocked there, and takes nothing once it has left.
+// TestBlockingInForwardedSession: CLIENT UNBLOCK on a replica ends a wait that runs on the primary, and a disconnected client takes no
+// element.
 func TestBlockingInForwardedSession(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		primary, replica := newReplicaAndPrimary(t)
@@ -80,7 +81,7 @@ func TestBlockingInForwardedSession(t *testing.T) {
 	})
 }
 
-// breaking is a visit whose next call ends badly.
+// breaking is a forwarded session whose calls fail with err, once that is set.
 type breaking struct {
 	command.PrimarySession
 	err error
@@ -93,7 +94,8 @@ func (b *breaking) Call(ctx context.Context, calls [][][]byte, o command.Primary
 	return b.PrimarySession.Call(ctx, calls, o)
 }
 
-// TestBrokenForwardedSessions: what a visit has watched is lost with it, and what may have been executed is told so.
+// TestBrokenForwardedSessions: when a forwarded session breaks, its watched keys are lost, and a transaction that may have been executed
+// gets MAYBE.
 func TestBrokenForwardedSessions(t *testing.T) {
 	primary, replica := newReplicaAndPrimary(t)
 	var visit *breaking
@@ -125,12 +127,12 @@ func TestBrokenForwardedSessions(t *testing.T) {
 			t.Errorf("%s got %q, and its connection ends: %v", line, reply, dropped)
 		}
 	}
-	replica.Node.OnVisit = nil // a primary of the release before
+	replica.Node.OnVisit = nil // an older primary, without forwarded sessions
 	expect(t, replica, s, "WATCH a", "-READONLY You can't", "BLPOP l 0", "-READONLY You can't", "WAIT 0 0", "-ERR WAIT cannot", "MULTI", "+OK", "SET k x", "+QUEUED",
 		"EXEC", "-EXECABORT Transaction discarded because of: READONLY")
 }
 
-// TestForwardedSessionsCheckTheToken: the primary decides by its own view what a session of another node may do.
+// TestForwardedSessionsCheckTheToken: the primary authorizes a forwarded session against its own view.
 func TestForwardedSessionsCheckTheToken(t *testing.T) {
 	primary, _ := newReplicaAndPrimary(t)
 	for _, tt := range []struct {

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// pair is a replica whose writes go to a primary; both have the same view, and stores of their own.
+// pair returns a primary and a replica that forwards writes to it. They have the same view but separate stores, and nothing is replicated.
 func pair(t *testing.T) (primary, replica *commandtest.Bench, forwarder *command.Forwarder) {
 	t.Helper()
 	primary, replica = commandtest.New(t), commandtest.New(t)
@@ -93,7 +93,7 @@ func TestForwardErrors(t *testing.T) {
 	}
 }
 
-// TestSkipOnAReplica: a read that waits for the session's write is tried again, and its reply is the one that is skipped.
+// TestSkipOnAReplica: CLIENT REPLY SKIP still applies to a read that is retried after waiting for the session's write.
 func TestSkipOnAReplica(t *testing.T) {
 	_, replica, _ := pair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -103,7 +103,8 @@ func TestSkipOnAReplica(t *testing.T) {
 	}
 }
 
-// TestRefusedWritesAreFollowedByTheirReason has a client on a replica read why its write has changed nothing: the replica may not have that yet.
+// TestRefusedWritesAreFollowedByTheirReason: after a forwarded write that changed nothing, the client's next read waits for the entry that
+// made it a no-op. The replica may not have that entry yet.
 func TestRefusedWritesAreFollowedByTheirReason(t *testing.T) {
 	primary, replica, _ := pair(t)
 	primary.Do(t, primary.Session(t, commandtest.AWriteSecret), "SET", "lock", "another")
@@ -119,7 +120,7 @@ func TestRefusedWritesAreFollowedByTheirReason(t *testing.T) {
 	}
 }
 
-// TestCountsOfAReplicaWait: what tells of rows without a transaction sees the session's own writes, too.
+// TestCountsOfAReplicaWait: commands that report on the data without a transaction also see the session's own writes.
 func TestCountsOfAReplicaWait(t *testing.T) {
 	primary, replica, _ := pair(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -134,7 +135,7 @@ func TestCountsOfAReplicaWait(t *testing.T) {
 	}
 }
 
-// TestForwarderTrustsNobody sends what a replica must not be able to do.
+// TestForwarderTrustsNobody sends the primary requests that a replica must not be allowed to make.
 func TestForwarderTrustsNobody(t *testing.T) {
 	primary, _, f := pair(t)
 	good := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2, MinRevision: 100}
@@ -219,7 +220,7 @@ func TestPanicsAreContained(t *testing.T) {
 	}
 }
 
-// TestOutputLimit ends a connection whose reply doesn't fit, with an error in its place.
+// TestOutputLimit checks that a reply above the output limit is replaced by an error, and that the connection is closed.
 func TestOutputLimit(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Registry.Open(command.Peer{Loopback: true}, 1000, b.Env.Clock(), nil)
@@ -236,7 +237,7 @@ func TestOutputLimit(t *testing.T) {
 	}
 }
 
-// TestPopsThatDontFit: what a connection ends over, because the reply would be too long, isn't taken.
+// TestPopsThatDontFit: if a pop's reply exceeds the output limit and closes the connection, no element is removed.
 func TestPopsThatDontFit(t *testing.T) {
 	b := commandtest.New(t)
 	long := strings.Repeat("v", 2000)
@@ -272,8 +273,8 @@ func TestPopsThatDontFit(t *testing.T) {
 	}
 }
 
-// TestBatchesOfLargeRows: a pipeline whose commands make large rows of few bytes is cut into runs, so that it
-// holds a few of them at a time, and those that are too large take no others with them.
+// TestBatchesOfLargeRows: a pipeline of short commands that write large rows is split into batches. So only a few such rows are in memory
+// at a time, and a command that is too large doesn't make others fail.
 func TestBatchesOfLargeRows(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 50_000})
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -298,8 +299,8 @@ func TestBatchesOfLargeRows(t *testing.T) {
 	}
 }
 
-// TestReadsWaitInOneHistory holds that an acknowledged write is waited for on a replica, and no longer where
-// its index means nothing.
+// TestReadsWaitInOneHistory checks that a read on a replica waits for the session's acknowledged write, but not after the node has become
+// the primary or the history has changed.
 func TestReadsWaitInOneHistory(t *testing.T) {
 	for name, tt := range map[string]struct {
 		change func(*commandtest.Bench)
@@ -329,7 +330,7 @@ func TestReadsWaitInOneHistory(t *testing.T) {
 	}
 }
 
-// What a session waits for from other nodes ends with it: until then it holds its buffers.
+// Closing a session ends its waits for other nodes at once, because the session holds its buffers until they end.
 func TestClosedSessionsWaitForNoOtherNode(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, replica, _ := pair(t)
@@ -360,11 +361,12 @@ func TestClosedSessionsWaitForNoOtherNode(t *testing.T) {
 	})
 }
 
-// Entries are pending of a consumer if its connection was sent them: a reply ends where it gets large, and one that doesn't fit has no effect.
+// An entry becomes pending only if it was sent to the consumer. A reply is cut short when it grows large, and a read whose reply doesn't
+// fit has no effect.
 func TestGroupReadsAreAnswered(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	const entries, share = 40, 16 << 20 / 8 // of the least client-memory
+	const entries, share = 40, 16 << 20 / 8 // share is an eighth of the minimum client-memory
 	b.Executor.Edge().MemoryBytes.Store(16 << 20)
 	value := strings.Repeat("v", share/10)
 	b.Do(t, s, "XGROUP", "CREATE", "k", "g", "0", "MKSTREAM")

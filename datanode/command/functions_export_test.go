@@ -1,4 +1,4 @@
 package command
 
-// LongScripts returns how many long scripts the session's namespace counts.
+// LongScripts returns the number of long-running scripts in the session's namespace.
 func (s *Session) LongScripts() int { return int(s.ns.state.long.count.Load()) }

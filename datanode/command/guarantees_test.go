@@ -14,10 +14,10 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// marker is in everything of namespace B that A must never see.
+// marker appears in all of namespace B's data that namespace A must never see.
 const marker = "BSECRET"
 
-// leaf is a command that can be called: its words, without arguments.
+// leaf is a command or subcommand that can be called. words is its name, without arguments.
 type leaf struct {
 	words []string
 	spec  family.Spec
@@ -38,12 +38,12 @@ func leaves() (list []leaf) {
 	return list
 }
 
-// filler are words that make many command lines valid, and many more nearly so.
+// filler has arguments that make many random command lines valid, and many more almost valid.
 var filler = strings.Fields("k:string k:hash k:zset k:list k:number absent hidden 0 1 2 -1 3 100 1.5 (1 [a + - * k* b " +
 	"field GET MATCH COUNT WITHSCORES NX XX EX PX KEEPTTL BYSCORE BYLEX REV LIMIT REPLACE DB ASYNC AGGREGATE SUM " +
 	"LEFT RIGHT BEFORE RANK MAXLEN on off yes id type normal addr all __namespace t-b-rw fields withvalues incr gt")
 
-// lines returns command lines of l: of its smallest arity and above, with one word all over, and mixed.
+// lines returns random command lines for l, with its minimum number of arguments and up to three more.
 func (l leaf) lines(t *testing.T, rng *rand.Rand) (list [][]string) {
 	arity := l.spec.Arity
 	least := max(arity, -arity) - len(l.words)
@@ -73,7 +73,7 @@ func (l leaf) lines(t *testing.T, rng *rand.Rand) (list [][]string) {
 	return list
 }
 
-// time is the place of the argument, among n, that says how long a command waits, or has others wait; 0 for the others.
+// time returns the index of the timeout or duration argument in a command line of n words, or 0 if the command has none.
 func (l leaf) time(n int) int {
 	switch l.String() {
 	case "blpop", "brpop", "bzpopmin", "bzpopmax":
@@ -112,7 +112,7 @@ func fill(t *testing.T, b *commandtest.Bench, s *command.Session, mark string) {
 	}
 }
 
-// dump returns everything that is in the session's namespace, times of expiry included.
+// dump returns the whole content of the session's namespace, including expiry times.
 func dump(t *testing.T, b *commandtest.Bench, s *command.Session) string {
 	t.Helper()
 	var out strings.Builder
@@ -200,11 +200,11 @@ func TestP6EveryCommandHasAScope(t *testing.T) {
 	}
 }
 
-// TestP6Isolation calls every command in every role, on a namespace whose neighbour has the same keys.
-// Whatever is sent, the neighbour stays as it was, and nothing of it is in a reply.
+// TestP6Isolation calls every command in every role, next to another namespace that has the same keys. The other namespace must never
+// change, and none of its data may appear in a reply.
 func TestP6Isolation(t *testing.T) {
 	b := commandtest.New(t)
-	everythingIsSlow(t, b) // so that the slow log has something of the neighbour's
+	everythingIsSlow(t, b) // so that the slow log has the neighbour's commands
 	neighbour := b.Session(t, commandtest.BWriteSecret)
 	fill(t, b, neighbour, marker)
 	b.Do(t, neighbour, "CLIENT", "SETNAME", marker)
@@ -212,7 +212,7 @@ func TestP6Isolation(t *testing.T) {
 	b.Do(t, listener, "SUBSCRIBE", marker, "k:string", "absent")
 	b.Do(t, listener, "PSUBSCRIBE", "*", marker+"*")
 	b.Do(t, listener, "SSUBSCRIBE", marker, "k:string", "absent")
-	// Every command is slow: what a tenant is shown of them is its own.
+	// Every command enters the slow log, where a tenant must see only its own.
 	if got := b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "slowlog-log-slower-than", "0"); got != "+OK\r\n" {
 		t.Fatalf("CONFIG SET answered %q", got)
 	}
@@ -249,12 +249,13 @@ func TestP6Isolation(t *testing.T) {
 	}
 }
 
-// sentinelHandshake has the tenants' commands that Sentinel clients send without a token, with the only reply that each may get then.
+// sentinelHandshake lists the tenant commands that Sentinel clients send without a token, and the only successful reply that each may get
+// then.
 var sentinelHandshake = map[string]string{
 	"ping": "+PONG\r\n", "client setname": "+OK\r\n", "client setinfo": "+OK\r\n", "psubscribe": "*3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1\r\n",
 }
 
-// checkReply holds one reply against what the role may see and do.
+// checkReply checks one reply against what the role may see and do.
 func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 	t.Helper()
 	if got == "" && l.String() != "client reply" {
@@ -276,9 +277,8 @@ func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 	}
 }
 
-// TestP8AnErrorChangesNothing calls every command with arguments that are often wrong: where the reply
-// is an error, the namespace is as it was. The clock stands still, since DBSIZE counts a key that has run
-// out until the sweeper gets to it.
+// TestP8AnErrorChangesNothing calls every write command with arguments that are often wrong. After an error reply the namespace must be
+// unchanged. The clock is frozen, because DBSIZE counts an expired key until the sweeper removes it.
 func TestP8AnErrorChangesNothing(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -309,8 +309,8 @@ func TestP8AnErrorChangesNothing(t *testing.T) {
 	}
 }
 
-// TestP8CommitErrors makes the commit of whole pipelines fail: every reply that could depend on it is
-// the error, and nothing has changed.
+// TestP8CommitErrors makes the commits of a pipeline fail. Every reply that could depend on a commit must be the error, and nothing may
+// change.
 func TestP8CommitErrors(t *testing.T) {
 	for role, want := range map[store.Role]string{
 		store.Replica:  "-READONLY You can't write against a read only replica.\r\n",
@@ -333,7 +333,7 @@ func TestP8CommitErrors(t *testing.T) {
 	}
 }
 
-// TestP8ErrorTexts pins what clients read after each way that a commit can fail.
+// TestP8ErrorTexts pins the error code that clients get for each kind of commit failure.
 func TestP8ErrorTexts(t *testing.T) {
 	for err, want := range map[error]string{
 		store.ErrNotPrimary: "READONLY ", store.ErrQuiesced: "TRYAGAIN ", store.ErrDiskFull: "MISCONF ",

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Every version of a tree keeps the contents of a map that had the same changes.
+// Every version of a tree has the same contents as a map that received the same changes.
 func TestTree(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		trees, models := []*tree[int]{nil}, []map[string]*int{{}}

@@ -17,7 +17,8 @@ import (
 // TestRepliesDontDependOnNeighbours sends every command to two nodes with the same clock. On one of them another tenant is busy. A reply that
 // differs shows a counter that namespaces share.
 func TestRepliesDontDependOnNeighbours(t *testing.T) {
-	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`) // random, or by real time
+	// These fields are random, or depend on real time.
+	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`)
 	var replies [2][]string
 	for world := range replies {
 		var step atomic.Int64
@@ -63,13 +64,14 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 	}
 }
 
-// unrepeatable commands answer at random, with a connection's id, which is a time, or wait for a clock that stands. UNFLUSH is called in every step.
+// unrepeatable lists commands that reply at random, return a connection ID (which is a timestamp), or would wait on the frozen clock.
+// UNFLUSH is listed because every step calls it anyway.
 var unrepeatable = []string{
 	"randomkey", "srandmember", "spop", "hrandfield", "zrandmember", "scan", "hscan", "sscan", "zscan", "acl genpass",
 	"client id", "hello", "lastsave", "client pause", "wait", "waitaof", "monitor", "unflush",
 }
 
-// A flush's number is its time, and a later flush has a higher one, also in the same millisecond.
+// A flush's number is its timestamp. A later flush has a higher number, even within the same millisecond.
 func TestFlushNumbers(t *testing.T) {
 	now := time.UnixMilli(1_800_000_000_000)
 	b := commandtest.NewClocked(t, func() time.Time { return now })

@@ -17,13 +17,13 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// notify has namespace a told of some classes of events.
+// notify enables the given classes of keyspace events in namespace A.
 func notify(t testing.TB, b *commandtest.Bench, classes string) {
 	t.Helper()
 	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = classes })
 }
 
-// eventsOf returns the events that a session that listens by __keyevent@*__:* has been sent, each with its key.
+// eventsOf returns the events, as "event key", that were sent to a session subscribed to __keyevent@*__:*.
 func eventsOf(s *command.Session) (events []string) {
 	for _, m := range strings.Split(pushed(s), "*4\r\n")[1:] {
 		lines := strings.Split(m, "\r\n")
@@ -39,8 +39,7 @@ func listener(t testing.TB, b *commandtest.Bench, secret string) *command.Sessio
 	return s
 }
 
-// TestP6Events: what happens to the keys of one namespace is told to its own subscribers, and to nobody else, whatever they
-// have set and listen to.
+// TestP6Events: a namespace's keyspace events reach only its own subscribers, whatever other namespaces configure or subscribe to.
 func TestP6Events(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
@@ -56,7 +55,7 @@ func TestP6Events(t *testing.T) {
 	b.Do(t, other, "SET", "k", "v")
 	got := eventsOf(own)
 	for began := time.Now(); len(got) < 3 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-		got = append(got, eventsOf(own)...) // the sweeper's
+		got = append(got, eventsOf(own)...) // waits for the sweeper's event
 	}
 	if want := []string{"set k", "expire k", "expired k"}; !slices.Equal(got, want) {
 		t.Errorf("the own subscriber was told %q", got)
@@ -71,16 +70,16 @@ func TestP6Events(t *testing.T) {
 	}
 }
 
-// TestEventsOfFields: Redis 7.4's words for what happens to the times of a hash's fields, also where the sweeper removes them.
+// TestEventsOfFields: changes to field TTLs publish the events of Redis 7.4, also when the sweeper removes the fields.
 func TestEventsOfFields(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
 	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "HSET", "h", "a", "1", "b", "2", "c", "3")
-	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a") // which changes nothing
+	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a") // changes nothing
 	b.Do(t, s, "HEXPIRE", "h", "100", "FIELDS", "1", "a")
 	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a")
-	b.Do(t, s, "HPEXPIREAT", "h", "1", "FIELDS", "1", "a") // which deletes it
+	b.Do(t, s, "HPEXPIREAT", "h", "1", "FIELDS", "1", "a") // deletes the field
 	got := eventsOf(l)
 	want := []string{"hset h", "hexpire h", "hpersist h", "hexpire h"}
 	if !slices.Equal(got, want) {
@@ -100,7 +99,8 @@ func TestEventsOfFields(t *testing.T) {
 	}
 }
 
-// TestEventsOfASortAreBounded: patterns make the keys that it misses as long as a tenant likes. What a run has noted goes with it.
+// TestEventsOfASortAreBounded: SORT patterns let a tenant generate keymiss events for arbitrarily long keys. Their memory is bounded, and
+// released when the batch ends.
 func TestEventsOfASortAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "Km")
@@ -122,7 +122,7 @@ func TestEventsOfASortAreBounded(t *testing.T) {
 	}
 }
 
-// TestFailedBatchPublishesNoEvents: neither of one command nor of a transaction.
+// TestFailedBatchPublishesNoEvents covers both a single command and a transaction.
 func TestFailedBatchPublishesNoEvents(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
@@ -138,14 +138,14 @@ func TestFailedBatchPublishesNoEvents(t *testing.T) {
 	}
 }
 
-// TestEventsComeInTheOrderOfWrites: connections make and delete one key, so the events of both alternate.
+// TestEventsComeInTheOrderOfWrites: connections concurrently create and delete one key, so its set and del events must alternate.
 func TestEventsComeInTheOrderOfWrites(t *testing.T) {
 	for _, durability := range []atollpb.Durability{atollpb.Durability_DURABILITY_ASYNC, atollpb.Durability_DURABILITY_LOCAL} {
 		t.Run(durability.String(), func(t *testing.T) {
 			b := commandtest.New(t)
 			settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents, a.Durability = "E$g", durability })
 			l := listener(t, b, commandtest.AReadSecret)
-			for i := range 500 { // so that telling takes a while
+			for i := range 500 { // many patterns make publishing slow
 				b.Do(t, b.Session(t, commandtest.AReadSecret), "PSUBSCRIBE", fmt.Sprint("__keyevent@*__:*", i))
 			}
 			var writers sync.WaitGroup
@@ -175,10 +175,10 @@ func TestEventsComeInTheOrderOfWrites(t *testing.T) {
 	}
 }
 
-// TestSetNotify: a tenant sets what its own namespace is told, by way of the metadata leader, and nothing else.
+// TestSetNotify: a tenant can set notify-keyspace-events for its own namespace, through the metadata leader, but no other setting.
 func TestSetNotify(t *testing.T) {
 	b := commandtest.New(t)
-	clock(b) // the rate must not refill
+	clock(b) // the rate limiter must not refill
 	notify(t, b, "Ex")
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "CONFIG SET notify-keyspace-events KEA", "+OK", "CONFIG SET NOTIFY-keyspace-events q", "-ERR CONFIG SET failed",
@@ -206,14 +206,14 @@ func TestSetNotify(t *testing.T) {
 	}
 }
 
-// TestSetNotifyToWhatIsShown: the view may be late, so the leader is asked all the same. But where it can't be, or applications start by the
-// hundred, what the view shows will do.
+// TestSetNotifyToWhatIsShown: setting the value that the view already has still goes to the metadata leader, because the view may be stale.
+// The view is trusted if the leader is unreachable, or if many applications send the setting at once.
 func TestSetNotifyToWhatIsShown(t *testing.T) {
 	b := commandtest.New(t)
-	clock(b) // the rate must not refill
+	clock(b) // the rate limiter must not refill
 	notify(t, b, "Ex")
 	s := b.Session(t, commandtest.AWriteSecret)
-	set, _ := keyevent.Parse("KEA") // by another node, which this one's view doesn't have yet
+	set, _ := keyevent.Parse("KEA") // set through another node; not in this node's view yet
 	asked := 0
 	b.Node.OnNamespaces = func(call command.NamespaceCall) (command.NamespaceResult, error) {
 		set = call.Events
@@ -227,10 +227,10 @@ func TestSetNotifyToWhatIsShown(t *testing.T) {
 	for range 100 {
 		expect(t, b, s, "CONFIG SET notify-keyspace-events Ex", "+OK")
 	}
-	if asked > 60 { // 20 in the first second, then 10 in each
+	if asked > 60 { // 20 in the first second, then 10 per second
 		t.Errorf("the metadata leader was asked %d times", asked)
 	}
-	expect(t, b, s, "CONFIG SET notify-keyspace-events K", "+OK") // those don't count as changes
+	expect(t, b, s, "CONFIG SET notify-keyspace-events K", "+OK") // the calls above didn't use up the rate for changes
 	for _, err := range []error{command.ErrNotForwarded, context.DeadlineExceeded} {
 		b = commandtest.New(t)
 		notify(t, b, "Ex")
@@ -243,7 +243,7 @@ func TestSetNotifyToWhatIsShown(t *testing.T) {
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "CONFIG SET notify-keyspace-events xE", "-NOAUTH")
 }
 
-// TestSetNotifyWithoutALeader: who asks for what is shown already is not kept for as long as who asks for a change.
+// TestSetNotifyWithoutALeader: a request for the current value waits less long for the metadata leader than a request for a change.
 func TestSetNotifyWithoutALeader(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
@@ -260,7 +260,7 @@ func TestSetNotifyWithoutALeader(t *testing.T) {
 	})
 }
 
-// BenchmarkSetWithEvents is what a SET costs where nobody is told of it, where it is published, and where somebody listens.
+// BenchmarkSetWithEvents measures SET with events off, with events on, and with events on and a subscriber.
 func BenchmarkSetWithEvents(b *testing.B) {
 	for _, classes := range []string{"", "KEA", "KEA, heard"} {
 		b.Run(classes, func(b *testing.B) {

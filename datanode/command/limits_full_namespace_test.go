@@ -12,7 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// growthLines are calls that may make a namespace larger, mostly by a name, %s, where words at random seldom make a valid one.
+// growthLines are calls that can grow a namespace, mostly through a long name (%s). Random arguments would seldom produce valid calls of
+// these commands.
 var growthLines = []string{
 	"XREADGROUP GROUP g %s STREAMS k:stream >", "XREADGROUP GROUP g %s STREAMS k:stream 0", "XREADGROUP GROUP g %s NOACK STREAMS k:stream >", "XREADGROUP GROUP g %s BLOCK 1 STREAMS k:stream $",
 	"XCLAIM k:stream g %s 0 1-1", "XCLAIM k:stream g %s 0 2-1 FORCE JUSTID", "XAUTOCLAIM k:stream g %s 0 0", "XGROUP CREATE k:stream %s 0", "XGROUP CREATECONSUMER k:stream g %s",
@@ -34,7 +35,7 @@ var grows = map[string]string{
 	"getex":        "as EXPIRE",
 }
 
-// TestNothingGrowsInAFullNamespace calls every command that writes where the hard limits have been passed.
+// TestNothingGrowsInAFullNamespace calls every write command in a namespace that is over its hard limits.
 func TestNothingGrowsInAFullNamespace(t *testing.T) {
 	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +81,7 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 	}
 }
 
-// What makes a full namespace smaller goes on, and so does whoever reads a queue.
+// In a full namespace, commands that free space still work, and so do the consumers of a stream.
 func TestConsumersGoOnInAFullNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -106,7 +107,7 @@ func TestConsumersGoOnInAFullNamespace(t *testing.T) {
 	expect(t, b, s, "XREADGROUP GROUP g c STREAMS q >", "*-1", "XTRIM q MAXLEN 0", ":1000", "DEL q", ":1")
 }
 
-// Many groups can't each have all entries of a stream pending.
+// In a full namespace, many groups can't each make all of a stream's entries pending.
 func TestPendingEntriesAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -127,7 +128,7 @@ func TestPendingEntriesAreBounded(t *testing.T) {
 	}
 }
 
-// Whatever the groups, and however a worker asks, it gets on in a full namespace: its consumer may be new, and it may take all that there is.
+// A worker makes progress in a full namespace however many groups there are, even if its consumer is new or it reads without COUNT.
 func TestWorkersGoOnInAFullNamespace(t *testing.T) {
 	for _, groups := range []int{1, sizetest.Pick(t, 10, 200)} {
 		b := commandtest.New(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// What would add a name beyond the bound is refused, which the error names; of the pipeline and transaction around it, what Redis would do is done. A
-// value may be as long.
+// A command that would add an overlong name is refused, and the error states the limit. The pipeline or transaction around it behaves as
+// after any error in Redis. The limit doesn't apply to values.
 func TestLongNames(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)
@@ -45,7 +45,7 @@ func TestLongNames(t *testing.T) {
 	expect(t, b, s, "MULTI", "+OK", "SET "+long+" v", "-ERR a name is too long", "EXEC", "-EXECABORT ")
 }
 
-// Names beyond the bound that are there already can be read, renamed and deleted.
+// Overlong names that already exist can be read, renamed and deleted.
 func TestLongNamesOfBefore(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)

@@ -14,14 +14,15 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// quotaSetup leaves one key of each type, named as lookupLines expect them, and a flush of database 3 that UNFLUSH can bring back.
+// quotaSetup creates one key of each type, named as lookupLines expects, and a flush of database 3 that UNFLUSH can undo.
 var quotaSetup = []string{
 	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
 	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a",
 	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
 }
 
-// gainLines are calls that lookupLines lack: they make a new key, or far more bytes than they send. LONG is a long word, DUMP the dump of K.
+// gainLines adds calls that lookupLines lacks: they create a key, or store far more bytes than they send. LONG stands for a long word, and
+// DUMP for the dump of K.
 var gainLines = []string{
 	"UNFLUSH", "RESTORE new 0 DUMP", "RENAME K LONG", "RENAMENX K LONG", "COPY K LONG", "COPY K LONG DB 2",
 	"SMOVE K LONG a", "LMOVE K LONG LEFT LEFT", "RPOPLPUSH K LONG", "BLMOVE K LONG LEFT LEFT 0.001", "BRPOPLPUSH K LONG 0.001",
@@ -52,7 +53,7 @@ func quotaWords(t *testing.T, b *commandtest.Bench, s *command.Session, line, ke
 	return words
 }
 
-// callers are the ways to have a command executed.
+// callers lists the ways to execute a command.
 var callers = map[string]func(words []string) [][]string{
 	"alone":    func(words []string) [][]string { return [][]string{words} },
 	"in MULTI": func(words []string) [][]string { return [][]string{{"MULTI"}, words, {"EXEC"}} },
@@ -61,7 +62,8 @@ var callers = map[string]func(words []string) [][]string{
 	},
 }
 
-// freeBytes is how many bytes a command may add to a full namespace by design: an expiry time lets a key go away, and a queue shrinks only if it is read.
+// freeBytes returns how many bytes a command may add to a full namespace by design: a TTL lets a key be deleted later, and a queue shrinks
+// only if it is read.
 func freeBytes(name string) int64 {
 	switch name {
 	case "expire", "expireat", "pexpire", "pexpireat", "getex":
@@ -72,7 +74,8 @@ func freeBytes(name string) int64 {
 	return 0
 }
 
-// TestEveryWriteAsksTheLimits measures what each write adds, sets a limit just below that, and calls it again in every way.
+// TestEveryWriteAsksTheLimits measures what each write adds, sets a limit just below that, and repeats the write alone, in MULTI and in a
+// script.
 func TestEveryWriteAsksTheLimits(t *testing.T) {
 	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -84,7 +87,8 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 	untried, gains := map[string]bool{}, 0
 	for _, l := range leaves() {
 		if l.spec.Flags&(family.FlagWrite|family.FlagNotes) != 0 {
-			untried[l.String()] = l.words[0] != "import" && (l.words[0] != "function" || l.words[1] == "load") // the others have tests of their own
+			// The excluded commands have their own tests.
+			untried[l.String()] = l.words[0] != "import" && (l.words[0] != "function" || l.words[1] == "load")
 		}
 	}
 	for _, line := range slices.Concat(lookupLines, slices.Sorted(maps.Keys(newerLookupLines)), gainLines) {
@@ -145,7 +149,7 @@ func TestFloatSumKeepsToValueBytes(t *testing.T) {
 	expect(t, b, s, "INCRBYFLOAT k 1e300", "-LIMIT value bytes", "EXISTS k", ":0", "INCRBYFLOAT k 1e3", "$4")
 }
 
-// Flushed keys count for no limit, so they must fit when they come back.
+// Flushed keys don't count against the limits, so UNFLUSH must check that they fit.
 func TestUnflushAsksTheLimits(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -155,13 +159,13 @@ func TestUnflushAsksTheLimits(t *testing.T) {
 	if refused := b.Executor.Unflush(t.Context(), commandtest.AID, flush); !strings.HasPrefix(refused, "LIMIT keys:") {
 		t.Errorf("an operator's unflush: %q", refused)
 	}
-	// What comes back counts for the rest of a transaction or script, and so does what has left.
+	// The keys that UNFLUSH restores, and those that it replaces, count for the rest of a transaction or script.
 	expect(t, b, s, "DEL e", ":1", "MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET f 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"EVAL redis.call('unflush');redis.call('set','f',1) 0", "-LIMIT keys:",
 		"MULTI", "+OK", "SET f 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"MULTI", "+OK", "SWAPDB 0 1", "+QUEUED", "MSET f 1 g 2", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
 		"UNFLUSH", "*4", "SELECT 0", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "MSET x 1 y 2 z 3", "+QUEUED", "EXEC", "*2\r\n+OK\r\n+OK")
-	// An exchange that adds nothing works above the limits too.
+	// An UNFLUSH that adds nothing on balance works even above the limits.
 	bound(t, b, &atollpb.Limits{Keys: hard(1), Bytes: hard(1), ValueBytes: hard(1)})
 	expect(t, b, s, "UNFLUSH", "*4", "GET a", "$1\r\n1", "UNFLUSH LIST", "*1", "UNFLUSH 1 2", "-ERR syntax")
 	if got := b.Node.Data.Usage(commandtest.AID).Keys; got != 4 {
@@ -184,7 +188,7 @@ func TestUnflushesOfOneTransactionAddUp(t *testing.T) {
 	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:")
 }
 
-// An import is refused where a client's write would be, and leaves nothing of its batch.
+// An import is refused where a client's write would be, and nothing of the refused batch is written.
 func TestImportAsksTheLimits(t *testing.T) {
 	b := commandtest.New(t)
 	long := strings.Repeat("v", 60)
@@ -210,7 +214,7 @@ func TestImportAsksTheLimits(t *testing.T) {
 		line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))
 }
 
-// An UNFLUSH that would take keys or bytes away, and fails, makes no room for the commands after it.
+// An UNFLUSH that would free keys or bytes, but fails, makes no room for the commands after it.
 func TestFailedUnflushMakesNoRoom(t *testing.T) {
 	for refusal, tt := range map[string]struct {
 		limits           *atollpb.Limits
@@ -226,7 +230,7 @@ func TestFailedUnflushMakesNoRoom(t *testing.T) {
 		unflush := fmt.Sprint("UNFLUSH ", b.Node.Data.Namespace(commandtest.AID).Aside()[0].Flush)
 		expect(t, b, s, "MULTI", "+OK", unflush, "+QUEUED", "DEL a b c", "+QUEUED", tt.written, "+QUEUED")
 		for range 10 {
-			expect(t, b, s, unflush, "+QUEUED") // it has been brought back already
+			expect(t, b, s, unflush, "+QUEUED") // fails: the flush is already undone
 		}
 		expect(t, b, s, "MSET d 4 e "+strings.Repeat("v", 600), "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: "+refusal)
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestOversizedReplyStopsReading asks for replies of 10 MB and more on a connection that may hold 100 KB of
-// them: it ends, and little was collected or read for it.
+// TestOversizedReplyStopsReading asks for replies of 10 MB or more on a connection with an output limit of 100 KB. The connection must be
+// closed before much is read or allocated.
 func TestOversizedReplyStopsReading(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)
@@ -28,7 +28,7 @@ func TestOversizedReplyStopsReading(t *testing.T) {
 		hash, zset = append(hash, fmt.Sprint(i, big), big), append(zset, "1", fmt.Sprint(i, big))
 	}
 	b.Pipeline(t, b.Session(t, commandtest.AWriteSecret), append(lines, hash, zset, append([]string{"RPUSH", "l"}, list...), append([]string{"RPUSH", "pops"}, list...))...)
-	if _, err := b.Node.Data.Flush(t.Context()); err != nil { // which allocates, else, beside what is measured
+	if _, err := b.Node.Data.Flush(t.Context()); err != nil { // or a background flush would allocate during the measurement
 		t.Fatal(err)
 	}
 	for _, line := range [][]string{

@@ -16,7 +16,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// settle installs a view in which change has been made to namespace A's record, over those before it.
+// settle installs the next view, in which namespace A has its default record with change applied. Earlier changes are discarded.
 func settle(t testing.TB, b *commandtest.Bench, change func(a *atollpb.Namespace)) {
 	t.Helper()
 	v := b.Node.Views.Current()
@@ -32,7 +32,7 @@ func bound(t testing.TB, b *commandtest.Bench, l *atollpb.Limits) {
 
 func hard(n uint64) *atollpb.Limit { return &atollpb.Limit{Hard: n} }
 
-// expect executes commands one by one, and compares how their replies begin.
+// expect takes pairs of a command and the expected prefix of its reply, and executes the commands one by one.
 func expect(t *testing.T, b *commandtest.Bench, s *command.Session, pairs ...string) {
 	t.Helper()
 	for i := 0; i < len(pairs); i += 2 {
@@ -74,7 +74,7 @@ func TestLimitOfKeysLetsFreeingCommandsPass(t *testing.T) {
 	expect(t, b, s, "HSET h f v g w", ":2", "ZADD z 1 a 2 b 3 c 4 d 5 e", ":5", "MSET a 1 b 2 c 3 d 4", "+OK", "SELECT 3", "+OK", "SET x 1", "+OK", "SELECT 0", "+OK")
 	bound(t, b, &atollpb.Limits{Keys: hard(3)})
 	expect(t, b, s, "SET n v", "-LIMIT keys:", "HSET n f x", "-LIMIT keys:", "ZADD n 1 n", "-LIMIT keys:", "COPY a n", "-LIMIT keys:", "COPY a b DB 2", "-LIMIT keys:", "COPY a b", ":0", "COPY a x DB 3", ":0", "COPY a x DB 3 REPLACE", ":1", "COPY none n", ":0", "MSET a 1 n 1", "-LIMIT keys:",
-		"HSET h f x", ":0", "ZADD z 1 n", ":1", "INCR a", ":2", "INCRBY a -1", ":1", "ZREM z n", ":1", // no key more
+		"HSET h f x", ":0", "ZADD z 1 n", ":1", "INCR a", ":2", "INCRBY a -1", ":1", "ZREM z n", ":1", // these add no key
 		"HDEL h g", ":1", "ZREM z a", ":1", "ZPOPMIN z", "*2", "ZPOPMAX z", "*2", "ZREMRANGEBYRANK z 0 0", ":1", "EXPIRE h 1000", ":1", "PERSIST h", ":1",
 		"RPUSH l 1", "-LIMIT keys:", "LMOVE none l LEFT LEFT", "-LIMIT keys:", "RENAME a e", "+OK", "GETDEL e", "$1\r\n1", "DEL b", ":1", "UNLINK c", ":1", "GET d", "$1\r\n4", "SET e 5", "-LIMIT keys:",
 		"DEL z", ":1", "SET e 5", "-LIMIT keys:", "SET d 5", "+OK", "DEL h", ":1", "SET d 5", "+OK", "SET n 1", "+OK", "SET m 1", "-LIMIT keys:", "FLUSHDB", "+OK", "MSET 1 1 2 2", "+OK", "SET 3 3", "-LIMIT keys:", "FLUSHALL", "+OK",
@@ -94,7 +94,7 @@ func TestLimitOfBytes(t *testing.T) {
 	bound(t, b, &atollpb.Limits{Bytes: hard(10_000)})
 	value := strings.Repeat("v", 1000)
 	var lines [][]string
-	for range 40 { // the same key takes its room once
+	for range 40 { // overwrites of one key count once
 		lines = append(lines, []string{"SET", "same", value})
 	}
 	for i := range 40 {
@@ -110,7 +110,7 @@ func TestLimitOfBytes(t *testing.T) {
 	expect(t, b, s, "APPEND key1 "+value, "-LIMIT bytes:", "HSET h f "+value, "-LIMIT bytes:", "DEL key1", ":1", "APPEND key2 "+value[:500], ":1500")
 }
 
-// What commands make without being sent it counts for those after them in the same run.
+// Bytes that a command generates, and that the client didn't send, count for the later commands of the same batch.
 func TestLimitOfBytesCountsWhatIsMade(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -118,7 +118,8 @@ func TestLimitOfBytesCountsWhatIsMade(t *testing.T) {
 	bound(t, b, &atollpb.Limits{Bytes: hard(most)})
 	expect(t, b, s, "SETRANGE from "+fmt.Sprint(large-1)+" x", ":15000", "SETRANGE huge 16000 x", "-LIMIT bytes:", "SETRANGE huge 536870912 x", "-ERR string exceeds maximum",
 		"SETRANGE from 10000 yy", ":15000", "SETRANGE from 60000 x", ":60001", "DEL from", ":1", "SETRANGE from "+fmt.Sprint(large-1)+" x", ":15000")
-	expect(t, b, s, "SETBIT sparse 4294967295 1", ":0", "STRLEN sparse", ":536870912", "DEL sparse", ":1") // it takes what is set of it
+	// Only the written parts of a sparse string count.
+	expect(t, b, s, "SETBIT sparse 4294967295 1", ":0", "STRLEN sparse", ":536870912", "DEL sparse", ":1")
 	if got := b.Do(t, s, "SETRANGE", "huge", "200000", ""); got != ":0\r\n" {
 		t.Errorf("an empty value pads: %q", got)
 	}
@@ -139,7 +140,7 @@ func TestLimitOfBytesCountsWhatIsMade(t *testing.T) {
 	}
 }
 
-// A sorted set on rows of its own holds its members twice: a run's next command knows.
+// A spread sorted set stores each member twice, and the next command of the same batch must account for that.
 func TestLimitOfBytesCountsSpreadMembers(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -155,7 +156,7 @@ func TestLimitOfBytesCountsSpreadMembers(t *testing.T) {
 	}
 }
 
-// What a run that hasn't ended may add is not to be had by another.
+// Quota that an unfinished batch has reserved isn't available to another batch.
 func TestLimitOfKeysCountsBatchesInFlight(t *testing.T) {
 	begun, end := make(chan bool), make(chan bool)
 	slow := family.Spec{Name: "slow", Arity: 2, Flags: family.FlagWrite | family.FlagDenyOOM, Keys: family.At("1 RW access update"), Scope: family.ScopeTenant}
@@ -176,7 +177,7 @@ func TestLimitOfKeysCountsBatchesInFlight(t *testing.T) {
 	expect(t, b, other, "SET two v", "+OK")
 }
 
-// However many runs are at it, no more gets in than may.
+// Concurrent batches never exceed a limit together.
 func TestLimitsOvershootNothing(t *testing.T) {
 	const most, writers, each, mostBytes = 2000, 8, 1000, 60_000
 	for _, limits := range []*atollpb.Limits{{Keys: hard(most)}, {Bytes: hard(mostBytes)}} {
@@ -210,7 +211,7 @@ func TestLimitsOvershootNothing(t *testing.T) {
 	}
 }
 
-// clock is set by hand.
+// clock gives the bench a manual clock, and returns a pointer to its time.
 func clock(b *commandtest.Bench) *time.Time {
 	now := time.Unix(1_000_000, 0)
 	b.Env.Clock = func() time.Time { return now }
@@ -257,7 +258,8 @@ func TestRates(t *testing.T) {
 	*now = now.Add(time.Minute)
 	expect(t, b, s, "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "+OK", "SET k "+strings.Repeat("v", 40), "-LIMIT request bytes per second:")
 	*now = now.Add(time.Minute)
-	expect(t, b, s, "SET k "+strings.Repeat("v", 400), "+OK", "GET k", "-LIMIT request bytes per second:") // what is larger than a second's passes alone
+	// A request larger than one second's rate passes, and leaves a debt.
+	expect(t, b, s, "SET k "+strings.Repeat("v", 400), "+OK", "GET k", "-LIMIT request bytes per second:")
 	*now = now.Add(3 * time.Second)
 	expect(t, b, s, "GET k", "-LIMIT request bytes per second:")
 	*now = now.Add(time.Second)
@@ -272,7 +274,7 @@ func TestRates(t *testing.T) {
 	expect(t, b, s, "GET k", "$400", "GET k", "$400")
 }
 
-// What a client may send beyond its rates answers little, however many connections there are and whatever they are called.
+// Commands that are exempt from the rate limits have small replies, however many connections there are and however long their names.
 func TestRateExemptRepliesAreSmall(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b)
@@ -288,7 +290,8 @@ func TestRateExemptRepliesAreSmall(t *testing.T) {
 		switch {
 		case l.spec.Group != "connection" && l.words[0] != "client":
 			continue
-		case l.words[0] == "auth", l.words[0] == "hello", l.String() == "client pause": // wrong ones wait, and the clock ends no pause
+		case l.words[0] == "auth", l.words[0] == "hello", l.String() == "client pause":
+			// Failed logins are delayed, and a pause never ends on the frozen clock.
 			continue
 		}
 		for _, line := range l.lines(t, rng) {
@@ -309,7 +312,7 @@ func TestRateExemptRepliesAreSmall(t *testing.T) {
 	}
 }
 
-// A clock that is set back keeps nobody out for longer than the longest debt.
+// After the clock is set back, a client is refused for no longer than the maximum debt.
 func TestRatesAfterTheClockWasSetBack(t *testing.T) {
 	for _, limits := range []*atollpb.Limits{{CommandsPerSecond: hard(1)}, {InBytesPerSecond: hard(30)}, {OutBytesPerSecond: hard(1)}} {
 		b := commandtest.New(t)
@@ -338,12 +341,12 @@ func TestLimitOfValues(t *testing.T) {
 	expect(t, b, s, "SET k "+strings.Repeat("v", 100), "+OK", "SET k "+strings.Repeat("v", 101), "-LIMIT value bytes:", "HSET h f "+strings.Repeat("v", 101), "-LIMIT value bytes:",
 		"GET "+strings.Repeat("k", 200), "$-1")
 
-	// What makes a string longer is bound by it too.
+	// The limit also applies to commands that lengthen a string.
 	expect(t, b, s, "APPEND k v", "-LIMIT value bytes:", "APPEND new v", ":1", "SETRANGE k 100 v", "-LIMIT value bytes:", "SETRANGE k 99 w", ":100",
 		"SETBIT k 800 1", "-LIMIT value bytes:", "SETBIT k 799 1", ":1", "BITFIELD k SET u8 #100 1", "-LIMIT value bytes:", "BITFIELD k GET u8 #100 SET u8 #99 1", "*2",
 		"SETRANGE k 536870912 v", "-ERR string exceeds")
 
-	// What takes away works, however long the names are; and so does what leaves a longer string as it is.
+	// Deletes work however long the names are. So does a write that doesn't lengthen a string that is already over the limit.
 	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
 	long := strings.Repeat("n", 50)
 	expect(t, b, s, "SETRANGE k 50 v", ":100", "APPEND k v", "-LIMIT value bytes:", "DEL "+long, ":0", "HDEL k2 "+long, ":0", "SREM k2 "+long, ":0", "EXPIRE "+long+" 1", ":0",
@@ -368,7 +371,7 @@ func TestLimitOfConnections(t *testing.T) {
 	}
 }
 
-// A session that changes its token keeps its place: no other gets it meanwhile.
+// A session that changes its token keeps its connection slot, and no other session can take the slot in between.
 func TestLimitOfConnectionsWhileTokensChange(t *testing.T) {
 	b := commandtest.New(t)
 	const most, rounds = 4, 2000
@@ -448,7 +451,7 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 	expect(t, b, fresh, "AUTH "+commandtest.AWriteSecret, "+OK", "GET k", "$1")
 }
 
-// A command that was read after a revocation had been told isn't executed by the view before it.
+// A command that is read after a revocation was installed isn't executed under the earlier view.
 func TestBatcherRequiresNewestView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -466,7 +469,7 @@ func TestBatcherRequiresNewestView(t *testing.T) {
 	expect(t, b, s, "SET k v", "-NOAUTH ")
 }
 
-// A session that didn't join because it is revoked is tried alone, by the same view: that refuses it too.
+// A revoked session that can't join a shared batch is retried alone under the same view, and must be refused there too.
 func TestRevokedIsRefusedAgain(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -487,7 +490,8 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 	expect(t, b, b.Session(t, commandtest.AReadSecret), "GET k", "$-1")
 }
 
-// Who authenticates by a view that another has just replaced, so late that nobody looks for it any more, doesn't stay.
+// A session may authenticate against a view that has just been replaced, after the check for revoked sessions has run. It must still be
+// closed.
 func TestRevokedWhileAuthenticating(t *testing.T) {
 	for name, f := range map[string]*atollpb.ViewFrame{
 		"revoked":   {RemovedTokens: []string{"t-a-rw"}},
@@ -497,7 +501,7 @@ func TestRevokedWhileAuthenticating(t *testing.T) {
 		b := commandtest.New(t)
 		s, looks := b.Session(t, ""), 0
 		b.Env.Clock = func() time.Time {
-			if looks++; looks == 2 { // the first is before the view is taken
+			if looks++; looks == 2 { // the first clock read comes before AUTH takes the view
 				before := b.Node.Views.Current()
 				f.FromRevision, f.Revision, f.Last = before.Revision(), before.Revision()+1, true
 				v := b.Install(t, f)
@@ -516,7 +520,7 @@ func TestRevokedWhileAuthenticating(t *testing.T) {
 	}
 }
 
-// A token that expires while a pipeline waits, for another process perhaps, executes no more of it.
+// If a token expires while a pipeline is waiting, for example for another node, the rest of the pipeline isn't executed.
 func TestTokenExpiresInAPipeline(t *testing.T) {
 	var now *time.Time
 	slow := family.Spec{Name: "slow", Arity: 1, Flags: family.FlagNetwork, Scope: family.ScopeTenant}
@@ -573,7 +577,7 @@ func TestRevokedSessionsEnd(t *testing.T) {
 	ids := []uint64{commandtest.AID, commandtest.AID, commandtest.BID, 12345}
 	b.Executor.EndFallen(b.Node.Views.Current(), ids, time.Now())
 	check(0, 0, 0)
-	v := b.Node.Views.Current() // one change of several namespaces, which isn't looked at yet
+	v := b.Node.Views.Current() // one view changes several namespaces before their sessions are checked
 	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}, RemovedNamespaces: []uint64{commandtest.BID}})
 	b.Executor.EndFallen(b.Node.Views.Current(), ids, time.Now())
 	check(3, 0, 3)

@@ -56,7 +56,7 @@ func TestBudgetRefuses(t *testing.T) {
 	}
 }
 
-// A write whose reply has no room is not committed. The commands before it in the pipeline are.
+// A write whose reply doesn't fit is not committed. The commands before it in the pipeline are.
 func TestOversizedReplyWritesNothing(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -108,7 +108,7 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 	}
 }
 
-// If the budget has no room for a waiting client's reply, the client takes the element by itself, into its connection's buffers.
+// If the budget has no room for a blocked client's reply, the client retries and pops the element itself, into its connection's buffers.
 func TestWaiterWithoutBudget(t *testing.T) {
 	element := strings.Repeat("x", 100<<10)
 	for name, push := range map[string][][]string{

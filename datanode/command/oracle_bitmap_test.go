@@ -17,7 +17,7 @@ func bitmapStep(t *rapid.T) []step {
 	name := one(t, "command", "SETBIT", "SETBIT", "SETBIT", "GETBIT", "BITCOUNT", "BITPOS", "BITPOS", "BITOP", "BITFIELD", "BITFIELD", "BITFIELD_RO", "SET", "LCS", "LCS", "big")
 	switch name {
 	case "SETBIT":
-		if offset := offset(); offset != "4294967295" { // half a gigabyte
+		if offset := offset(); offset != "4294967295" { // that offset would allocate 512 MB
 			return []step{exact(name, k, offset, bit())}
 		}
 	case "GETBIT":
@@ -55,17 +55,17 @@ func bitmapStep(t *rapid.T) []step {
 	return []step{exact("GET", k)}
 }
 
-// numberArg is an index that is one: what is wrong with a range 7.2 says before it looks at the key, and 7.0 after.
+// numberArg draws an index that is always a number. Redis 7.2 reports an invalid range before it looks up the key, and 7.0 after.
 func numberArg(t *rapid.T) string {
 	return rapid.Custom(indexArg).Filter(func(s string) bool { return s != "x" }).Draw(t, "number")
 }
 
-// lcsSteps are an LCS behind the lengths of its strings: where they are too long for Atoll, and not for Redis, it may say so.
+// lcsSteps returns STRLEN of both keys, then the LCS. Atoll may refuse strings as too long that Redis accepts.
 func lcsSteps(args []string) []step {
 	cells := 1
 	length := func(key string) step {
 		return step{[]string{"STRLEN", key}, func(a, b compare.Value) bool {
-			n, _ := strconv.Atoi(a.Text) // of what is no string it is an error
+			n, _ := strconv.Atoi(a.Text) // 0 if the key isn't a string
 			cells *= n
 			return equalValues(a, b)
 		}}

@@ -14,9 +14,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOracleOfWaiters has a few connections wait for keys, one after the other, and another one write those, on Atoll and on
-// a redis-server: the same ones are served, with the same replies, and what the writer sees is the same, as is what those are
-// told who listen to the keys.
+// TestOracleOfWaiters blocks a few connections on keys, one after the other, and has another connection write those keys, on Atoll and on
+// redis-server. The served waiters, their replies, the writer's replies and the keyspace events must match.
 func TestOracleOfWaiters(t *testing.T) {
 	dial := compare.RedisDial(t, "--notify-keyspace-events", everyEvent)
 	l := newListening(t, dial, command.All())
@@ -27,7 +26,7 @@ func TestOracleOfWaiters(t *testing.T) {
 			return &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 		}),
 	}
-	setChecks(t, 10, len(families)) // a round for each 40 commands of one family
+	setChecks(t, 10, len(families)) // one round per 40 commands of a family
 	rounds := 0
 	rapid.Check(t, func(t *rapid.T) {
 		rounds++
@@ -38,13 +37,14 @@ func TestOracleOfWaiters(t *testing.T) {
 		for i := range rapid.SampledFrom([]int{1, 1, 2, 4}).Draw(t, "writes") {
 			limit := 8
 			if i > 0 {
-				// redis-server goes by when a transaction makes a key, Atoll by when it writes it. That differs where a key that was there,
-				// and had nothing for who waits for it, is written, then another one, and then the first is made anew.
+				// redis-server orders ready keys by when a transaction creates them, Atoll by when it writes them. The orders differ if a
+				// transaction writes an existing key that has nothing for its waiters, then another key, and then creates the first again.
 				limit = 2
 			}
 			writes = append(writes, waitedLines(t, limit)...)
 		}
-		// Of keys that one SWAPDB brings at once redis-server serves those first that come first in its hash table, so it brings one.
+		// If a SWAPDB makes several keys ready, redis-server serves them in hash table order. So only one SWAPDB is allowed, and it brings
+		// in one key.
 		swapped := false
 		writes = slices.DeleteFunc(writes, func(line []string) bool {
 			again := swapped && line[0] == "SWAPDB"
@@ -60,7 +60,7 @@ func TestOracleOfWaiters(t *testing.T) {
 			t.Fatalf("%q, then %q:\nredis:\n%s\natoll:\n%s", waits, writes, got[0], got[1])
 		}
 		events := l.hear(t)
-		for i := range events { // what is missed by one who then waits may be told behind what the next one has missed
+		for i := range events { // the keymiss events of clients that block may come in a different order
 			events[i] = slices.DeleteFunc(events[i], func(event string) bool { return strings.Contains(event, "keymiss") })
 		}
 		if !slices.Equal(events[0], events[1]) {
@@ -70,8 +70,8 @@ func TestOracleOfWaiters(t *testing.T) {
 	t.Logf("%d rounds without a difference", rounds)
 }
 
-// TestOrderAfterExec has a transaction write two keys that one client waits for: it gets the one that was first of a type that anybody waits
-// for, though another client waits for that type, and whatever comes in between.
+// TestOrderAfterExec has a transaction write two keys that one client waits for. The client gets the key that first had a type that any
+// client waits for, even if that was another client's type, and whatever happened to the key afterwards.
 func TestOrderAfterExec(t *testing.T) {
 	dial, b := compare.Redis(t), commandtest.New(t)
 	sides := [2]*waitingSide{
@@ -122,7 +122,7 @@ func blockingLine(t *rapid.T) []string {
 		if rapid.Bool().Draw(t, "one stream") {
 			return []string{"XREAD", "BLOCK", "0", "STREAMS", k(), one(t, "after", "$", "0", "1-2")}
 		}
-		first := k() // of one that is named twice 7.0 tells who has waited once
+		first := k() // distinct keys: if a key is named twice, Redis 7.0 reports it once to a client that blocked
 		second := map[string]string{"a": "b", "b": "c", "c": "a"}[first]
 		return []string{"XREAD", "COUNT", "2", "BLOCK", "0", "STREAMS", first, second, "$", one(t, "after", "$", "0")}
 	case "BZPOPMAX":
@@ -131,9 +131,9 @@ func blockingLine(t *rapid.T) []string {
 	return []string{"BZMPOP", "0", "2", k(), k(), one(t, "end", "MIN", "MAX"), "COUNT", one(t, "count", "1", "3")}
 }
 
-// waitedLines are writes that may serve waiters, at times a transaction of most at most. Of those that overwrite a key by another
-// type there is none: redis-server 7.0 leaves who waits for that waiting. Nor is
-// there one that takes an entry back in the same transaction: it would answer without any.
+// waitedLines draws a write that may serve waiters, or a transaction or script of at most limit writes. It avoids two cases in which
+// redis-server 7.0 differs. If a key is overwritten with another type, Redis leaves its waiters blocked. If a transaction adds a stream
+// entry and removes it again, Redis replies without entries.
 func waitedLines(t *rapid.T, limit int) [][]string {
 	k := func() string { return one(t, "key", "a", "b", "c") }
 	line := func() []string {
@@ -179,7 +179,7 @@ func waitedLines(t *rapid.T, limit int) [][]string {
 	return append(lines, []string{"EXEC"})
 }
 
-// scriptOf returns the call of a script that calls some commands.
+// scriptOf returns an EVAL whose script calls the given number of commands, each drawn from line.
 func scriptOf(line func() []string, commands int, declared bool) []string {
 	var b strings.Builder
 	b.WriteString("return {")
@@ -197,7 +197,7 @@ func scriptOf(line func() []string, commands int, declared bool) []string {
 	return []string{"EVAL", b.String(), "0"}
 }
 
-// waitingSide is a server with connections that wait.
+// waitingSide is one of the compared servers, with a writer and with connections that block.
 type waitingSide struct {
 	tb     testing.TB
 	writer compare.Conn
@@ -218,7 +218,7 @@ func newWaitingSide(tb testing.TB, dial func() compare.Conn) *waitingSide {
 	return w
 }
 
-// blocked returns how many clients wait.
+// blocked returns the number of blocked clients.
 func (w *waitingSide) blocked(t rapid.TB) int {
 	info, err := w.writer.Do([]string{"INFO", "clients"})
 	if err != nil {
@@ -233,7 +233,7 @@ func (w *waitingSide) blocked(t rapid.TB) int {
 	return n
 }
 
-// play returns everything that was answered: to those that wait, and to the writer.
+// play blocks the waiters and runs the writes. It returns all replies and the final content of the keys, as text.
 func (w *waitingSide) play(t rapid.TB, other []string, waits, writes [][]string) string {
 	if _, err := w.writer.Do([]string{"FLUSHALL"}, []string{"SELECT", "1"}, other, []string{"SELECT", "0"}); err != nil {
 		t.Fatal(err)
@@ -251,7 +251,7 @@ func (w *waitingSide) play(t rapid.TB, other []string, waits, writes [][]string)
 	got, err := w.writer.Do(writes...)
 	fmt.Fprintln(&b, "writer:", got, err)
 	left := w.blocked(t)
-	if left > 0 { // a waiter that a server serves is no blocked client any more
+	if left > 0 { // served waiters no longer count as blocked
 		for _, id := range w.ids {
 			if _, err := w.writer.Do([]string{"CLIENT", "UNBLOCK", id, "ERROR"}); err != nil {
 				t.Fatal(err)

@@ -15,8 +15,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOracleDetectsBugs puts one bug after the other into Atoll; the oracle of its family must find each within
-// four times as many commands as the long tier spends on that.
+// TestOracleDetectsBugs injects one bug at a time into Atoll. The oracle of the bug's family must find it within four times as many
+// commands as the long tier runs for that family.
 func TestOracleDetectsBugs(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
@@ -108,7 +108,7 @@ func detects(t *testing.T, check func(*rapid.T, func(*rapid.T) []step), family s
 		}
 		verdict := &verdictTB{TB: t}
 		done := make(chan struct{})
-		go func() { // which a failure ends
+		go func() { // a failure ends this goroutine
 			defer close(done)
 			rapid.Check(verdict, func(t *rapid.T) { check(t, f.gen) })
 		}()
@@ -120,7 +120,7 @@ func detects(t *testing.T, check func(*rapid.T, func(*rapid.T) []step), family s
 	return false
 }
 
-// verdictTB takes note of a failure instead of failing.
+// verdictTB records a failure without failing the test.
 type verdictTB struct {
 	testing.TB
 	failed bool

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestDumpsAreCompatibleWithRedis: what one server dumps the other restores, whatever random commands have made.
+// TestDumpsAreCompatibleWithRedis: each server restores the other's dumps of keys that random commands have built.
 func TestDumpsAreCompatibleWithRedis(t *testing.T) {
 	setChecks(t, 3, 20)
 	families := []func(*rapid.T) []step{stringStep, hllAmongOthers, hashStep, setStep, zsetStep, zrangeStep, listStep, geoStep, bigStep, bigStep, streamStep}
@@ -20,7 +20,7 @@ func TestDumpsAreCompatibleWithRedis(t *testing.T) {
 		if l == datatype.DefaultLimits {
 			options = append(options, oneNode...)
 		} else {
-			families = families[:len(families)-1] // what it trims depends on the nodes, of which bigStep makes many
+			families = families[:len(families)-1] // no streamStep: Redis trims by node, and bigStep makes many nodes
 		}
 		o := &oracle{redis: compare.Redis(t, options...)(), atoll: newMemoryServer(t, l), proto: 2}
 		defer func() { t.Logf("%d commands without a difference", o.commands) }()
@@ -35,11 +35,11 @@ func TestDumpsAreCompatibleWithRedis(t *testing.T) {
 	}
 }
 
-// dumpStep restores dumps of all forms, whole and damaged.
+// dumpStep draws RESTORE commands with valid and corrupt dumps of every encoding.
 func dumpStep(t *rapid.T) []step {
 	k := key(t)
 	switch one(t, "command", "RESTORE", "RESTORE", "RESTORE", "DUMP", "new", "DEL") {
-	case "DUMP": // whose bytes may differ
+	case "DUMP": // the bytes may differ
 		return []step{{[]string{"DUMP", k}, shape}}
 	case "new":
 		return newKey(t, k)
@@ -55,13 +55,13 @@ func dumpStep(t *rapid.T) []step {
 	args = maybe(t, 2, args, "REPLACE")
 	args = maybe(t, 4, args, one(t, "use", "IDLETIME", "FREQ"), one(t, "often", "0", "5", "255", "256", "-1", "x"))
 	args = maybe(t, 8, args, one(t, "word", "IDLETIME", "FREQ", "x", "replace"))
-	if args[2] == "1" { // which may be over for one of the servers
+	if args[2] == "1" { // a TTL of 1 ms might expire on only one server
 		args[2] = "0"
 	}
 	return []step{exact(args...)}
 }
 
-// restorable are without damaged streams, most of which Redis takes and ends of.
+// restorable omits the corrupt stream dumps, most of which Redis accepts and then crashes on, and the dumps in strictly.
 var restorable = slices.DeleteFunc(append(olderDumps(), streamDumps()...), func(d olderDump) bool {
 	return strictly[d.name] || !d.whole && strings.HasPrefix(d.name, "stream")
 })
@@ -88,7 +88,7 @@ func (o *oracle) roundTripDump(t interface{ Fatal(...any) }, key, to string) {
 	o.commands += 4
 }
 
-// bigStep makes values beyond the limits of each form of a dump.
+// bigStep builds values around and beyond the size limits of each dump encoding.
 func bigStep(t *rapid.T) []step {
 	n := rapid.SampledFrom([]int{1, 2, 127, 128, 129, 511, 512, 513, 2000}).Draw(t, "members")
 	text := func(i int) string {
@@ -142,7 +142,7 @@ func bigStep(t *rapid.T) []step {
 	return []step{exact("DEL", "z"), exact(args...)}
 }
 
-// bigStream makes a stream of many nodes, in which entries were deleted, with groups that have much pending.
+// bigStream builds a stream with many nodes, deleted entries, and groups with many pending entries.
 func bigStream(t *rapid.T, n int, text func(int) string, odd string) []step {
 	steps := []step{exact("DEL", "e")}
 	other := rapid.IntRange(1, 50).Draw(t, "other fields")
@@ -171,7 +171,7 @@ func bigStream(t *rapid.T, n int, text func(int) string, odd string) []step {
 	return steps
 }
 
-// TestRestoreAsRedis: both servers make the same of the forms of older versions, and refuse the same damage.
+// TestRestoreAsRedis: both servers restore the encodings of older Redis versions to the same values, and refuse the same corrupt dumps.
 func TestRestoreAsRedis(t *testing.T) {
 	dial := compare.Redis(t, "--sanitize-dump-payload", "yes")
 	o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.DefaultLimits), proto: 2}
@@ -204,7 +204,7 @@ func TestRestoreAsRedis(t *testing.T) {
 	}
 }
 
-// strictly are dumps that Redis reads, and makes broken values of.
+// strictly names the dumps that Redis accepts but restores to broken values, so the servers aren't compared on them.
 var strictly = map[string]bool{"cut string": true, "twice in a hash": true, "empty stream of Redis 5": true,
 	"stream that ends before its last entry": true, "stream whose entry has no fields": true, "stream that has fewer entries": true}
 
@@ -213,18 +213,18 @@ type olderDump struct {
 	whole      bool
 }
 
-// sealed ends a dump.
+// sealed joins the parts of a dump, and appends the RDB version and the checksum.
 func sealed(version byte, parts ...string) string {
 	body := strings.Join(parts, "") + string([]byte{version, 0})
 	return body + string(datatype.AppendDumpSum(nil, []byte(body)))
 }
 
-// lengthened puts a length before a string.
+// lengthened prefixes s with its RDB length.
 func lengthened(s string) string {
 	return string([]byte{0x80, byte(len(s) >> 24), byte(len(s) >> 16), byte(len(s) >> 8), byte(len(s))}) + s
 }
 
-// ziplist makes the packed form of Redis before 7; entries are what stands behind the size of the one before.
+// ziplist builds a ziplist, the packed encoding before Redis 7. Each entry is given without its prevlen field.
 func ziplist(entries ...string) string {
 	var body strings.Builder
 	last, before := 10, 0

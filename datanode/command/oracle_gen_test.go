@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The random commands of each family. Most arguments make sense, some don't.
+// The functions below draw random commands of each family. Most arguments are valid, and some aren't.
 
 func stringStep(t *rapid.T) []step {
 	k := key(t)
@@ -150,7 +150,7 @@ func conditions(t *rapid.T, args ...string) []string {
 	return maybe(t, 20, args, "nonsense")
 }
 
-// newKey makes a key of some type, also one beyond the packed limits.
+// newKey creates a key of a random type, sometimes too large for the packed layout.
 func newKey(t *rapid.T, k string) []step {
 	switch one(t, "type", "string", "hash", "set", "zset", "list", "big hash", "big set", "big zset", "big list") {
 	case "hash":
@@ -227,7 +227,7 @@ func hashStep(t *rapid.T) []step {
 	return []step{exact("DEL", k)}
 }
 
-// scanned compares the replies of a scan of a hash, or a sorted set, that is over at once.
+// scanned compares the replies of an HSCAN or ZSCAN that finishes in one step.
 func scanned(scores bool) func(a, b compare.Value) bool {
 	return func(a, b compare.Value) bool {
 		if len(a.List) != 2 || len(b.List) != 2 {
@@ -303,7 +303,7 @@ func lexBound(t *rapid.T) string {
 }
 
 func zrangeStep(t *rapid.T) []step {
-	// Ranges of members mean something only where all scores are equal: those sets have keys of their own.
+	// Lexicographic ranges are defined only if all scores are equal, so they use separate keys.
 	k, lex := key(t), one(t, "lex key", "lex1", "lex2")
 	limit := func(args []string) []string {
 		return maybe(t, 3, args, "LIMIT", one(t, "offset", "0", "1", "3", "-1", "100"), one(t, "limit", "0", "1", "2", "-1", "100", "x"))
@@ -349,8 +349,7 @@ func zrangeStep(t *rapid.T) []step {
 func mixedStep(t *rapid.T) []step {
 	steps := rapid.SampledFrom([]func(*rapid.T) []step{stringStep, bitmapStep, hllAmongOthers, geoStep, keyStep, hashStep, setStep, setOperationStep, zsetStep, zrangeStep, zsetOperationStep, listStep, streamStep}).Draw(t, "family")(t)
 	for i := range steps {
-		// Elsewhere than in their own family, sorted sets hold places that are so near to each other that the last bits of a sine decide which
-		// ones a COUNT leaves out.
+		// Sorted sets written by other families hold positions so close together that rounding in a sine decides which ones COUNT omits.
 		if args := steps[i].args; strings.HasPrefix(args[0], "GEO") && slices.Contains(args, "COUNT") {
 			if strings.HasSuffix(args[0], "STORE") || slices.ContainsFunc(args, func(a string) bool { return strings.HasPrefix(strings.ToUpper(a), "STORE") }) {
 				return mixedStep(t)
@@ -359,15 +358,17 @@ func mixedStep(t *rapid.T) []step {
 		}
 	}
 	if rapid.IntRange(0, 20).Draw(t, "arity") == 0 {
-		// One argument less, or one more, than whatever it was.
+		// Remove or add one argument.
 		last := &steps[len(steps)-1]
-		looksFirst := last.args[0] == "BITCOUNT" || last.args[0] == "BITPOS"                                                          // at the key, until 7.2
-		if strings.HasPrefix(last.args[0], "FLUSH") || last.args[0] == "SPOP" || looksFirst || len(last.args) < 2 || len(steps) > 1 { // the last of several undoes what differs
+		// Before Redis 7.2, these commands look up the key before they check their arguments.
+		looksFirst := last.args[0] == "BITCOUNT" || last.args[0] == "BITPOS"
+		if strings.HasPrefix(last.args[0], "FLUSH") || last.args[0] == "SPOP" || looksFirst || len(last.args) < 2 || len(steps) > 1 {
+			// If there are several steps, the last one undoes a difference between the servers.
 			return steps
 		}
 		if rapid.Bool().Draw(t, "less") {
 			last.args = slices.Clone(last.args[:len(last.args)-1])
-		} else if !strings.HasSuffix(last.args[0], "RANK") { // which Redis 7.2 gave one more
+		} else if !strings.HasSuffix(last.args[0], "RANK") { // Redis 7.2 added an argument to ZRANK and ZREVRANK
 			last.args = append(slices.Clone(last.args), "more")
 		}
 	}

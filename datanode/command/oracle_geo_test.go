@@ -14,10 +14,10 @@ import (
 // distancesKey is the target of STOREDIST: scores there may differ in their last bit.
 const distancesKey = "distances"
 
-// nearScores compares members exactly, and their scores nearly.
+// nearScores compares members exactly, and scores within a tolerance.
 func nearScores(a, b compare.Value) bool { return nearFloats(a, b, 1e-14) }
 
-// nearDistances compares what a search has found. The last digit of a distance of thousands of miles may be rounded the other way.
+// nearDistances compares search results. The last digit of a distance of thousands of miles may be rounded differently.
 func nearDistances(a, b compare.Value) bool { return nearFloats(a, b, 2e-11) }
 
 func nearFloats(a, b compare.Value, tolerance float64) bool {
@@ -40,8 +40,8 @@ func nearFloats(a, b compare.Value, tolerance float64) bool {
 	return true
 }
 
-// geoStep puts each member at places of its own: which of those that lie equally far comes first isn't defined, and with
-// COUNT Redis' order is its partial quicksort's.
+// geoStep gives each member its own positions, to avoid ties. The order of equally distant members is undefined, and with COUNT it depends
+// on Redis's partial quicksort.
 func geoStep(t *rapid.T) []step {
 	k := key(t)
 	name := one(t, "command", "GEOADD", "GEOADD", "GEOADD", "GEOADD", "many", "GEODIST", "GEOHASH", "GEOPOS", "GEOSEARCH", "GEOSEARCH", "GEOSEARCH", "GEOSEARCHSTORE", "GEORADIUS", "GEORADIUS", "GEORADIUSBYMEMBER",
@@ -84,13 +84,13 @@ func geoStep(t *rapid.T) []step {
 	case "GEORADIUSBYMEMBER":
 		args := []string{one(t, "name", name, name, "GEORADIUSBYMEMBER_RO"), k, geoMember(t), radius(t), unit(t)}
 		return []step{{geoOptions(t, args, name), nearDistances}}
-	case "ZADD": // what was never a position
+	case "ZADD": // scores that GEOADD didn't write
 		return []step{exact(name, k, one(t, "score", "0", "1", "-1", "3479447370796909", "4503599627370496", "9007199254740992", "1e18", "1e19", "1.5e19", "1e20", "-1e20", "inf", "-inf", "1234567.875"), "odd")}
 	case "ZREM":
 		return []step{exact(name, k, geoMember(t))}
 	case "big":
 		if rapid.IntRange(0, 3).Draw(t, "seldom") == 0 {
-			if steps := newKey(t, k); steps[0].args[0] != "ZADD" { // whose members would share places
+			if steps := newKey(t, k); steps[0].args[0] != "ZADD" { // its members would share positions
 				return steps
 			}
 		}
@@ -98,7 +98,7 @@ func geoStep(t *rapid.T) []step {
 	return []step{exact("DEL", k)}
 }
 
-// searchArgs puts words in the place of the parts of a search.
+// searchArgs replaces the last three parts ("from", "by" and "options", in any order) with random arguments.
 func searchArgs(t *rapid.T, parts []string, name string) (args []string) {
 	for i, part := range parts {
 		switch {
@@ -165,7 +165,8 @@ func unit(t *rapid.T) string {
 	return one(t, "unit", "km", "km", "m", "mi", "ft", "KM", "km", "km", "x")
 }
 
-// place is one of a member's own places, or of those on the edges of the world, or none.
+// place draws a longitude and latitude: usually one of the member's own positions, sometimes one at the edge of the valid range, or an
+// invalid one.
 func place(t *rapid.T, member string) []string {
 	hash := uint64(rapid.IntRange(0, 2).Draw(t, "place"))
 	for _, c := range []byte(member) {
@@ -177,7 +178,7 @@ func place(t *rapid.T, member string) []string {
 	if near < 360 {
 		lon, lat = lon+rapid.SampledFrom([]float64{13, 179.9, -120}).Draw(t, "west"), lat+rapid.SampledFrom([]float64{38, 84, -70}).Draw(t, "south")
 	}
-	if lon > 180 { // not the edge, where an odd latitude would be every member's
+	if lon > 180 { // wrap instead of clamping, or members with an edge latitude would share a position
 		lon -= 360
 	}
 	at := []string{strconv.FormatFloat(lon, 'f', -1, 64), strconv.FormatFloat(min(lat, 85), 'f', -1, 64)}

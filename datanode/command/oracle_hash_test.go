@@ -9,11 +9,11 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOracleOfTimedHashes gives fields of Atoll's hashes times that are far ahead, again and again: to all that Redis 7.0 knows of, they are as
-// fields without.
+// TestOracleOfTimedHashes keeps setting far-future TTLs on hash fields in Atoll only. To every command of Redis 7.0, these fields must look
+// like fields without a TTL.
 func TestOracleOfTimedHashes(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 4, len(families)) // as many commands as of a family with all limits
+	setChecks(t, 4, len(families)) // as many commands as one family gets under all limits
 	for name, gen := range map[string]func(*rapid.T) []step{"hash": hashStep, "mixed": mixedStep} {
 		for _, limits := range []datatype.Limits{datatype.LimitsOf(4, 90), datatype.DefaultLimits} {
 			t.Run(fmt.Sprintf("%s/%d", name, limits.Hash.Members), func(t *testing.T) {
@@ -31,7 +31,7 @@ func TestOracleOfTimedHashes(t *testing.T) {
 	}
 }
 
-// expireFieldsInAtollOnly is what Atoll is asked for alone.
+// expireFieldsInAtollOnly draws HEXPIREAT and HPERSIST commands that only Atoll receives.
 func expireFieldsInAtollOnly(t *rapid.T) [][]string {
 	var lines [][]string
 	for range rapid.IntRange(0, 3).Draw(t, "aside") {

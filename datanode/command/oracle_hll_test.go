@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// craftedHLLs are strings that look like HyperLogLogs: whole ones that Redis wouldn't make, and broken ones. None of them lets one
-// element in and refuses the next, before there are many: Redis keeps what came before an error.
+// craftedHLLs are strings that look like HyperLogLogs: valid ones that Redis wouldn't produce, and corrupt ones. None accepts one element
+// and refuses the next unless many are added, because Redis keeps the elements added before an error.
 var craftedHLLs = []string{
 	"HYLL", "HYLL\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00", "HYLL\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00", "HYLL\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x7f\xff",
 	"HYLL\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x7f\xff", "hyll\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x7f\xff", "not one, but long enough",
@@ -64,8 +64,8 @@ func hllStep(t *rapid.T) []step {
 	return []step{exact("GET", k)}
 }
 
-// hllAmongOthers is hllStep where other families write too. An APPEND may have broken the last of a HyperLogLog's registers then: of several
-// elements, Redis keeps those before the one that meets the damage, and Atoll, whose errors change nothing, none.
+// hllAmongOthers is hllStep for tests in which other families write too, with at most one element per PFADD. An APPEND may have corrupted a
+// HyperLogLog's last registers. Redis then keeps the elements added before the error, while in Atoll an error changes nothing.
 func hllAmongOthers(t *rapid.T) []step {
 	steps := hllStep(t)
 	for i, s := range steps {

@@ -2,7 +2,7 @@ package command_test
 
 import "pgregory.net/rapid"
 
-// item is an element of a list: few different ones, so that they repeat, and now and then a large one.
+// item draws a list element: usually one of a few, so that they repeat, and sometimes a large or unusual one.
 func item(t *rapid.T) string {
 	if rapid.IntRange(0, 9).Draw(t, "odd item") == 0 {
 		return one(t, "item", "", "\x00\xff", "1", "an element that alone is too large for a packed list under small limits, by a good number of bytes ..")

@@ -18,9 +18,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestOracleOfEvents has somebody listen to what happens to all keys, on Atoll and on a redis-server, while both execute the
-// same random commands: what each is told of a pipeline is the same, in the same order. Only that a key has run out comes when
-// a server deletes it, so of that the numbers are compared.
+// TestOracleOfEvents subscribes to all keyspace events on Atoll and on redis-server while both execute the same random commands. Each
+// pipeline must publish the same events in the same order. Expired events depend on when a server deletes the key, so they are compared
+// regardless of order.
 func TestOracleOfEvents(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
 	setChecks(t, 1, len(families)*4)
@@ -37,7 +37,7 @@ func TestOracleOfEvents(t *testing.T) {
 
 const everyEvent = "AKEmn"
 
-// TestOracleOfEventsDetectsBugs has one command after the other do what it should, and tell nobody.
+// TestOracleOfEventsDetectsBugs makes one command at a time work correctly but publish no event. The oracle must notice.
 func TestOracleOfEventsDetectsBugs(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
@@ -57,7 +57,7 @@ func TestOracleOfEventsDetectsBugs(t *testing.T) {
 		run    func(*family.Ctx)
 	}{
 		"persist": {"key", func(c *family.Ctx) { answer(c, silent(c).Persist(c.Args[1])) }},
-		"scard": {"set", func(c *family.Ctx) { // is a miss
+		"scard": {"set", func(c *family.Ctx) { // publishes no keymiss event
 			s, err := silent(c).Set(c.Args[1])
 			if err != nil {
 				c.Fail(err)
@@ -76,7 +76,7 @@ func TestOracleOfEventsDetectsBugs(t *testing.T) {
 	}
 }
 
-// subscriptionChange is an oracle that also hears what both servers tell of keys.
+// subscriptionChange is an oracle that also compares the keyspace events of both servers.
 type subscriptionChange struct {
 	oracle
 	redis   net.Conn
@@ -104,7 +104,7 @@ func newListening(t *testing.T, dial func() net.Conn, specs []family.Spec) *subs
 }
 
 func (l *subscriptionChange) check(t *rapid.T, gen func(*rapid.T) []step) {
-	l.hear(t) // what the last check has left
+	l.hear(t) // discards the events of the previous check
 	l.expired = [2][]string{}
 	l.oracle.check(t, gen)
 	if a, b := l.expired[0], l.expired[1]; !slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b))) {
@@ -112,7 +112,7 @@ func (l *subscriptionChange) check(t *rapid.T, gen func(*rapid.T) []step) {
 	}
 }
 
-// compare compares what was told of a pipeline.
+// compare compares the events that a pipeline has published.
 func (l *subscriptionChange) compare(t *rapid.T, batch []step) {
 	got := l.hear(t)
 	for _, list := range got {
@@ -129,7 +129,7 @@ func (l *subscriptionChange) compare(t *rapid.T, batch []step) {
 	t.Fatalf("%q\nredis: %q\natoll: %q", lines, got[0], got[1])
 }
 
-// sortMisses sorts what was missed one after the other: SORT looks a set's weights up in the order in which it lies.
+// sortMisses sorts each sequence of consecutive keymiss events, because SORT looks up a set's weights in storage order.
 func sortMisses(list []string) {
 	missed := func(event string) bool { return strings.Contains(event, "keymiss") }
 	for len(list) > 0 {
@@ -142,9 +142,9 @@ func sortMisses(list []string) {
 	}
 }
 
-// hear returns what was told since it was called last.
+// hear returns each server's events since the previous call.
 func (l *subscriptionChange) hear(t *rapid.T) (got [2][]string) {
-	// This has redis-server delete what has run out, and tells of no look-up.
+	// OBJECT REFCOUNT makes redis-server delete expired keys.
 	var touch [][]string
 	for _, k := range keyPool {
 		touch = append(touch, []string{"OBJECT", "REFCOUNT", k})

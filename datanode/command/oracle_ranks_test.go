@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestOracleRanks asks Atoll and a redis-server for ranks, counts and ranges in sorted sets of thousands of members, which other
-// sequences don't get to, while members come, move and go.
+// TestOracleRanks compares ranks, counts and ranges with redis-server while members are added, rescored and removed. Its sorted sets have
+// thousands of members, a size that the other oracle tests don't reach.
 func TestOracleRanks(t *testing.T) {
 	redis, atoll := compare.Redis(t, oneNode...)(), newMemoryServer(t, datatype.DefaultLimits)
 	for seed, scores := range []int{1, 50, 1_000_000_000} {
@@ -70,7 +70,7 @@ func TestOracleRanks(t *testing.T) {
 			}
 			for range 1 + draw.IntN(8) {
 				c := command()
-				if c[0] == "ZLEXCOUNT" && scores != 1 { // it means something only where all scores are equal
+				if c[0] == "ZLEXCOUNT" && scores != 1 { // defined only if all scores are equal
 					continue
 				}
 				batch = append(batch, c)

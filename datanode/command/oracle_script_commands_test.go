@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestEveryCommandInAScript has a script call every command that Redis has too, with few arguments: both refuse the same ones, and let the others
-// say what is wrong.
+// TestEveryCommandInAScript calls every command that both servers have from a script, with up to four arguments. Both must refuse the same
+// commands, and report the same errors for the others.
 func TestEveryCommandInAScript(t *testing.T) {
 	sizetest.LongOnly(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
@@ -28,7 +28,8 @@ func TestEveryCommandInAScript(t *testing.T) {
 			}
 			texts[i] = replies[1].Text
 		}
-		refused := strings.HasPrefix(texts[1], "ERR ACL failure in script: admin permission required") // to see the node
+		// Atoll requires an admin token for commands that inspect the node.
+		refused := strings.HasPrefix(texts[1], "ERR ACL failure in script: admin permission required")
 		if called++; !strings.EqualFold(texts[0], texts[1]) && !refused {
 			t.Errorf("%q\nredis: %s\natoll: %s", words, texts[0], texts[1])
 		}
@@ -47,10 +48,10 @@ func TestEveryCommandInAScript(t *testing.T) {
 			args := []string{"x", "1", "y", "2"}
 			switch specs[i].Name {
 			case "bitcount", "bitpos", "zrank", "zrevrank":
-				args = args[:1] // 7.2 looks at the others in another way
-			case "cluster", // which is refused as by a Redis without cluster support
+				args = args[:1] // Redis 7.2 parses the other arguments differently
+			case "cluster", // refused as in a Redis without cluster support
 				"replicaof", "slaveof", "migrate", "failover", "shutdown", "debug":
-				args = nil // so that the others leave the server alone, whatever comes of them
+				args = nil // without arguments, so that the others can't disturb the server
 			}
 			for n := range len(args) + 1 {
 				try(slices.Concat(name, args[:n]))

@@ -12,8 +12,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// scriptStep runs a random script: commands of all families, what their replies become, values of all types that Lua has, and errors of all
-// kinds in the middle, after which the next steps see what has been written.
+// scriptStep draws a random script. It calls commands of all families, converts their replies, builds Lua values of all types, and may
+// raise any kind of error midway. Later steps then see what it has written.
 func scriptStep(t *rapid.T) []step {
 	s := &scriptText{}
 	s.b.WriteString(one(t, "head", "", "", "", "", "", "", "", "#!lua\n", "#!lua flags=no-writes\n", "#!lua flags=allow-oom,allow-stale\n",
@@ -34,21 +34,21 @@ func scriptStep(t *rapid.T) []step {
 	return s.called(t, text, func(a, b compare.Value) bool { return last(a, b) || s.raised(a, b) })
 }
 
-// scriptPrelude has a function that tells all of a value, in an order of its own.
+// scriptPrelude defines look, which renders a whole Lua value in a deterministic order.
 const scriptPrelude = `local r,look={} function look(v) if type(v)~='table' then return type(v)..':'..tostring(v) end local p={} ` +
 	`for k,x in pairs(v) do p[#p+1]=look(k)..'='..look(x) end table.sort(p) return '{'..table.concat(p,' ')..'}' end` + "\n"
 
-// scriptText is a script that is being written. It collects what it will return in a table r, where each part is a table of one value.
+// scriptText builds a script. The script collects its results in the table r, each wrapped in a table of its own.
 type scriptText struct {
 	b          strings.Builder
 	keys, argv []string
 	parts      []func(a, b compare.Value) bool
-	steps      []step // all commands that it may call
-	plain      []int  // the parts that are the same on both sides, byte for byte
-	maps       bool   // it has called redis.setresp(3)
+	steps      []step // every command that the script may call
+	plain      []int  // the parts that are byte-identical on both servers
+	maps       bool   // the script has called redis.setresp(3)
 }
 
-// called is how a client runs the script.
+// called returns the commands with which a client runs the script.
 func (s *scriptText) called(t *rapid.T, text string, same func(a, b compare.Value) bool) []step {
 	count := strconv.Itoa(len(s.keys))
 	if rapid.IntRange(0, 29).Draw(t, "miscounted") == 0 {
@@ -92,13 +92,14 @@ func (s *scriptText) statement(t *rapid.T) {
 	}
 }
 
-// part keeps a value.
+// part appends a statement that stores value in r.
 func (s *scriptText) part(value string, same func(a, b compare.Value) bool) {
 	s.parts = append(s.parts, same)
 	fmt.Fprintf(&s.b, "r[%d]={%s}", len(s.parts), value)
 }
 
-// commands calls what a family of commands has together. Several steps undo what differs, so that all of them have to run.
+// commands appends the steps of one draw. If there are several, the later ones undo a difference between the servers, so they use
+// redis.pcall to make sure that all run.
 func (s *scriptText) commands(t *rapid.T) {
 	steps := mixedStep(t)
 	for i, st := range steps {
@@ -140,7 +141,7 @@ func (s *scriptText) command(t *rapid.T, st step, by string) {
 
 func asError(v compare.Value) compare.Value { return compare.Value{Kind: '-', Text: v.Text} }
 
-// raised compares errors that a command has raised, where a few differ in a way that its step knows.
+// raised compares errors that a command has raised, allowing the differences that the command's step allows.
 func (s *scriptText) raised(a, b compare.Value) bool {
 	x, at, _ := strings.Cut(a.Text, " script: ")
 	y, other, _ := strings.Cut(b.Text, " script: ")
@@ -154,7 +155,7 @@ func isExact(s step) bool {
 	return reflect.ValueOf(s.same).Pointer() == reflect.ValueOf(equalValues).Pointer()
 }
 
-// converted compares replies that have been through Lua, where maps have no order. A client of RESP2 gets them as arrays.
+// converted compares replies that have passed through Lua, where maps are unordered. A RESP2 client gets maps as arrays.
 func (s *scriptText) converted(st step) func(a, b compare.Value) bool {
 	return func(a, b compare.Value) bool {
 		a, b = sorted(a, false), sorted(b, false)
@@ -166,12 +167,13 @@ func (s *scriptText) converted(st step) func(a, b compare.Value) bool {
 	}
 }
 
-// words writes the arguments of a call.
+// words returns the Lua arguments of a call.
 func (s *scriptText) words(t *rapid.T, st step) string {
 	s.steps = append(s.steps, st)
 	plain := s.plain
 	if strings.HasSuffix(st.args[0], "SCAN") || strings.HasPrefix(st.args[0], "BIT") {
-		// A smaller COUNT shows cursors, which differ, and 7.2 finds other faults first in what counts bits.
+		// Don't use earlier replies as arguments. A smaller COUNT would expose cursors, which differ, and Redis 7.2 validates the arguments
+		// of the bit commands in another order.
 		s.plain = nil
 	}
 	words := make([]string, len(st.args))
@@ -182,7 +184,7 @@ func (s *scriptText) words(t *rapid.T, st step) string {
 	return strings.Join(words, ",")
 }
 
-// word writes an argument: as a declared key, as itself, as a number, or as what an earlier command has replied.
+// word returns one argument in Lua: an element of KEYS or ARGV, a string or number literal, or the reply of an earlier command.
 func (s *scriptText) word(t *rapid.T, arg string) string {
 	declared := slices.Contains(keyPool, arg)
 	switch mode := rapid.IntRange(0, 19).Draw(t, "word"); {
@@ -200,7 +202,7 @@ func (s *scriptText) word(t *rapid.T, arg string) string {
 	return luaString(arg)
 }
 
-// position returns where a word stands in a list, counted from one, to which it adds it.
+// position returns the 1-based index of word in list, and appends the word if it is missing.
 func position(list *[]string, word string) string {
 	i := slices.Index(*list, word)
 	if i < 0 {
@@ -210,7 +212,7 @@ func position(list *[]string, word string) string {
 	return strconv.Itoa(i + 1)
 }
 
-// last is how the script ends, and how its reply is compared.
+// last appends the script's return statement, and returns the function that compares the script's replies.
 func (s *scriptText) last(t *rapid.T) func(a, b compare.Value) bool {
 	switch one(t, "last", "return r", "return r", "return r", "return r", "value", "command", "none") {
 	case "value":
@@ -231,7 +233,7 @@ func (s *scriptText) last(t *rapid.T) func(a, b compare.Value) bool {
 		if a.Kind != '*' || b.Kind != '*' || len(a.List) != len(b.List) || len(a.List) > len(s.parts) {
 			return equalValues(a, b)
 		}
-		for i := range a.List { // up to the first that an error has kept from being there
+		for i := range a.List { // an error may have cut the list short
 			if !s.parts[i](a.List[i], b.List[i]) {
 				return false
 			}

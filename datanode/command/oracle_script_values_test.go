@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// luaString writes a string as Lua reads it.
+// luaString returns s as a Lua string literal.
 func luaString(s string) string {
 	var b strings.Builder
 	b.WriteByte('\'')
@@ -24,8 +24,8 @@ func luaString(s string) string {
 	return b.String()
 }
 
-// luaValue writes an expression of any type: what a table means as a reply depends on its fields. There is no -0, which makes a -0 of
-// all other zeros of a script in C Lua.
+// luaValue draws an expression of any type. The reply that a table becomes depends on its fields. It never draws -0, because C Lua would
+// then turn all other zeros of the script into -0.
 func luaValue(t *rapid.T, depth int) string {
 	inner := func() string { return luaValue(t, depth+1) }
 	kinds := []string{"plain", "number", "string", "plain", "number", "string", "array", "array", "ok", "err", "double", "map", "set", "big", "verbatim", "fields", "odd", "meta"}
@@ -67,7 +67,8 @@ func luaValue(t *rapid.T, depth int) string {
 	return one(t, "plain", "nil", "true", "false", "{}")
 }
 
-// luaFault writes a statement that mostly ends a script with an error. redis-server 7.0 ends itself on a table without err.
+// luaFault draws a statement that usually ends the script with an error. It never raises a table without an err field, which crashes
+// redis-server 7.0.
 func luaFault(t *rapid.T) string {
 	fault := one(t, "fault", "error('bad')", "error('two words')", "error({err='MY error'})", "error({err=5})", "error('a\\0b')", "error({err='ERR a',ignore_error_stats_update=1})", "error('x',0)", "error('x',2)", "error()", "error(12)", "error(true)",
 		"error(redis.error_reply('GONE it is'))", "error({err='a\\r\\nb'})", "error({err='X y',source='me',line=7})", "error('a\\nb')", "local n=nil;n.x=1", "local n=nil;n()", "local n={};n.a.b=1", "local n={}+1", "local n=1 ..{}", "local n={}<{}", "local n=1<'a'", "local n=#nil",
@@ -88,7 +89,7 @@ func luaFault(t *rapid.T) string {
 	return "do " + fault + " end "
 }
 
-// luaOfRedis writes an expression of what else the table redis has.
+// luaOfRedis draws an expression that uses the other members of the redis table.
 func luaOfRedis(t *rapid.T) string {
 	return one(t, "redis", "redis.status_reply('FINE')", "redis.status_reply('a b')", "redis.status_reply()", "redis.status_reply(1)", "redis.status_reply('a','b')", "redis.error_reply('BAD')", "redis.error_reply('two words')", "redis.error_reply('-CODE text')",
 		"redis.error_reply('-CODE')", "redis.error_reply('')", "redis.error_reply({})", "redis.error_reply(5)", "redis.sha1hex('x')", "redis.sha1hex('')", "redis.sha1hex(12)", "redis.sha1hex({})", "pcall(redis.sha1hex)", "pcall(redis.sha1hex,1,2)",
@@ -99,14 +100,14 @@ func luaOfRedis(t *rapid.T) string {
 		"redis.pcall('echo',2^52)")
 }
 
-// sameSorted compares values whose maps come from Lua, where those have no order; a client of RESP2 gets them as arrays.
+// sameSorted compares values regardless of order, because Lua's maps are unordered and a RESP2 client gets them as arrays.
 func sameSorted(a, b compare.Value) bool {
 	return equalValues(a, b) || equalValues(sorted(a, true), sorted(b, true))
 }
 
-// sorted returns a value with all its sets and maps in a fixed order, or with all there is.
+// sorted returns v with its sets and maps sorted, and its arrays too if arrays is true.
 func sorted(v compare.Value, arrays bool) compare.Value {
-	if v.Text == "-nan" { // which is nan in 7.2
+	if v.Text == "-nan" { // Redis 7.2 writes nan
 		v.Text = "nan"
 	}
 	v.List = slices.Clone(v.List)

@@ -19,8 +19,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// startRedis starts a redis-server that listens at an address, and returns a connection. The server ends when this process does: cat waits for the
-// pipe to be closed.
+// startRedis starts a redis-server at addr and returns a connection to it. The server exits when this process does, because cat returns
+// when its pipe is closed.
 func startRedis(t *testing.T, addr string, args ...string) compare.Conn {
 	t.Helper()
 	program := compare.Require(t, "redis-server")
@@ -47,7 +47,7 @@ func startRedis(t *testing.T, addr string, args ...string) compare.Conn {
 	return compare.NewConn(c)
 }
 
-// eventually waits for another process or goroutine, within two minutes.
+// eventually polls f until it returns true, and fails the test after two minutes.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); !f(); time.Sleep(20 * time.Millisecond) {
@@ -57,7 +57,7 @@ func eventually(t *testing.T, what string, f func() bool) {
 	}
 }
 
-// sentinelOver starts a Sentinel that looks after the primary at an address.
+// sentinelOver starts a Sentinel that monitors the primary at the given address.
 func sentinelOver(t *testing.T, primary string) compare.Conn {
 	t.Helper()
 	conf := filepath.Join(t.TempDir(), "sentinel.conf")
@@ -68,11 +68,11 @@ func sentinelOver(t *testing.T, primary string) compare.Conn {
 	return startRedis(t, porttest.Addr(t), conf, "--sentinel")
 }
 
-// made are the fields that tell of a server's own doings, such as times and ids.
+// made lists the fields whose values differ between servers, such as times and IDs.
 var made = strings.Fields(`runid link-pending-commands last-ok-ping-reply last-ping-reply last-ping-sent link-refcount down-after-milliseconds info-refresh role-reported-time
 	master-link-down-time slave-repl-offset last-hello-message voted-leader voted-leader-epoch`)
 
-// masked is a reply of SENTINEL with * for what is made.
+// masked returns a SENTINEL reply with * as the value of each field in made.
 func masked(v compare.Value) compare.Value {
 	v.List = slices.Clone(v.List)
 	for i := range v.List {
@@ -85,7 +85,8 @@ func masked(v compare.Value) compare.Value {
 	return v
 }
 
-// TestOracleOfSentinel holds SENTINEL, ROLE, INFO replication and what FAILOVER refuses to a primary, a replica and two Sentinels of Redis.
+// TestOracleOfSentinel compares SENTINEL, ROLE, INFO replication and the errors of FAILOVER with a Redis deployment of a primary, a replica
+// and two Sentinels.
 func TestOracleOfSentinel(t *testing.T) {
 	sizetest.LongOnly(t)
 	primary, replica := porttest.Addr(t), porttest.Addr(t)
@@ -136,7 +137,7 @@ func fieldNames(v compare.Value) string {
 	return strings.Join(names, " ")
 }
 
-// compareRoles has the bench be the primary, and a replica in each state.
+// compareRoles compares the node as a primary, as a connected replica, and as a replica that has lost its primary.
 func compareRoles(t *testing.T, b *commandtest.Bench, primary string, redisPrimary, redisReplica compare.Conn) {
 	admin := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AdminSecret)}
 	tenant := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AReadSecret)}
@@ -179,7 +180,7 @@ func compareRoles(t *testing.T, b *commandtest.Bench, primary string, redisPrima
 	b.Node.OnFacts = facts
 }
 
-// offsetless is ROLE's reply without offsets, but for -1, which says that there is none.
+// offsetless masks the offsets in a ROLE reply, except for -1, which means that there is no offset.
 func offsetless(v compare.Value) compare.Value {
 	v.List = slices.Clone(v.List)
 	last := len(v.List) - 1
@@ -195,7 +196,7 @@ func offsetless(v compare.Value) compare.Value {
 	return v
 }
 
-// infoShape has the fields, and the values of those that say who leads.
+// infoShape returns the field names of INFO replication, with the values of the fields that describe the topology.
 func infoShape(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

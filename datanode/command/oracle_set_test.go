@@ -5,7 +5,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// member is a set's, often a number: Redis keeps those apart.
+// member draws a set member, often an integer, because Redis has a separate encoding for sets of integers.
 func member(t *rapid.T) string {
 	if rapid.Bool().Draw(t, "number") {
 		return one(t, "member", "1", "2", "3", "-7", "9223372036854775807", "-9223372036854775808", "012", "+1", "1.0")
@@ -30,7 +30,7 @@ func setStep(t *rapid.T) []step {
 		return []step{{[]string{"SMEMBERS", k}, unordered(1)}}
 	case "SMOVE":
 		return []step{exact("SMOVE", k, key(t), member(t))}
-	case "SPOP": // what is left differs, unless nothing is
+	case "SPOP": // the remaining members differ, unless all are popped
 		args := []string{"SPOP", k}
 		if rapid.Bool().Draw(t, "all") {
 			return []step{{append(args, "100"), unordered(1)}}
@@ -47,7 +47,7 @@ func setStep(t *rapid.T) []step {
 	return []step{exact("DEL", k)}
 }
 
-// scannedSet compares the replies of a scan that is over at once.
+// scannedSet compares the replies of an SSCAN or SCAN that finishes in one step.
 func scannedSet(a, b compare.Value) bool {
 	if len(a.List) != 2 || len(b.List) != 2 {
 		return equalValues(a, b)

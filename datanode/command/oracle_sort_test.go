@@ -6,9 +6,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// sortStep sorts keys of one type each. Redis' order of elements that are the same to it depends on how a set lies in memory and,
-// with LIMIT, on its partial quicksort: weights that are words differ, or nothing is cut off. No number is too large, since what Redis
-// sorts after one is refused too.
+// sortStep draws SORT commands on keys that each have a fixed type. Redis's order of ties depends on a set's memory layout and, with LIMIT,
+// on its partial quicksort, so LIMIT isn't used where alphabetic weights may tie. No number is out of range, because Redis would then
+// refuse the next sort too.
 func sortStep(t *rapid.T) []step {
 	lists, sets, zsets := []string{"a", "b"}, "c", "d"
 	switch one(t, "command", "SORT", "SORT", "SORT", "SORT", "SORT", "SORT", "RPUSH", "RPUSH", "SADD", "ZADD", "weight", "weight", "weight", "hash", "other", "DEL") {
@@ -30,7 +30,7 @@ func sortStep(t *rapid.T) []step {
 	}
 	k := one(t, "key", "a", "a", "b", "c", "c", "d", "d", "", "nokey")
 	args, same := []string{one(t, "name", "SORT", "SORT", "SORT_RO"), k}, equalValues
-	words, lies := false, false // by words, or as the set lies
+	words, lies := false, false // ordered by alphabetic weights; in a set's storage order
 	switch one(t, "by", "none", "none", "none", "weight", "weight", "hash", "nosort", "nosort") {
 	case "weight":
 		args, words = append(args, "BY", one(t, "pattern", "w_*", "w_*", "w_*_x", "h_*->f", "w_*->", "*", "w_*->f*")), true
@@ -64,7 +64,7 @@ func sortStep(t *rapid.T) []step {
 	return []step{{args, same}}
 }
 
-// sortable is an element of numbers for the most part.
+// sortable draws an element, usually a number.
 func sortable(t *rapid.T) string {
 	return one(t, "element", "1", "2", "3", "7", "10", "-5", "2.5", "1e2", "02", "1", "2", "3", "4", "5", "6", "8", "9", "a", "b", "B", "")
 }

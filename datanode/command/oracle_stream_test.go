@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// streamID is an explicit id among few, so that entries meet again; seldom one that is odd.
+// streamID draws one of a few explicit IDs, so that commands hit the same entries, and occasionally an unusual or invalid ID.
 func streamID(t *rapid.T) string {
 	if rapid.IntRange(0, 19).Draw(t, "odd id") == 0 {
 		return one(t, "id", "x", "", "-", "+", "1-", "-1", "1-x", "1-1-1", "0", "0-0", "0-*", "1-*", "*-1", "05-01", "+5-3", " 5- 3", "5-3 ", "1--1", "1- -9", "1-1\x00x", "18446744073709551615-18446744073709551615",
@@ -39,11 +39,11 @@ func bigCount(t *rapid.T) string {
 	return one(t, "count", "1", "1", "2", "3", "5", "100", "0", "-1", "x", "9223372036854775807", "-9223372036854775808")
 }
 
-// oneNode has Redis keep a stream in one node, however much was deleted in it: its approximate trimming then takes all
-// entries or none, and so does Atoll's from what the oracle makes, less than a hundred.
+// oneNode makes Redis keep a stream in one node, however many entries were deleted. An approximate trim then removes all entries or none.
+// So does Atoll's on the oracle's streams, which have fewer than 100 entries.
 var oneNode = []string{"--stream-node-max-bytes", "0", "--stream-node-max-entries", "0"}
 
-// trimming are the options that trim.
+// trimming appends random trim options.
 func trimming(t *rapid.T, args []string) []string {
 	if rapid.Bool().Draw(t, "by length") {
 		args = append(args, "MAXLEN")
@@ -51,7 +51,7 @@ func trimming(t *rapid.T, args []string) []string {
 		args = append(args, one(t, "length", "0", "1", "2", "3", "5", "8", "20", "1000", "-1", "x"))
 	} else {
 		args = append(args, one(t, "word", "MINID", "minid"))
-		args = maybe(t, 3, args, "=") // with ~ Redis also looks at the last entry of the node that was deleted
+		args = maybe(t, 3, args, "=") // no ~: Redis would also consider the node's last entry if it is deleted
 		args = append(args, streamID(t))
 	}
 	return maybe(t, 8, args, "LIMIT", one(t, "limit", "0", "1", "3", "100", "-1", "x"))
@@ -74,7 +74,7 @@ func streamStep(t *rapid.T) []step {
 	switch one(t, "command", "XADD", "XADD", "XADD", "XADD", "XADD", "add", "XLEN", "XRANGE", "XRANGE", "XDEL", "XDEL", "XTRIM", "XSETID", "XREAD", "XREAD", "XINFO", "XINFO", "group", "group", "group", "group", "group", "group", "group", "other") {
 	case "XADD":
 		return []step{xadd(t, k)}
-	case "add": // some at once, so that there is something to read
+	case "add": // several entries, so that there is something to read
 		var steps []step
 		for i := range rapid.IntRange(2, 6).Draw(t, "entries") {
 			steps = append(steps, exact("XADD", k, strconv.Itoa(rapid.IntRange(0, 12).Draw(t, "ms"))+"-*", "f", strconv.Itoa(i)))
@@ -94,7 +94,7 @@ func streamStep(t *rapid.T) []step {
 	case "XTRIM":
 		return []step{exact(maybe(t, 30, trimming(t, []string{"XTRIM", k}), one(t, "word", "MAXLEN", "3", "x"))...)}
 	case "XSETID":
-		// Of a new stream: below an id that was deleted, 7.2 refuses it and 7.0 doesn't.
+		// Use a new stream: Redis 7.2 refuses an ID below a deleted one, and 7.0 doesn't.
 		args := maybe(t, 3, []string{"XSETID", k, streamID(t)}, "ENTRIESADDED", one(t, "added", "0", "3", "10", "100", "-1", "x"))
 		steps := []step{exact("DEL", k)}
 		for range rapid.IntRange(0, 2).Draw(t, "entries") {
@@ -120,13 +120,13 @@ func streamStep(t *rapid.T) []step {
 	case "TYPE":
 		return []step{exact("TYPE", k)}
 	case "SCAN":
-		// Redis looks up, and misses, a key that has run out, until somebody asks for it.
+		// EXISTS deletes expired keys first. Otherwise Redis's SCAN would look them up and count misses.
 		return []step{exact(append([]string{"EXISTS"}, keyPool...)...), {[]string{"SCAN", "0", "COUNT", "1000", "TYPE", "stream"}, scannedSet}}
 	}
 	return newKey(t, k)
 }
 
-// xread is XREAD of one stream or two. It never blocks: a call that would wait is compared elsewhere.
+// xread draws an XREAD of one or two streams. It never blocks: TestOracleOfWaiters covers that.
 func xread(t *rapid.T) step {
 	args := maybe(t, 2, []string{"XREAD"}, "COUNT", bigCount(t))
 	args = maybe(t, 30, args, one(t, "word", "NOACK", "x", "GROUP", "COUNT"))
@@ -137,12 +137,12 @@ func xread(t *rapid.T) step {
 	return step{append(args, "streams", streamKey(t), after()), sameRead}
 }
 
-// readID is a streamID without the +, which XREAD takes since 7.4.
+// readID is like streamID, but never "+", which XREAD accepts only since Redis 7.4.
 func readID(t *rapid.T) string {
 	return rapid.Custom(streamID).Filter(func(s string) bool { return s != "+" }).Draw(t, "read id")
 }
 
-// sameRead compares all but the text for an uneven list of streams, which 7.4 has changed.
+// sameRead compares replies exactly, except for the error text for an unbalanced list of streams, which Redis 7.4 changed.
 func sameRead(a, b compare.Value) bool {
 	const uneven = "ERR Unbalanced "
 	return equalValues(a, b) || a.Kind == '-' && a.Kind == b.Kind && strings.HasPrefix(a.Text, uneven) && strings.HasPrefix(b.Text, uneven)
@@ -162,7 +162,7 @@ func xinfo(t *rapid.T, k string) step {
 
 func groupStep(t *rapid.T, k string) []step {
 	g, c := batchGroup(t), consumer(t)
-	// What Redis 7.2 makes of itself where 7.0 doesn't.
+	// Redis 7.2 creates a consumer implicitly where 7.0 doesn't, so create it explicitly.
 	made := exact("XGROUP", "CREATECONSUMER", k, g, c)
 	read := func(args []string) []string {
 		return maybe(t, 10, args, one(t, "read", "ENTRIESREAD"), one(t, "entries", "0", "1", "3", "100", "-1", "-2", "x"))
@@ -222,8 +222,8 @@ func readGroupSteps(t *rapid.T, k, g, c string) []step {
 	return append(steps, step{append(args, "STREAMS", k, other, after(), after()), sameRead})
 }
 
-// sameTimes compares all but what passes between two servers, without what 7.2 adds to 7.0 and Redis' tree, in which
-// deleted entries stay.
+// sameTimes compares replies with a tolerance for times. It ignores the fields that Redis 7.2 added, and the size of Redis's radix tree,
+// which retains deleted entries.
 func sameTimes(a, b compare.Value) bool { return alike(without(a), without(b)) }
 
 var notCompared = []string{"inactive", "active-time", "radix-tree-keys", "radix-tree-nodes"}
@@ -257,7 +257,7 @@ func alike(a, b compare.Value) bool {
 	return true
 }
 
-// isTime says whether an element is a time: that of a named field, or of something pending.
+// isTime reports whether list[i] is a time, either in a named field or in a pending entry.
 func isTime(list []compare.Value, i int) bool {
 	named := i%2 == 1 && slices.Contains([]string{"idle", "seen-time"}, list[i-1].Text)
 	return list[i].Kind == ':' && (named || len(list) == 4 && i == 2 && list[0].Kind == '$' || len(list) == 3 && i == 1 && list[0].Kind == '$')

@@ -51,17 +51,16 @@ var families = []struct {
 	{"string", stringStep}, {"bitmap", bitmapStep}, {"hll", hllStep}, {"geo", geoStep}, {"sort", sortStep}, {"dump", dumpStep}, {"key", keyStep}, {"hash", hashStep}, {"set", setStep}, {"setops", setOperationStep}, {"zset", zsetStep}, {"zrange", zrangeStep}, {"zsetops", zsetOperationStep}, {"list", listStep}, {"stream", streamStep}, {"transaction", transactionStep}, {"mixed", mixedStep}, {"script", scriptStep},
 }
 
-// stepsPerCheck is the average length of a sequence, with which a number of commands becomes a number of
-// checks.
+// stepsPerCheck is the average length of a sequence. It converts a number of commands to a number of checks.
 const stepsPerCheck = 40
 
-// setChecks sets the number of sequences that rapid tries: quick in the quick tier, and otherwise the share of one of so
-// many configurations in the commands of the whole test.
+// setChecks sets the number of sequences that rapid tries. The quick tier tries quick sequences. Otherwise the test's commands are divided
+// evenly among the given number of configurations.
 func setChecks(t *testing.T, quick, configurations int) {
 	commands := 2_300 * len(families)
 	s := os.Getenv("ATOLL_ORACLE_COMMANDS")
 	if s == "" {
-		if flag.Lookup("rapid.seed").Value.String() == "0" { // a plain run tries the same sequences each time
+		if flag.Lookup("rapid.seed").Value.String() == "0" { // by default, every run tries the same sequences
 			setFlag(t, "rapid.seed", "1")
 		}
 	} else {
@@ -96,12 +95,12 @@ func exact(args ...string) step { return step{args, equalValues} }
 
 func equalValues(a, b compare.Value) bool { return a.String() == b.String() }
 
-// unordered compares aggregates as sets of groups of n.
+// unordered compares aggregates regardless of order, in groups of n elements.
 func unordered(n int) func(a, b compare.Value) bool {
 	return func(a, b compare.Value) bool { return equalValues(a.Sorted(n), b.Sorted(n)) }
 }
 
-// near compares times, which differ by what passes between two servers.
+// near compares times with a tolerance, because the two servers execute a command at different times.
 func near(tolerance int64) func(a, b compare.Value) bool {
 	return func(a, b compare.Value) bool {
 		x, errX := strconv.ParseInt(a.Text, 10, 64)
@@ -113,8 +112,8 @@ func near(tolerance int64) func(a, b compare.Value) bool {
 	}
 }
 
-// plainScores writes the scores in ZSCAN's list in one way: Redis writes 1e17 as 100000000000000000 where a
-// sorted set is small, and as 1e+17, which is Atoll's way, where it is large.
+// plainScores normalizes the scores in a ZSCAN reply. Redis writes 1e17 as 100000000000000000 for a small sorted set, and as 1e+17 for a
+// large one. Atoll always writes 1e+17.
 func plainScores(v compare.Value) compare.Value {
 	v.List = slices.Clone(v.List)
 	for i := 1; i < len(v.List); i += 2 {
@@ -125,7 +124,7 @@ func plainScores(v compare.Value) compare.Value {
 	return v
 }
 
-// shape compares all but the content of strings, for replies that are picked at random.
+// shape compares the structure of replies but not their strings. It is for replies that are picked at random.
 func shape(a, b compare.Value) bool {
 	if a.Kind == '-' {
 		return equalValues(a, b)
@@ -138,8 +137,9 @@ type oracle struct {
 	atoll         *memoryServer
 	proto         int
 	commands      int
-	afterPipeline func(t *rapid.T, batch []step) // after each pipeline; nil: nobody listens
-	// atollOnly, unless nil, returns commands that only Atoll gets before each pipeline, and which must change nothing to Redis.
+	afterPipeline func(t *rapid.T, batch []step) // called after each pipeline, unless nil
+	// atollOnly, unless nil, returns commands that only Atoll gets before each pipeline. They must not change any reply that is compared
+	// with Redis.
 	atollOnly func(t *rapid.T) [][]string
 }
 
@@ -156,7 +156,7 @@ func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
 			steps := gen(t)
 			last := steps[len(steps)-1].args
 			look := len(last) > 1 && rapid.IntRange(0, 3).Draw(t, "look") == 0
-			if look { // at what it does to the expiry, which few commands show
+			if look { // check the effect on the TTL, which few commands show
 				batch = append(batch, exact("PEXPIREAT", last[1], strconv.Itoa(farMillis)))
 			}
 			batch = append(batch, steps...)
@@ -175,7 +175,7 @@ func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
 	}
 }
 
-// compare sends a pipeline to both.
+// compare sends a pipeline to both servers, compares the replies, and returns those of Redis.
 func (o *oracle) compare(t *rapid.T, batch []step) []compare.Value {
 	commands := make([][]string, len(batch))
 	for i := range batch {
@@ -206,7 +206,7 @@ func (o *oracle) compare(t *rapid.T, batch []step) []compare.Value {
 	return want
 }
 
-// compareLookups compares how many keys were looked up, and found.
+// compareLookups compares keyspace_hits and keyspace_misses.
 func (o *oracle) compareLookups(t *rapid.T) {
 	want, err := infoOf(o.redis, lookupCounters...)
 	if err != nil {
@@ -221,9 +221,9 @@ func (o *oracle) compareLookups(t *rapid.T) {
 	}
 }
 
-// compareDatabases compares all that is left.
+// compareDatabases compares the final content of the selected database.
 func (o *oracle) compareDatabases(t *rapid.T) {
-	// Redis counts a key that has run out until somebody asks for it.
+	// Redis counts an expired key until a command accesses it.
 	keys := o.compare(t, []step{exact(append([]string{"EXISTS"}, keyPool...)...), exact("DBSIZE"), {[]string{"KEYS", "*"}, unordered(1)}})[2]
 	for _, k := range keys.List {
 		kind := o.compare(t, []step{exact("TYPE", k.Text), {[]string{"PEXPIRETIME", k.Text}, near(10_000)}})[0].Text
@@ -252,7 +252,7 @@ func (o *oracle) compareDatabases(t *rapid.T) {
 	o.scanAll(t, "SCAN")
 }
 
-// scanAll compares whole scans.
+// scanAll runs a scan to its end on both servers and compares the results.
 func (o *oracle) scanAll(t *rapid.T, command ...string) {
 	count := strconv.Itoa(rapid.IntRange(1, 6).Draw(t, "count"))
 	scan := func(c compare.Conn) compare.Value {
@@ -286,7 +286,7 @@ func (o *oracle) scanAll(t *rapid.T, command ...string) {
 	}
 }
 
-// The parts that commands are made of.
+// The functions below draw the arguments of commands.
 
 func one(t *rapid.T, label string, from ...string) string {
 	return rapid.SampledFrom(from).Draw(t, label)
@@ -308,7 +308,7 @@ func value(t *rapid.T) string {
 		"a value that is longer than what an embedded string may hold, 44 bytes", longValue, longValue+"-")
 }
 
-// longValue is spread over pieces where the limits are small.
+// longValue is stored in several rows under the small limits.
 var longValue = strings.Repeat("a long value, ", 30)
 
 func integerArg(t *rapid.T) string {

@@ -5,7 +5,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// transactionStep makes whole transactions among other commands, and watches keys that those write.
+// transactionStep draws whole transactions, other commands, and WATCH on the keys that these write.
 func transactionStep(t *rapid.T) []step {
 	switch one(t, "transaction", "WATCH", "UNWATCH", "EXEC", "EXEC", "EXEC", "DISCARD", "none", "none", "alone") {
 	case "WATCH":
@@ -22,7 +22,7 @@ func transactionStep(t *rapid.T) []step {
 	return mixedStep(t)
 }
 
-// transactionOf is MULTI, some commands, and what ends it.
+// transactionOf draws MULTI, some commands, and end, which is EXEC or DISCARD.
 func transactionOf(t *rapid.T, end string) []step {
 	var inner []step
 	for range rapid.SampledFrom([]int{0, 1, 2, 3, 8}).Draw(t, "inner") {
@@ -69,7 +69,7 @@ func transactionOf(t *rapid.T, end string) []step {
 	return append(batch, last, exact("SELECT", "0"))
 }
 
-// maybeRefused is a command that most transactions do without, since it ends them.
+// maybeRefused occasionally draws a command that can't be queued. It is rare because it aborts the transaction.
 func maybeRefused(t *rapid.T) []step {
 	if rapid.IntRange(0, 3).Draw(t, "refuse") > 0 {
 		return nil

@@ -48,7 +48,7 @@ func zrangestoreArgs(t *rapid.T) []string {
 		args = append(args, indexArg(t), indexArg(t))
 	case "score":
 		args = append(args, scoreBound(t), scoreBound(t), "BYSCORE")
-	default: // which means something only where all scores are equal
+	default: // BYLEX is defined only if all scores are equal
 		args = append(args[:2], "lex1", lexBound(t), lexBound(t), "BYLEX")
 	}
 	args = maybe(t, 3, args, "REV")

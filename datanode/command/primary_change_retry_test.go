@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// holding is a node that holds writes, and the next primary of its group.
+// holding is a primary that holds writes during a switchover, and its successor.
 type holding struct {
 	t        *testing.T
 	old, new *commandtest.Bench
@@ -37,7 +37,7 @@ func hold(t *testing.T) *holding {
 	return h
 }
 
-// view shows the node another view, in which it is the primary or isn't.
+// view installs a view with the given epoch on the old node, and makes that node a primary or a replica.
 func (h *holding) view(epoch uint64, primary bool) {
 	h.t.Helper()
 	h.old.Node.SetReplica(!primary)
@@ -46,14 +46,14 @@ func (h *holding) view(epoch uint64, primary bool) {
 		Groups: []*atollpb.Group{{Id: 1, Primary: "another", Epoch: epoch, HistoryId: "history"}}})
 }
 
-// hand makes the other node the primary.
+// hand completes the switchover to the new node.
 func (h *holding) hand() {
 	h.old.Node.Data.Stop(store.Replica)
 	h.view(2, false)
 	h.old.Executor.ReleaseWaiters()
 }
 
-// say has a session execute commands, and returns what gives its replies once these are there.
+// say starts a pipeline on the old node, and returns a function that waits for its replies.
 func (h *holding) say(s *command.Session, lines ...[]string) (reply func() string) {
 	done := make(chan string, 1)
 	go func() { done <- h.old.Pipeline(h.t, s, lines...) }()
@@ -68,7 +68,7 @@ func words(lines ...string) (list [][]string) {
 	return list
 }
 
-// TestWritesAreRetriedAfterPrimaryChange: while the group changes its primary writes wait, and are executed once, by the one that comes.
+// TestWritesAreRetriedAfterPrimaryChange: writes wait during a switchover, and are then executed once by whichever node is the primary.
 func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 	const said = ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n"
 	lines := words("INCR n", "INCR n", "MULTI", "INCR n", "EXEC", "GET n")
@@ -84,7 +84,7 @@ func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 			time.Sleep(time.Second)
 			end(h)
 			got := reply()
-			if name == "handed on" { // the read sees this bench's own store
+			if name == "handed on" { // the read sees the old node's store, which nothing replicates to
 				got = strings.Replace(got, "$-1\r\n", "$1\r\n3\r\n", 1)
 			}
 			if got != said {
@@ -97,7 +97,8 @@ func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 	}
 }
 
-// TestRetryEnds: a client that leaves takes its write along, and where there is no primary for long errors come at once.
+// TestRetryEnds: a held write is dropped if its client disconnects. After one write has timed out waiting for a primary, further writes
+// fail at once.
 func TestRetryEnds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
@@ -120,7 +121,8 @@ func TestRetryEnds(t *testing.T) {
 	})
 }
 
-// TestForwardedWritesAreRetried: what a primary has refused is sent again, unless something behind it was executed; what may have been executed isn't.
+// TestForwardedWritesAreRetried: a write that the primary has refused is sent again, unless a later command was executed. A write that may
+// have been executed is not.
 func TestForwardedWritesAreRetried(t *testing.T) {
 	ok, refused := command.ForwardReply{RESP: []byte("+OK\r\n")}, command.ForwardReply{Refused: "it moved"}
 	const maybe = "-MAYBE the write may or may not have been done\r\n"

@@ -25,14 +25,14 @@ func (k endingEpoch) Keep(uint64, store.Durability) error {
 	return store.ErrMaybe
 }
 
-// TestRepliesAcrossEpochs: a reply is sent only if the same node leads the very next epoch, and has kept the entry. Otherwise a write answers MAYBE, and a
-// read doesn't.
+// TestRepliesAcrossEpochs: when the epoch ends while a reply waits, the reply is sent only if the same node leads the very next epoch and
+// has retained the entry. Otherwise a write gets MAYBE, and a read gets TRYAGAIN.
 func TestRepliesAcrossEpochs(t *testing.T) {
 	const maybe, tryAgain = "-MAYBE", "-TRYAGAIN"
 	for _, tt := range []struct {
 		name    string
-		epochs  []uint64 // after the first one
-		start   uint64   // of the next epoch; the write is entry 2
+		epochs  []uint64 // the epochs after the first
+		start   uint64   // first index of the next epoch; the write is entry 2
 		replica bool
 		want    string
 	}{
@@ -72,7 +72,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 	}
 }
 
-// beginEpochs installs a view with further epochs, and has the store begin the last one once all leases are released.
+// beginEpochs installs a view with further epochs, and has the store begin the last one once all store handles are released.
 func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, next store.CommitWaiter, epochs []uint64, start uint64) {
 	last, revision := epochs[len(epochs)-1], b.Node.Views.Current().Revision()
 	g := &atollpb.Group{Id: 1, Primary: commandtest.NodeID, Epoch: last, HistoryId: "history", Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}}}
@@ -89,7 +89,7 @@ func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, n
 	})
 }
 
-// setAndGet returns the replies to a write and a read that share a run.
+// setAndGet returns the replies to a write and a read in the same batch.
 func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 	s := b.Session(t, commandtest.AWriteSecret)
 	switch way {
@@ -102,7 +102,7 @@ func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 	return inBatch(t, b, s, "SET k v", "GET k")
 }
 
-// inBatch executes commands in a cross-connection batch whose replies have to wait, and returns these.
+// inBatch executes commands in a cross-connection batch, waits for its commit, and returns the replies.
 func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) string {
 	s.Out.Reset(0)
 	j := b.Executor.NewJoint()
@@ -118,7 +118,7 @@ func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...st
 	return string(s.Out.Bytes())
 }
 
-// complete is a group whose members have every entry at once.
+// complete is a group whose members acknowledge every entry at once.
 type complete struct{}
 
 func (complete) Kept(uint64, store.Durability) bool  { return true }
@@ -126,7 +126,8 @@ func (complete) Takes() (now, soon bool)             { return true, true }
 func (complete) Appending(uint64)                    {}
 func (complete) Keep(uint64, store.Durability) error { return nil }
 
-// tooFew is a group with a lease and fewer members than min-insync. Like the real one, it lets reads through, and acknowledges no guaranteed write.
+// tooFew is a group with a lease but fewer members than min-insync. Like a real group, it allows reads and acknowledges no `replicated` or
+// `durable` write.
 type tooFew struct{}
 
 func (tooFew) Kept(_ uint64, d store.Durability) bool {
@@ -141,7 +142,7 @@ func (k tooFew) Keep(index uint64, d store.Durability) error {
 	return store.ErrMaybe
 }
 
-// endEpochOnce has the epoch end when a reply first waits for an entry. The same node leads the next epoch, with the keeper next.
+// endEpochOnce ends the epoch when a reply first waits for an entry. The same node leads the next epoch, with next as its commit waiter.
 func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.CommitWaiter) (renewing *sync.WaitGroup) {
 	renewing = new(sync.WaitGroup)
 	b.Node.Data.KeptBy(endingEpoch{sync.OnceFunc(func() {
@@ -158,7 +159,7 @@ func replicated(t *testing.T) *commandtest.Bench {
 	return b
 }
 
-// TestNextEpochNeedsMinInSync: a write that has outlived its epoch isn't acknowledged by fewer members than any other write.
+// TestNextEpochNeedsMinInSync: a write that survives into the next epoch still needs min-insync members to be acknowledged.
 func TestNextEpochNeedsMinInSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := replicated(t)
@@ -171,7 +172,7 @@ func TestNextEpochNeedsMinInSync(t *testing.T) {
 	})
 }
 
-// TestBatchInNextEpochNeedsMinInSync is the same for a cross-connection batch of which one run has written nothing.
+// TestBatchInNextEpochNeedsMinInSync is like TestNextEpochNeedsMinInSync, for a cross-connection batch that has written nothing.
 func TestBatchInNextEpochNeedsMinInSync(t *testing.T) {
 	b := replicated(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -187,7 +188,7 @@ type deposing struct {
 	complete
 	data    *store.Store
 	stopped chan struct{}
-	early   bool // the store has changed its role under the reply
+	early   bool // the store changed its role while the reply was waiting
 }
 
 func (d *deposing) Keep(uint64, store.Durability) error {
@@ -208,7 +209,8 @@ func (d *deposing) Keep(uint64, store.Durability) error {
 	return nil
 }
 
-// TestNextEpochIsCheckedUnderAStoreHandle: otherwise the node could step down before it asks, and the keeper of a former primary lets `async` replies through.
+// TestNextEpochIsCheckedUnderAStoreHandle: without a store handle, the node could step down before it waits for the group, and a former
+// primary's commit waiter lets `async` replies through.
 func TestNextEpochIsCheckedUnderAStoreHandle(t *testing.T) {
 	b := replicated(t)
 	next := &deposing{data: b.Node.Data}

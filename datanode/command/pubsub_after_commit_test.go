@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// behind is the word of a group whose members have the entries up to one, until its end.
+// behind is a group whose members have the entries up to index has. Once lost is set, waits for later entries fail.
 type behind struct {
 	has  atomic.Uint64
 	lost atomic.Bool
@@ -33,8 +33,8 @@ func (b *behind) Keep(index uint64, d store.Durability) error {
 	return nil
 }
 
-// TestEventsWaitForCommit: nobody is told of a write that promises to outlive the primary before the group keeps it, and of none that it doesn't keep. No connection
-// waits for that, and the order stays.
+// TestEventsWaitForCommit: the events of a replicated write are published only after the group has committed it, and never if the commit
+// fails. No connection waits for that, and the events stay in order.
 func TestEventsWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// queue returns pushes of a namespace that may be taken from, where client-memory is bound.
+// queue returns a push queue that is ready for Take. It is charged to the account of, and bound is the client-memory setting.
 func queue(of *pushAccount, bound int64, clock func() time.Time) *Pushes {
 	b := new(atomic.Int64)
 	b.Store(bound)
@@ -24,8 +24,8 @@ func (p *Pushes) addBytes(b []byte, limit int) bool {
 	return p.add(m, limit)
 }
 
-// TestPushesOfAllAreBounded: those of many sessions that take nothing don't grow as those of one may, neither another
-// namespace's nor those that take what they are sent are cut for them, and whatever ends them, nothing stays counted.
+// TestPushesOfAllAreBounded: the queues of many sessions that don't read are bounded in total. Sessions of another namespace that do read
+// aren't disconnected because of them. However a queue ends, its bytes are released.
 func TestPushesOfAllAreBounded(t *testing.T) {
 	whole := new(pushAccount)
 	hog, other := &pushAccount{node: whole}, &pushAccount{node: whole}
@@ -77,7 +77,7 @@ func TestPushesOfAllAreBounded(t *testing.T) {
 	}
 }
 
-// TestPushesOfOneAreBounded: by 32 MiB at once, and by 8 MiB for a minute.
+// TestPushesOfOneAreBounded: a session's queue has a hard limit of 32 MiB, and may exceed the soft limit of 8 MiB for a minute.
 func TestPushesOfOneAreBounded(t *testing.T) {
 	now := time.Now()
 	clock := func() time.Time { return now }
@@ -88,7 +88,7 @@ func TestPushesOfOneAreBounded(t *testing.T) {
 	for p.addBytes(text, pushBytesHard) {
 		n++
 	}
-	if n != 31 { // and what messages take beside their bytes
+	if n != 31 { // not 32, because each message has some overhead
 		t.Errorf("%d MiB may wait", n)
 	}
 	for _, slow := range []bool{true, false} {
@@ -111,7 +111,7 @@ func TestPushesOfOneAreBounded(t *testing.T) {
 	}
 }
 
-// TestPushesKeepTheirOrder: however they are taken, what was added first comes first, and small ones come together.
+// TestPushesKeepTheirOrder: messages come out in the order in which they were added, however they are taken, and small ones are coalesced.
 func TestPushesKeepTheirOrder(t *testing.T) {
 	p := queue(&pushAccount{node: new(pushAccount)}, 1<<30, time.Now)
 	var want, got []byte

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A refusal begins with its cause, and not with the EXECABORT that follows from it: a restore tells limits from other refusals by that.
+// The error begins with its cause, and not with the resulting EXECABORT. A restore relies on that to tell limits from other refusals.
 func TestPutBackSaysWhy(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -28,7 +28,7 @@ func TestPutBackSaysWhy(t *testing.T) {
 	refused("LIMIT value bytes")
 	bound(t, b, &atollpb.Limits{})
 	b.Node.Data.Stop(store.Quiesced)
-	refused("TRYAGAIN") // once the time for holding it is over
+	refused("TRYAGAIN") // after the hold timeout
 	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
 	refused("DAMAGED")
 }

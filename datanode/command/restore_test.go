@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// restoreFromB gives namespace a the data of namespace b, as a restore of a whole namespace does: outside of any session.
+// restoreFromB replaces namespace A's data with namespace B's, outside any session, as the restore of a whole namespace does.
 func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	data := b.Node.Data
 	stage := data.Stage(commandtest.AID, 0, 0)
@@ -43,7 +43,7 @@ func restoreFromB(t *testing.T, b *commandtest.Bench) {
 	}
 }
 
-// copyFromB writes a key of namespace b into namespace a, as a restore of some keys does.
+// copyFromB copies a key from namespace B to namespace A, as the restore of selected keys does.
 func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) {
 	var tx store.Tx
 	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.TxOptions{})
@@ -51,7 +51,8 @@ func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) 
 	return b.Executor.CopyIn(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
 }
 
-// However a namespace gets other data, its blocked clients are served in their order, WATCH fails, and tracking clients are told.
+// However a namespace's data is replaced, its blocked clients are served in order, watching transactions abort, and tracking clients get
+// invalidations.
 func TestSwappedDataIsNoticed(t *testing.T) {
 	fill := []string{"RPUSH jobs one two", "XADD events 1-1 f v", "SET k v"}
 	for name, swap := range map[string]func(*testing.T, *commandtest.Bench){
@@ -104,7 +105,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 	}
 }
 
-// A key that is copied in needn't fit into the memory of a run, and counts against the namespace's limits.
+// A key that is copied in needn't fit into a batch's memory, and it counts against the namespace's limits.
 func TestCopyIn(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := withRunMemory(t, 12<<20)
@@ -145,7 +146,8 @@ func TestCopyIn(t *testing.T) {
 	}
 }
 
-// If the other store fails in the middle of a value, the key stays as it was, none of the copied rows remain, and this store keeps taking writes.
+// If the source store fails in the middle of a value, the key stays as it was, none of the copied rows remain, and the target store still
+// accepts writes.
 func TestCopyInFromUnreadableStore(t *testing.T) {
 	var readsLeft atomic.Int64
 	readsLeft.Store(math.MaxInt64)
@@ -158,7 +160,7 @@ func TestCopyInFromUnreadableStore(t *testing.T) {
 	o.BlockCache = pebble.NewCache(0)
 	defer o.BlockCache.Unref()
 	target := storetest.Options(t, vfs.NewMem(), "data")
-	target.WriteBufferBytes = 32 << 20 // so that the first rows aren't committed ahead, which would leave them to the sweeper
+	target.WriteBufferBytes = 32 << 20 // so that the first rows aren't spilled, which would leave them to the sweeper
 	source, b := commandtest.NewOver(t, storetest.OpenWith(t, o)), commandtest.NewOver(t, storetest.OpenWith(t, target))
 	writer := source.Session(t, commandtest.AWriteSecret)
 	source.Do(t, writer, append([]string{"RPUSH", "list"}, slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 1000)...)...)

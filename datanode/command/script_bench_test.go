@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// benchLibrary has five functions on 100 lines, as many a library has: constants, helpers that they share, and what they do.
+// benchLibrary returns a typical library: five functions in about 100 lines, with constants and helpers.
 func benchLibrary() string {
 	var b strings.Builder
 	b.WriteString("#!lua name=bench\nlocal prefix, limits = 'p:', {low = 1, middle = 10, high = 100}\n")
@@ -20,7 +20,7 @@ func benchLibrary() string {
 	return b.String()
 }
 
-// BenchmarkScript is what 16 calls of a pipeline cost, by a script and without one.
+// BenchmarkScript measures a pipeline of 16 calls, with and without scripts.
 func BenchmarkScript(b *testing.B) {
 	for _, c := range []struct {
 		name string

@@ -8,10 +8,10 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// scriptableSince72 are the commands that Redis 7.0 refuses to scripts, and 7.2 doesn't.
+// scriptableSince72 lists the commands that scripts may call in Redis 7.2 but not in 7.0.
 var scriptableSince72 = []string{"blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax", "wait"}
 
-// Blocking commands take what there is, and otherwise answer at once.
+// In a script, a blocking command pops an element if there is one, and otherwise returns at once.
 func TestScriptsCallBlockingCommands(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

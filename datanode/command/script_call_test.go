@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A long script makes way when the primary stops taking writes, and is executed again afterwards like any other write. Only that try is charged.
+// A long script is interrupted when the primary stops accepting writes, and is retried afterwards like any other write. Only the last
+// attempt is charged.
 func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, HoldTimeout: time.Hour, ScriptTime: time.Hour})
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// TestNoDebugger asks for the debugger of scripts. redis-cli --ldb shows the second reply to EVAL.
+// TestNoDebugger checks that scripts are refused after SCRIPT DEBUG. redis-cli --ldb shows the second reply to EVAL.
 func TestNoDebugger(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -28,14 +28,14 @@ func bytesAllocatedBy(f func()) int {
 	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
-// denseScript returns a script of that size, which takes about 17 times as much when it is compiled.
+// denseScript returns a script of about size bytes, whose compiled form is about 17 times as large.
 func denseScript(size, result int) string {
 	return "local a " + strings.Repeat("a=function()end;", size/16) + fmt.Sprint("return ", result)
 }
 
 func shaOf(text string) string { return script.Sum([]byte(text)).String() }
 
-// Whatever a script makes the server hold is charged first. Past the budget the script ends with an error and writes nothing.
+// All memory that a script makes the server hold is charged before it is allocated. Over the budget, the script fails and writes nothing.
 func TestScriptMemoryIsCharged(t *testing.T) {
 	b := newScriptBench(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -72,7 +72,7 @@ func TestScriptMemoryIsCharged(t *testing.T) {
 			t.Errorf("%s: %d bytes are still charged", name, used)
 		}
 	}
-	// Arguments and replies that nothing keeps are released call by call.
+	// Arguments and replies that the script doesn't retain are released after each call.
 	if got := b.Do(t, s, "EVAL", many+"for i=1,300 do redis.call('echo',s) end return 1", "0"); got != ":1\r\n" {
 		t.Errorf("many large calls: %.80q", got)
 	}
@@ -141,7 +141,7 @@ func TestLoadedScriptsStay(t *testing.T) {
 	}
 }
 
-// One-off scripts of a namespace make room for those that another one loads.
+// A namespace's cached EVAL scripts are evicted to make room for another namespace's SCRIPT LOAD.
 func TestOneOffScriptsOfOthersAreEvicted(t *testing.T) {
 	b := newScriptBench(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -169,14 +169,14 @@ func TestScriptFlushOnAReplica(t *testing.T) {
 	expect(t, b, s, "SCRIPT LOAD return(1)", "$40", call, "+there", "SCRIPT FLUSH", "+OK", call, "-NOSCRIPT")
 }
 
-// Many small caches of one-off scripts can fill the node. They make room for a namespace that keeps little itself.
+// Many small caches of EVAL scripts can fill the node's budget. They are evicted only for a namespace that retains little itself.
 func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
 	b := newScriptBench(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	for i := range 20 {
 		b.Do(t, other, "EVAL", fmt.Sprint("return ", i), "0")
 	}
-	for _, size := range []int{4096, 1} { // further namespaces take the rest
+	for _, size := range []int{4096, 1} { // other namespaces use up the rest of the budget
 		for b.Executor.Budget().NewAccount().Retain(size) == nil {
 		}
 	}
@@ -187,8 +187,8 @@ func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
 	expect(t, b, s, "SCRIPT LOAD return(1)", "$40")
 }
 
-// A script that touches an undeclared key is tried again with the whole namespace, even if the cache has forgotten the script in between. The
-// test doesn't end otherwise.
+// A script that touches an undeclared key is retried with the whole namespace locked, even if it has left the cache in between. Otherwise
+// this test never ends.
 func TestRetryDoesNotDependOnTheCache(t *testing.T) {
 	const text = "return redis.call('INCR','undeclared')"
 	t.Run("flushed", func(t *testing.T) {

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// monitorOf returns a function that lists the source and the name of each command that a new monitor was shown since the last call.
+// monitorOf starts a monitor. The returned function lists the source and name of each command that the monitor has received since the
+// previous call.
 func monitorOf(t *testing.T, b *commandtest.Bench) (*command.Session, func() []string) {
 	t.Helper()
 	monitor := b.Session(t, commandtest.AWriteSecret)
@@ -25,7 +26,7 @@ func monitorOf(t *testing.T, b *commandtest.Bench) (*command.Session, func() []s
 	}
 }
 
-// A script is shown once and before its commands, also if it begins anew or fails.
+// MONITOR shows a script once, before its commands, even if the script is retried or fails.
 func TestMonitorShowsAScriptFirst(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -48,7 +49,7 @@ func TestMonitorShowsAScriptFirst(t *testing.T) {
 	}
 }
 
-// A script's commands are not all held back until its end, and a long one takes no more than a line may.
+// A script's commands aren't all buffered until it ends, and a long command is truncated to the line limit.
 func TestMonitorOfALargeScript(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -63,7 +64,7 @@ func TestMonitorOfALargeScript(t *testing.T) {
 	}
 }
 
-// A script's commands come before it in the slow log, whose bounds hold for them too.
+// A script's commands enter the slow log before the script does, and the log's bounds apply to them too.
 func TestSlowLogHasAScriptsCommands(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// scriptCallers are the ways to run a script's body, which has the key k.
+// scriptCallers lists the ways to run a script body that uses the key k.
 var scriptCallers = map[string]func(body string) (prepare, call [][]string){
 	"EVAL": func(body string) (_, call [][]string) { return nil, [][]string{{"EVAL", body, "1", "k"}} },
 	"EVAL with an undeclared key": func(body string) (_, call [][]string) {
@@ -26,7 +26,7 @@ var scriptCallers = map[string]func(body string) (prepare, call [][]string){
 	},
 }
 
-// Each script uses five seconds of one rate. With a second of burst, commands are refused for four.
+// Each script uses five seconds' worth of one rate limit. With a burst of one second, commands are then refused for four seconds.
 func TestScriptsPayForTheirCommands(t *testing.T) {
 	for _, tt := range []struct {
 		refusal, body string
@@ -58,7 +58,7 @@ func TestScriptsPayForTheirCommands(t *testing.T) {
 	}
 }
 
-// The next script of the same pipeline finds the debt, and a script that was ended has to pay too.
+// A script's debt already applies to the next script in the same pipeline. An aborted script is charged too.
 func TestScriptDebtHoldsAtOnce(t *testing.T) {
 	b := commandtest.New(t)
 	now := clock(b)
@@ -77,7 +77,7 @@ func TestScriptDebtHoldsAtOnce(t *testing.T) {
 	expect(t, b, s, "GET k", "$2\r\n30")
 }
 
-// Bytes that a script only passes on are paid once.
+// Bytes that a script only passes through are charged once.
 func TestScriptsPayBytesOnce(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b)
@@ -87,7 +87,7 @@ func TestScriptsPayBytesOnce(t *testing.T) {
 	expect(t, b, s, "STRLEN k", ":8000")
 }
 
-// Rates are counted where the client is, so the cost of a forwarded script is the replica's.
+// Rate limits apply on the client's node, so a forwarded script is charged on the replica.
 func TestForwardedScriptsPayAtTheReplica(t *testing.T) {
 	primary, replica, _ := pair(t)
 	for _, b := range []*commandtest.Bench{primary, replica} {

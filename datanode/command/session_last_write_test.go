@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// nextEpoch has the primary begin an epoch, of which the views say that it starts at an index.
+// nextEpoch makes the primary begin a new epoch. The views of both nodes say that it begins at index start.
 func nextEpoch(t *testing.T, start uint64, primary, replica *commandtest.Bench) {
 	t.Helper()
 	for _, b := range []*commandtest.Bench{primary, replica} {
@@ -26,7 +26,7 @@ func nextEpoch(t *testing.T, start uint64, primary, replica *commandtest.Bench) 
 	}
 }
 
-// TestWaitAfterAFailover: WAIT counts nobody for a write that is lost, also behind a later write, and says so once.
+// TestWaitAfterAFailover: if a failover has lost the session's write, WAIT returns MAYBE once instead of a count, even after a later write.
 func TestWaitAfterAFailover(t *testing.T) {
 	for kept, want := range []string{"-MAYBE a failover", ":1"} {
 		for _, between := range [][]string{nil, {"SET k w", "+OK"}} {
@@ -44,7 +44,7 @@ func TestWaitAfterAFailover(t *testing.T) {
 	}
 }
 
-// TestReadAfterALostWrite: a read on a replica waits for the writes that a failover has kept, and not for the others.
+// TestReadAfterALostWrite: a read on a replica waits for the session's writes that survived a failover, and not for the lost ones.
 func TestReadAfterALostWrite(t *testing.T) {
 	primary, replica := newReplicaAndPrimary(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -57,7 +57,7 @@ func TestReadAfterALostWrite(t *testing.T) {
 	}
 }
 
-// TestRetriedTransactionKeepsWatches: an UNWATCH in a try that was refused has not happened.
+// TestRetriedTransactionKeepsWatches: an UNWATCH inside a refused attempt has no effect on the retry.
 func TestRetriedTransactionKeepsWatches(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
@@ -65,7 +65,7 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 		expect(t, b, s, "SET k v PX 1000", "+OK", "WATCH k", "+OK", "MULTI", "+OK", "UNWATCH", "+QUEUED", "SET k w", "+QUEUED")
 		b.Node.Data.Stop(store.Quiesced)
 		go func() { reply <- b.Do(t, s, "EXEC") }()
-		time.Sleep(2 * time.Second) // in which the key runs out
+		time.Sleep(2 * time.Second) // the key expires meanwhile
 		b.Node.Data.Resume()
 		if got := <-reply; got != "*-1\r\n" {
 			t.Errorf("EXEC has answered %q", got)
@@ -73,7 +73,7 @@ func TestRetriedTransactionKeepsWatches(t *testing.T) {
 	})
 }
 
-// TestReadOnAFormerPrimary: a node that still shows lost entries doesn't take one of them for the session's write.
+// TestReadOnAFormerPrimary: a node that still has lost entries doesn't mistake one of them for the session's write.
 func TestReadOnAFormerPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		primary, former := newReplicaAndPrimary(t)
@@ -87,7 +87,8 @@ func TestReadOnAFormerPrimary(t *testing.T) {
 	})
 }
 
-// TestWriteThatChangesNothing: such a write may rest on an old entry, and the next read still waits for the write before it.
+// TestWriteThatChangesNothing: the reply to a no-op write may name an old entry. The next read must still wait for the session's earlier
+// write.
 func TestWriteThatChangesNothing(t *testing.T) {
 	_, replica := newReplicaAndPrimary(t)
 	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {

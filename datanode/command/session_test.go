@@ -40,7 +40,7 @@ func TestClientNames(t *testing.T) {
 	})
 }
 
-// TestNamespaceNames holds that a name that can't be sent, or be asked for, is refused before the leader is.
+// TestNamespaceNames checks that invalid and reserved names are refused without asking the metadata leader.
 func TestNamespaceNames(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AdminSecret)
@@ -57,7 +57,7 @@ func TestNamespaceNames(t *testing.T) {
 	}
 }
 
-// TestP6StrongerSessions holds what a session may know of and do to those of its namespace that may more.
+// TestP6StrongerSessions checks that a session can't kill sessions with a more privileged role, and that a tenant can't see admins.
 func TestP6StrongerSessions(t *testing.T) {
 	b := commandtest.New(t)
 	kill := func(s, victim *command.Session) string {
@@ -103,7 +103,7 @@ func TestP6StrongerSessions(t *testing.T) {
 	play(t, b, open, []exchange{{"CLIENT KILL USER t-admin", "-ERR No such user 't-admin'\r\n"}})
 }
 
-// TestKillByNothingEndsNobody passes on what a script sends whose variable is unset.
+// TestKillByNothingEndsNobody sends CLIENT KILL with an empty argument, as a shell script with an unset variable would.
 func TestKillByNothingEndsNobody(t *testing.T) {
 	b := commandtest.New(t)
 	admin, write := b.Session(t, commandtest.AdminSecret), b.Session(t, commandtest.AWriteSecret)
@@ -160,7 +160,7 @@ func TestReplicaReadOnlySetting(t *testing.T) {
 	}
 }
 
-// TestReplyModesWhileLoading: a client that wants no replies gets no errors either.
+// TestReplyModesWhileLoading: CLIENT REPLY OFF and SKIP also suppress LOADING errors.
 func TestReplyModesWhileLoading(t *testing.T) {
 	b := commandtest.New(t)
 	for mode, want := range map[string]string{"SKIP": "-LOADING", "OFF": ""} {
@@ -174,7 +174,7 @@ func TestReplyModesWhileLoading(t *testing.T) {
 	}
 }
 
-// TestReplyModesAndReset holds which replies are Redis' after each CLIENT REPLY.
+// TestReplyModesAndReset checks that RESET after CLIENT REPLY SKIP or OFF replies as in Redis.
 func TestReplyModesAndReset(t *testing.T) {
 	b := commandtest.New(t)
 	for mode, want := range map[string]string{"SKIP": "+OK\r\n$1\r\n1\r\n", "OFF": "+RESET\r\n+OK\r\n$1\r\n1\r\n"} {

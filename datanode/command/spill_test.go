@@ -9,8 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 )
 
-// Of a large new value whose rows are partly removed again by the same transaction nothing goes ahead that the transaction's own entry
-// would remove.
+// If a transaction writes a large value and then removes some of its rows, it must not spill rows that its own log entry would remove.
 func TestRemovedAgainInOneTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -31,7 +30,7 @@ func TestRemovedAgainInOneTransaction(t *testing.T) {
 	}
 }
 
-// A large value that the same transaction moves goes into the log once.
+// A large value that is written and renamed in one transaction is logged only once.
 func TestMovedInOneTransaction(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -2,8 +2,8 @@ package command
 
 import "testing"
 
-// Not every namespace can have counters by command: the place of the one that did least goes to one that did twice as much, and
-// what that costs is bounded.
+// Only a limited number of namespaces have per-command counters. The least active one loses its slot to a namespace that is twice as
+// active, at a bounded cost.
 func TestCommandStatsOwners(t *testing.T) {
 	e := &Executor{table: NewTable(All())}
 	cmd := e.table.lookup("get")

@@ -12,8 +12,8 @@ import (
 
 var callTimes = regexp.MustCompile(`usec=\d+,usec_per_call=[\d.]+,`)
 
-// TestCommandStatsAsRedis runs the same commands here and on a real server, as a tenant and as an admin: calls, those that a
-// gate refused, and those that failed.
+// TestCommandStatsAsRedis runs the same commands on Atoll and redis-server, as a tenant and as an admin, and compares calls, rejected_calls
+// and failed_calls.
 func TestCommandStatsAsRedis(t *testing.T) {
 	dial := compare.Redis(t)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.AdminSecret} {

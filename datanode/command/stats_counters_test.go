@@ -31,7 +31,7 @@ func infoOf(c compare.Conn, fields ...string) (string, error) {
 	return strings.Join(found, " "), nil
 }
 
-// lookupLines call each command on keys, where K is one of every type in turn.
+// lookupLines calls each command that has keys. K is replaced by a key of each type in turn.
 var lookupLines = []string{
 	"APPEND K x", "COPY K new", "COPY K s", "COPY K s REPLACE", "COPY m K", "COPY K new DB 1", "COPY K K", "DECR K", "DECRBY K 2", "DEL K m", "EXISTS K K m", "EXPIRE K 100", "EXPIRE K -1",
 	"EXPIRE K 5 FOO", "EXPIREAT K 33177117420", "EXPIRETIME K", "GET K", "GETDEL K", "GETEX K", "GETEX K EX 100", "GETEX K EX 0", "GETEX K FOO", "GETEX K PERSIST", "GETRANGE K 0 1", "GETRANGE K x 1",
@@ -68,7 +68,7 @@ var lookupLines = []string{
 	"BLMOVE K l LEFT LEFT 0.001", "BLMOVE l K LEFT LEFT 0.001", "BLMPOP 0.001 2 m K LEFT", "BLPOP K 0.001", "BRPOP m K 0.001", "BRPOPLPUSH K l 0.001", "BZMPOP 0.001 2 m K MIN", "BZPOPMAX m K 0.001", "BZPOPMIN K 0.001",
 }
 
-// newerLookupLines are commands that Redis 7.0 doesn't have, each with one that looks up the same.
+// newerLookupLines maps commands that Redis 7.0 lacks to older commands that do the same lookups.
 var newerLookupLines = map[string]string{
 	"HEXPIRE K 100 FIELDS 1 f": "HDEL K f", "HEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPEXPIRE K 100 FIELDS 1 f": "HDEL K f",
 	"HPEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPERSIST K FIELDS 1 f": "HDEL K f", "HTTL K FIELDS 1 f": "HMGET K f",
@@ -77,7 +77,7 @@ var newerLookupLines = map[string]string{
 	"SET K v IFEQ 12": "SET K v XX", "SET K v IFNE 12 GET": "SET K v GET", "DELEX K": "DEL K", "DELEX K IFEQ 12": "DEL K", "DELIFEQ K 12": "DEL K", "CAS K 12 v": "SET K v XX", "CAD K 12": "DEL K",
 }
 
-// TestKeyspaceHitsAsRedis: every command counts as many hits and misses as a real server does, whatever its keys are.
+// TestKeyspaceHitsAsRedis: every command counts the same hits and misses as redis-server, for keys of every type.
 func TestKeyspaceHitsAsRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	redis := compare.Redis(t)()
@@ -136,7 +136,7 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 	walk("", command.All())
 }
 
-// TestExpiredKeys: a key that has run out is counted once, whoever deletes it, and as its namespace's.
+// TestExpiredKeys: an expired key is counted once, in its own namespace, whether a command or the sweeper deletes it.
 func TestExpiredKeys(t *testing.T) {
 	redis := compare.Redis(t)()
 	b := commandtest.New(t)
@@ -153,7 +153,7 @@ func TestExpiredKeys(t *testing.T) {
 		if _, err := c.Do(lines...); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(6 * time.Millisecond) // until they have run out, whether or not a sweeper has come
+		time.Sleep(6 * time.Millisecond) // until the keys have expired, swept or not
 		_, err := c.Do([]string{"GET", "read"}, []string{"EXISTS", "swept"}, []string{"SET", "set", "2"}, []string{"DEL", "deleted"}, []string{"RENAME", "renamed", "x"}, []string{"INCR", "incremented"},
 			[]string{"EXPIRE", "set", "-1"}, []string{"GET", "stays"})
 		if err != nil {
@@ -180,7 +180,7 @@ func TestExpiredKeys(t *testing.T) {
 	}
 }
 
-// TestResetStat: whoever resets begins anew, and nobody else does.
+// TestResetStat: CONFIG RESETSTAT resets only the caller's statistics.
 func TestResetStat(t *testing.T) {
 	b := commandtest.New(t)
 	var servers []*memoryServer

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 )
 
-// scraped returns the registry of a bench's metrics.
+// scraped returns a Prometheus registry with the bench's metrics.
 func scraped(b *commandtest.Bench, limit int) *prometheus.Registry {
 	r := prometheus.NewPedanticRegistry()
 	r.MustRegister(command.Metrics(func() command.MetricsSource {
@@ -20,7 +20,7 @@ func scraped(b *commandtest.Bench, limit int) *prometheus.Registry {
 	return r
 }
 
-// A namespace's metrics count what it did: commands by family, error replies by code, and not those of another one.
+// A namespace's metrics count its own commands by family and its own error replies by code.
 func TestNamespaceMetrics(t *testing.T) {
 	b := commandtest.New(t)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -56,8 +56,8 @@ atoll_resp_auth_failures_total 1
 	}
 }
 
-// The busiest namespaces have labels. Who gets or loses one, neither its own counters nor the sum of the others shrink,
-// and nothing is counted twice.
+// Only the busiest namespaces have their own label. When a label changes hands, no counter decreases, including _other, and nothing is
+// counted twice.
 func TestNamespaceLabels(t *testing.T) {
 	b := commandtest.New(t)
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)}
@@ -95,7 +95,7 @@ func TestNamespaceLabels(t *testing.T) {
 			}
 			before[name] = v
 		}
-		total := 0.0 // of every series that ever was
+		total := 0.0 // over every series seen so far
 		for _, v := range before {
 			total += v
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// BenchmarkObserve is what the metrics of namespaces add to each command.
+// BenchmarkObserve measures the cost of the namespace metrics per command.
 func BenchmarkObserve(b *testing.B) {
 	st := new(namespaceState)
 	b.ReportAllocs()
@@ -16,7 +16,7 @@ func BenchmarkObserve(b *testing.B) {
 	}
 }
 
-// BenchmarkAccount is what all counters of commands add to a pipeline of 16: all alike, or each another than the one before.
+// BenchmarkAccount measures the cost of all command counters for a pipeline of 16 commands, which are either all the same or alternate.
 func BenchmarkAccount(b *testing.B) {
 	e := &Executor{table: NewTable(All())}
 	e.stats.commands = make([]commandStats, len(e.table.list))
@@ -35,7 +35,7 @@ func BenchmarkAccount(b *testing.B) {
 	}
 }
 
-// A command that takes exactly a bound is within it, and one beyond all of them is counted too.
+// A duration equal to a bucket's bound falls into that bucket. A duration above all bounds is counted too.
 func TestObserve(t *testing.T) {
 	st := new(namespaceState)
 	for _, d := range durationBounds {
@@ -53,7 +53,7 @@ func TestObserve(t *testing.T) {
 	}
 }
 
-// Error replies that a run takes back are not counted, those that replace them are, by their codes.
+// Error replies that a batch discards aren't counted. The errors that replace them are counted by code.
 func TestErrorCodes(t *testing.T) {
 	r := family.NewReply(0)
 	r.Error("WRONGTYPE no")

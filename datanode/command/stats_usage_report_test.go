@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// uses are what a Usage has told last of each.
+// uses holds the latest report of a Usage for each token and namespace.
 type uses struct {
 	t      *testing.T
 	b      *commandtest.Bench
@@ -27,7 +27,7 @@ func newUses(t *testing.T) *uses {
 	return &uses{t, b, command.NewUsage(b.Executor), time.Now(), map[string]*atollpb.TokenUse{}, map[uint64]*atollpb.NamespaceUse{}}
 }
 
-// collect takes a report, a second after the last one, and returns how many tokens and namespaces it told of.
+// collect takes a report one second after the previous one, and returns the numbers of tokens and namespaces in it.
 func (u *uses) collect() (tokens, namespaces int) {
 	u.t.Helper()
 	u.now = u.now.Add(time.Second)
@@ -80,7 +80,7 @@ func TestUsageReportsChanges(t *testing.T) {
 	}
 }
 
-// A namespace that nobody uses is held against new soft limits too.
+// An idle namespace is also checked against new soft limits.
 func TestUsageOfIdleNamespaces(t *testing.T) {
 	u := newUses(t)
 	b := u.b
@@ -96,7 +96,7 @@ func TestUsageOfIdleNamespaces(t *testing.T) {
 	}
 }
 
-// A new leader, and one that has missed a report, hears of everything again.
+// A new metadata leader, or one that has missed a report, gets everything again.
 func TestUsageIsReportedAgain(t *testing.T) {
 	u := newUses(t)
 	b := u.b
@@ -115,7 +115,7 @@ func TestUsageIsReportedAgain(t *testing.T) {
 	}
 }
 
-// Nothing is kept of a namespace that is gone, and has no sessions any more.
+// The executor drops a deleted namespace's state once its last session has ended.
 func TestUsageForgetsNamespaces(t *testing.T) {
 	u := newUses(t)
 	b := u.b
@@ -145,7 +145,7 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 	}
 }
 
-// Of many namespaces and tokens each report tells a bounded part, and in the end of each.
+// With many namespaces and tokens, each report is bounded, and together the reports cover all of them.
 func TestUsageIsBounded(t *testing.T) {
 	const n = 2500
 	u := newUses(t)

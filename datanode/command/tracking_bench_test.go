@@ -11,9 +11,9 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// BenchmarkTrackedGet compares what GETs cost in pipelines of 16, without the socket: of a connection that doesn't track, of one that does and has read
-// the keys before, and of one that reads them for the first time. The three take turns, and the medians are compared, so that a busy machine weighs on
-// all alike. again and first are the parts of the speed that are left.
+// BenchmarkTrackedGet measures GETs in pipelines of 16, without a socket, on three connections: one without tracking, one that tracks and
+// has read the keys before, and one that reads them for the first time. They are interleaved and their medians are compared, so that a busy
+// machine affects all alike. The metrics "again" and "first" are the last two connections' speeds relative to the first.
 func BenchmarkTrackedGet(b *testing.B) {
 	const keys, pipeline = 4096, 16
 	node := commandtest.New(b)
@@ -44,14 +44,14 @@ func BenchmarkTrackedGet(b *testing.B) {
 			cmds[i] = redcon.Command{Args: [][]byte{[]byte("GET"), names[(n+i)%keys]}}
 		}
 		for i := range sessions {
-			way := (n/pipeline + i) % len(sessions) // none is always the first to touch the rows
+			way := (n/pipeline + i) % len(sessions) // rotates which session touches the rows first
 			s := sessions[way]
 			began := time.Now()
 			s.Out.Reset(1 << 20)
 			if err := node.Executor.Execute(b.Context(), s, cmds, func() error { return nil }); err != nil {
 				b.Fatal(err)
 			}
-			if n >= keys { // all is warm
+			if n >= keys { // the warm-up is over
 				took[way] = append(took[way], time.Since(began))
 			}
 		}

@@ -69,7 +69,7 @@ func (p *trackedPair) ship() {
 	}
 }
 
-// do returns all that the session receives for a command, with invalidations as !key, and as !all for the whole cache.
+// do returns everything that the session receives for a command. An invalidation is shown as !key, or as !all for the whole cache.
 func (p *trackedPair) do(line string) string {
 	p.t.Helper()
 	return strings.NewReplacer(
@@ -79,7 +79,7 @@ func (p *trackedPair) do(line string) string {
 
 const getA = "EVAL return(redis.call('GET',KEYS[1])) 1 a"
 
-// TestTrackingRacesWithTheLog: the reply to a forwarded command and the entries of the log reach a replica in any order.
+// TestTrackingRacesWithTheLog: the reply to a forwarded command and the log entries can reach a replica in any order.
 func TestTrackingRacesWithTheLog(t *testing.T) {
 	many := []byte("EVAL redis.call('EXISTS',unpack(KEYS))return(0) 20")
 	for i := range 20 {
@@ -106,7 +106,7 @@ func TestTrackingRacesWithTheLog(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newTrackedPair(t, tt.tracking)
 			p.inTransit = func(r *command.ForwardReply) { tt.inTransit(p, r) }
-			if tt.before != "" { // the client has a copy, and the replica lacks this command's entry
+			if tt.before != "" { // the client has cached the key, and the replica lacks this command's entry
 				p.do("GET a")
 				p.primary.Do(t, p.writer, strings.Fields(tt.before)...)
 			}
@@ -121,7 +121,7 @@ func TestTrackingRacesWithTheLog(t *testing.T) {
 	}
 }
 
-// TestRestartedBatchKeepsInvalidations: when a script has its run executed again, the invalidations between the run's replies are not lost with them.
+// TestRestartedBatchKeepsInvalidations: when a script makes its batch restart, the invalidations among the discarded replies aren't lost.
 func TestRestartedBatchKeepsInvalidations(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -132,7 +132,7 @@ func TestRestartedBatchKeepsInvalidations(t *testing.T) {
 	}
 }
 
-// TestLongTrackedKeysAreBounded: a long name makes room for itself among many short ones.
+// TestLongTrackedKeysAreBounded: a long key evicts enough short keys to keep the tracking table within its memory bound.
 func TestLongTrackedKeysAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	const memory = 8 << 20

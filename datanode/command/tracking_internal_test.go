@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestPrefixesAreNotWalked: a connection's prefixes cost the same however many other connections have. The table holds a prefix that was never enlisted, whose
-// length any walk over all prefixes would find.
+// TestPrefixesAreNotWalked: adding or removing a connection's prefixes doesn't visit those of other connections. The test plants a prefix
+// without enlist, whose length any pass over all prefixes would pick up.
 func TestPrefixesAreNotWalked(t *testing.T) {
 	var tr tracking
 	a, b := new(tracker), new(tracker)

@@ -9,7 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// TestP6Tracking: who tracks in one namespace hears of no other's keys, by prefixes neither, and can't have a session of another one told.
+// TestP6Tracking: a tracking client gets no invalidations from another namespace, even with BCAST, and can't redirect to another
+// namespace's session.
 func TestP6Tracking(t *testing.T) {
 	b := commandtest.New(t)
 	a, all, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
@@ -33,7 +34,7 @@ func TestP6Tracking(t *testing.T) {
 	}
 }
 
-// TestTrackedKeysAreBounded: keys that were forgotten to make room are told, and another namespace keeps its own.
+// TestTrackedKeysAreBounded: keys that are evicted from the tracking table are invalidated, and another namespace's keys aren't evicted.
 func TestTrackedKeysAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	a, other, admin := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret), b.Session(t, commandtest.AdminSecret)
@@ -60,7 +61,7 @@ func TestTrackedKeysAreBounded(t *testing.T) {
 	}
 }
 
-// TestTrackedScripts: a script's reads are tracked also where it has declared no key, and so has to run twice.
+// TestTrackedScripts: a script's reads are tracked even if it declares no keys and so has to run twice.
 func TestTrackedScripts(t *testing.T) {
 	b := commandtest.New(t)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)

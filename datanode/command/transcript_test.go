@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// memoryServer is a session of an executor over a store in memory.
+// memoryServer is a session of an executor with an in-memory store.
 type memoryServer struct {
 	tb      testing.TB
 	bench   *commandtest.Bench
@@ -64,7 +64,7 @@ func TestTranscripts(t *testing.T) {
 			return newFrozenServer(t, datatype.DefaultLimits)
 		})
 	})
-	t.Run("spread", func(t *testing.T) { // but for OBJECT ENCODING, nobody can tell
+	t.Run("spread", func(t *testing.T) { // the layout shows only in OBJECT ENCODING
 		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
 			return newFrozenServer(t, datatype.LimitsOf(1, 40))
 		})
