@@ -2,13 +2,25 @@ package datatype
 
 import "github.com/atolldb/atoll/datanode/rdb"
 
-// templateDump is the rdb.TemplateVisitor that pairs the field names of a hash with its values, and calls fn for each
-// pair.
-type templateDump struct {
-	r    dumpReader
-	form rdb.Type
-	fn   func(*dumpItem) error
+// eachOfTemplate calls fn for the fields of a hash in a template encoding. fn isn't stored in the templateDump, because
+// it would then escape to the heap in every RESTORE.
+func (d *Dump) eachOfTemplate(fn func(*dumpItem) error) error {
+	t := &templateDump{r: d.reader()}
+	return t.r.Template(d.form, t, func(s rdb.EncodedString) error {
+		if d.form == rdb.TypeTemplatePack {
+			return t.packedValues(s, fn)
+		}
+		i := dumpItem{name: t.nextName(), value: t.r.decode(s, &t.value)}
+		if i.name == nil || t.r.Err != nil {
+			return ErrDump
+		}
+		return fn(&i)
+	})
+}
 
+// templateDump is the rdb.TemplateVisitor that remembers where the field names are, to pair them with their values.
+type templateDump struct {
+	r                  dumpReader
 	fields             uint64
 	nextName           func() []byte // Returns nil if the name is malformed.
 	names, name, value []byte        // Buffers for decoded strings.
@@ -38,18 +50,7 @@ func (t *templateDump) NameList(fields uint64) {
 // Name only validates a name. nextName reads it again when its value is known.
 func (t *templateDump) Name(name rdb.EncodedString) { t.r.decode(name, &t.names) }
 
-func (t *templateDump) Values(s rdb.EncodedString) error {
-	if t.form == rdb.TypeTemplatePack {
-		return t.packedValues(s)
-	}
-	i := dumpItem{name: t.nextName(), value: t.r.decode(s, &t.value)}
-	if i.name == nil || t.r.Err != nil {
-		return ErrDump
-	}
-	return t.fn(&i)
-}
-
-func (t *templateDump) packedValues(listpack rdb.EncodedString) error {
+func (t *templateDump) packedValues(listpack rdb.EncodedString, fn func(*dumpItem) error) error {
 	var buf []byte
 	values := packedReader{r: decoder(t.r.decode(listpack, &buf))}
 	if t.r.Err != nil {
@@ -65,7 +66,7 @@ func (t *templateDump) packedValues(listpack rdb.EncodedString) error {
 		if i.value = values.next(&t.value); values.r.Err != nil {
 			return ErrDump
 		}
-		if err := t.fn(&i); err != nil {
+		if err := fn(&i); err != nil {
 			return err
 		}
 	}

@@ -62,8 +62,7 @@ func textScore(b []byte) float64 {
 // each calls fn for the items of a dump, until it returns an error.
 func (d *Dump) each(fn func(*dumpItem) error) error {
 	if d.form == rdb.TypeTemplatePack || d.form == rdb.TypeTemplateList {
-		t := &templateDump{r: d.reader(), form: d.form, fn: fn}
-		return t.r.Template(d.form, t)
+		return d.eachOfTemplate(fn)
 	}
 	r := d.reader()
 	layout := d.form.Layout()

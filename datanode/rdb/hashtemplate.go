@@ -13,7 +13,7 @@ const (
 	templateNamesList   = 1
 )
 
-// TemplateVisitor receives the parts of a hash in a template encoding. The decoder may have stopped before a call.
+// TemplateVisitor receives the field names of a hash template. The decoder may have stopped before a call.
 type TemplateVisitor interface {
 	// PackedNames receives the listpack of all field names, and returns their number.
 	PackedNames(listpack EncodedString) (fields uint64)
@@ -21,13 +21,12 @@ type TemplateVisitor interface {
 	NameList(fields uint64)
 	// Name receives each of these strings.
 	Name(name EncodedString)
-	// Values receives each value of TypeTemplateList, or the listpack of all values of TypeTemplatePack.
-	Values(values EncodedString) error
 }
 
-// Template reads a hash that includes its template: all field names, and then all values. It returns the first error
-// of v.Values, or else d.Err.
-func (d *Decoder) Template(t Type, v TemplateVisitor) error {
+// Template reads a hash that includes its template: all field names, and then all values. It calls values for each
+// value of TypeTemplateList, or for the one listpack of TypeTemplatePack. It returns the first error of values, or else
+// d.Err.
+func (d *Decoder) Template(t Type, v TemplateVisitor, values func(EncodedString) error) error {
 	var n uint64
 	switch kind := d.Length(); kind {
 	case templateNamesPacked:
@@ -45,7 +44,7 @@ func (d *Decoder) Template(t Type, v TemplateVisitor) error {
 		n = 1
 	}
 	for ; n > 0 && d.Err == nil; n-- {
-		if err := v.Values(d.EncodedString()); err != nil {
+		if err := values(d.EncodedString()); err != nil {
 			return err
 		}
 	}
@@ -66,9 +65,8 @@ func (s templateSkipper) PackedNames(listpack EncodedString) (fields uint64) {
 	return fields
 }
 
-func (templateSkipper) NameList(uint64)            {}
-func (templateSkipper) Name(EncodedString)         {}
-func (templateSkipper) Values(EncodedString) error { return nil }
+func (templateSkipper) NameList(uint64)    {}
+func (templateSkipper) Name(EncodedString) {}
 
 // templates are the lists of field names that Redis 8.10 stores once for all hashes with the same fields. When a hash
 // refers to a template, Reader inserts the names, which gives the self-contained encoding that DUMP uses.

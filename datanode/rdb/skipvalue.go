@@ -12,7 +12,7 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 	d := &r.dec
 	switch t := TypeOf(typeByte, r.Flavour); t {
 	case TypeTemplatePack, TypeTemplateList:
-		_ = d.Template(t, templateSkipper{r}) // The error stays in d.Err.
+		_ = d.Template(t, templateSkipper{r}, func(EncodedString) error { return nil }) // The error stays in d.Err.
 	case typeTemplatePackRef, typeTemplateListRef:
 		return r.resolveTemplate(typeByte), ""
 	case typeModuleEarly: // Only the module knows where the value ends.
