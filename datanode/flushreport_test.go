@@ -36,7 +36,7 @@ func (m *flushRecorder) Namespaces(_ context.Context, r *atollpb.NamespacesReque
 	return &atollpb.NamespacesResponse{}, nil
 }
 
-// watchedFlushes tells when a reporter is between two windows.
+// watchedFlushes signals on idle when a flush reporter is between two reporting windows.
 type watchedFlushes struct {
 	membership.Flushes
 	idle chan struct{}

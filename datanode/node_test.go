@@ -89,7 +89,7 @@ func open(t *testing.T, c Config) *Node {
 	return n
 }
 
-// lead makes the node a primary on its own, in a group of one.
+// lead makes the node the primary of a one-node group, without a metadata service.
 func (n *Node) lead(t *testing.T) {
 	t.Helper()
 	var a tenant.Assembler
@@ -183,8 +183,8 @@ func TestFactsWhileRolesChange(t *testing.T) {
 	<-stopped
 }
 
-// TestNamespacesErrors: an error is definite when no node was reached, or the one that was refused; else
-// the change may have been made.
+// Namespaces returns a definite error only if no metadata node was reached, or the one that was reached refused the request.
+// Otherwise the change may have been made.
 func TestNamespacesErrors(t *testing.T) {
 	maybe, _ := serve(t, status.Error(codes.DeadlineExceeded, "the leader was lost"))
 	refuses, _ := serve(t, status.Error(codes.FailedPrecondition, "no"))
@@ -220,7 +220,7 @@ func exists(path ...string) bool {
 	return err == nil
 }
 
-// used makes a directory with a store in it.
+// used returns a data directory that already contains a store.
 func used(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -288,7 +288,7 @@ func TestInterruptedDiscard(t *testing.T) {
 	}
 }
 
-// A store that has gone is damage, not a first start.
+// A missing store is reported as damage, and not mistaken for a first start.
 func TestMissingStore(t *testing.T) {
 	dir := used(t)
 	if err := os.Remove(filepath.Join(dir, "CURRENT")); err != nil {

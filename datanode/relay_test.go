@@ -23,7 +23,7 @@ import (
 type testNode struct {
 	*Node
 	t    *testing.T
-	stop func() // stops that
+	stop func() // Stops the gRPC server that serveCluster has started.
 }
 
 // serveCluster serves the node's services at its address.
@@ -85,11 +85,11 @@ func startGroup(t *testing.T, ids ...string) []*testNode {
 	return list
 }
 
-// find returns once what clients of the node publish reaches those of another one.
+// find waits until messages published on this node reach subscribers on other.
 func (i *testNode) find(other *testNode) {
 	i.t.Helper()
 	c := other.client("")
-	channel := "found by " + i.cfg.NodeID // messages of the other nodes may still be on their way
+	channel := "found by " + i.cfg.NodeID // Unique, because other nodes' messages may still be in flight.
 	c.do("SUBSCRIBE", channel)
 	stop := make(chan struct{})
 	var publishing sync.WaitGroup
@@ -198,7 +198,7 @@ func (c *redisClient) read() compare.Value {
 	return v
 }
 
-// texts are the elements of an array.
+// texts returns the elements of an array reply, separated by spaces.
 func texts(v compare.Value) string {
 	var list []string
 	for _, e := range v.List {

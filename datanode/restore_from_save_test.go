@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/membership"
 )
 
-// saved makes a save of a node that leads, and returns its directory.
+// saved starts a primary, makes a save, and returns the save's directory.
 func saved(t *testing.T) string {
 	t.Helper()
 	dir := directoryWithRows(t)

@@ -23,7 +23,7 @@ import (
 type leader struct {
 	atollpb.UnimplementedMetadataServer
 	reports chan *atollpb.NodeReport
-	lost    chan struct{} // closed with the first
+	lost    chan struct{} // Closed when that report is lost.
 	once    sync.Once
 }
 
@@ -132,7 +132,7 @@ func installUser(t *testing.T, n *Node) {
 	}
 }
 
-// TestReportWithInvalidUTF8Path: a report that names a path which isn't UTF-8 can be sent.
+// A status report can be marshaled even if it mentions a path that isn't valid UTF-8.
 func TestReportWithInvalidUTF8Path(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "donn\xe9es")
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// directoryWithRows makes a directory of a node that was a primary, with rows of namespaces 2 ("a") and 3 ("b").
+// directoryWithRows returns the data directory of a stopped primary, with rows in namespaces 2 ("a") and 3 ("b").
 func directoryWithRows(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -57,7 +57,7 @@ func verifyDir(t *testing.T, dir string) (Verified, []Finding) {
 	return sum, found
 }
 
-// TestVerifyDirectory: a clean directory is clean, and each thing that is wrong is found, by file and namespace.
+// Verifying an intact data directory finds nothing. Each kind of damage is reported with its file and the affected namespaces.
 func TestVerifyDirectory(t *testing.T) {
 	file := func(name string, change func(b []byte) []byte) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
@@ -84,7 +84,7 @@ func TestVerifyDirectory(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		change     func(t *testing.T, dir string)
-		file, what string // empty: clean
+		file, what string // Both are empty if no finding is expected.
 		namespaces []string
 	}{
 		{"nothing", func(*testing.T, string) {}, "", "", nil},
