@@ -24,8 +24,8 @@ func read(t *testing.T, fs vfs.FS, path string) string {
 	return string(b)
 }
 
-// TestWriteAtAnyFailure fails one file operation after the other, with a power cut behind each: the file is the old or the new
-// one, and the new one where Write has reported no error.
+// TestWriteAtAnyFailure fails each file operation of Write in turn, and then cuts the power. The file must have its old or
+// its new contents, and the new contents if Write succeeded.
 func TestWriteAtAnyFailure(t *testing.T) {
 	for failing := int32(0); ; failing++ {
 		mem := vfs.NewCrashableMem()
@@ -52,7 +52,7 @@ func TestWriteAtAnyFailure(t *testing.T) {
 
 var testSlots = Slots{Name: "n", Magic: "TESTSLOT", Numbers: 2}
 
-// TestSlots: no flipped bit makes other numbers, and a torn slot leaves the other.
+// A slot with a flipped bit never decodes, and a torn slot doesn't affect the other slot.
 func TestSlots(t *testing.T) {
 	good := testSlots.Encode(7, 1<<20)
 	for i := range 8 * len(good) {
@@ -78,7 +78,7 @@ func TestSlots(t *testing.T) {
 	}
 }
 
-// FuzzSlots: what is taken for a slot is one.
+// FuzzSlots checks that any input that decodes as a slot is the exact encoding of its numbers.
 func FuzzSlots(f *testing.F) {
 	f.Add(testSlots.Encode(7, 4096))
 	f.Add(append(testSlots.Encode(0, 0), 1, 2, 3))
