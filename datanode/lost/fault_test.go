@@ -56,11 +56,11 @@ func must(t *testing.T, err error) {
 }
 
 const (
-	faultCommon = 50 // keys before the fork
-	faultLost   = 40 // behind it
+	faultCommon = 50 // Keys written before the fork.
+	faultLost   = 40 // Keys written after the fork.
 )
 
-// newForkedFixture has written keys that the cluster doesn't have.
+// newForkedFixture returns a node with keys that the rest of the cluster lacks, and the tail of its log that wrote them.
 func newForkedFixture(t *testing.T, fs vfs.FS) (*fixture, tail) {
 	t.Helper()
 	k := newFixture(t, fs)
@@ -74,7 +74,8 @@ func newForkedFixture(t *testing.T, fs vfs.FS) (*fixture, tail) {
 	return k, found
 }
 
-// preservedOn says what is kept on a disk: all keys that were lost are in a list, or in a save.
+// preservedOn reports whether a disk has the lost keys in a list, and whether it has them in a save. It fails the test if
+// either is incomplete.
 func (k *fixture) preservedOn(fs vfs.FS) (listed, saved bool) {
 	k.T.Helper()
 	saves := save.NewManager(save.Config{FS: fs, Dir: savetest.Root})
@@ -103,9 +104,10 @@ func (k *fixture) preservedOn(fs vfs.FS) (listed, saved bool) {
 	return listed, saved
 }
 
-// TestLostListPowerCuts cuts the power at each operation on what is kept. A list that is there is whole, and what is fsynced is kept ever after.
+// TestLostListPowerCuts cuts the power at each file operation while lost writes are being preserved. Any list that exists
+// must be complete. Once a list or a save is durable, one of the two must exist from then on.
 //
-// Seen to fail with a save that goes before its list has its name.
+// The test catches this seeded bug: deleting the save before the list has its final name.
 func TestLostListPowerCuts(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
@@ -113,7 +115,7 @@ func TestLostListPowerCuts(t *testing.T) {
 		mem := vfs.NewCrashableMem()
 		var mu sync.Mutex
 		var cuts []*vfs.MemFS
-		var bare []bool // with nothing but what was fsynced: what such a disk has is there for good
+		var bare []bool // Whether the cut dropped all unsynced data. Whatever such a disk has is durable.
 		f := &savetest.Fault{At: -1}
 		f.Each = func(errorfs.Op) {
 			mu.Lock()
@@ -143,10 +145,10 @@ func TestLostListPowerCuts(t *testing.T) {
 	})
 }
 
-// ownFault leaves Pebble's operations alone: an open that fails leaves a goroutine of its own behind.
+// ownFault skips Pebble's file operations, because Pebble leaks a goroutine when its open fails.
 type ownFault struct{ *savetest.Fault }
 
-// MaybeError is errorfs.Injector.
+// MaybeError implements errorfs.Injector.
 func (f ownFault) MaybeError(op errorfs.Op) error {
 	if savetest.CalledByPebble() {
 		return nil
@@ -154,8 +156,9 @@ func (f ownFault) MaybeError(op errorfs.Op) error {
 	return f.Fault.MaybeError(op)
 }
 
-// TestLostListOnABadDisk fails each operation on what is kept. Before the data may be replaced, a list or a save has all; on a full disk the node waits, and
-// goes on once there is room.
+// TestLostListOnABadDisk fails each file operation in turn while lost writes are being preserved. preserveTail may succeed
+// only if a list or a save has all of them, because the data is replaced next. No error is fatal, and a retry on a healthy
+// disk succeeds.
 func TestLostListOnABadDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
@@ -190,7 +193,7 @@ func TestLostListOnABadDisk(t *testing.T) {
 	})
 }
 
-// A process that ended between making a save and the full sync finds the save, and makes no other.
+// A process that exited between making a save and the full sync reuses that save after its restart.
 func TestSaveOnce(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
