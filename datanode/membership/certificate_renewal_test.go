@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestEnrolled is whom a data node lets in: the nodes of its view with their keys, those that it hears of while they
-// wait, and those from before there were keys.
+// TestEnrolled checks which peers a data node accepts: nodes of its view that present their key, nodes that appear in the
+// view while their call waits, and nodes that joined under an earlier release and so have no recorded key.
 func TestEnrolled(t *testing.T) { bubbletest.Run(t, testEnrolled) }
 
 func testEnrolled(t *testing.T) {
@@ -68,14 +68,15 @@ func testEnrolled(t *testing.T) {
 	if err := <-came; err != nil {
 		t.Errorf("a node that has just joined: %v", err)
 	}
-	check(peer("n1", 1), codes.Unavailable) // removed
+	check(peer("n1", 1), codes.Unavailable) // n1 has been removed.
 	if err := views.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestAuthoritiesOfTheView: a node renews when its own authority is being replaced, and gives the old one up when the
-// view does; what it doesn't find in the view is newer than that.
+// A node renews its certificate when the view says that its certificate authority is being replaced, and stops trusting the
+// old authority when the view drops it. If the view lacks the node's authority, the view is outdated, and the node doesn't
+// renew.
 func TestAuthoritiesOfTheView(t *testing.T) {
 	views, err := tenant.OpenViews(vfs.Default, t.TempDir())
 	if err != nil {
@@ -142,16 +143,16 @@ func TestAuthoritiesOfTheView(t *testing.T) {
 		t.Error("it is to renew without a view")
 	}
 	installs(authorities[0])
-	sees(nil) // from before there was a change
+	sees(nil) // A view lists no authorities before the first rotation.
 	sees(nil, certs[0])
 	sees(certs[1], certs[0], certs[1])
-	r.Follows = true // its metadata node sees to it
+	r.Follows = true // The metadata node in the same process renews the certificate.
 	sees(nil, certs[0], certs[1])
 	r.Follows = false
 	installs(authorities[1])
 	sees(nil, certs[0], certs[1])
 	sees(nil, certs[0])
-	if err := r.renewOnce(t.Context()); err != nil { // there is nobody to ask, nor to be asked
+	if err := r.renewOnce(t.Context()); err != nil { // Must succeed without a metadata client, because no renewal is due.
 		t.Error(err)
 	}
 	sees(nil, certs[1])
@@ -159,7 +160,7 @@ func TestAuthoritiesOfTheView(t *testing.T) {
 		t.Error(err)
 	}
 	data, err := os.ReadFile(filepath.Join(dir, "node.crt"))
-	if err != nil || bytes.Count(data, []byte("BEGIN CERTIFICATE")) != 3 { // its own, its authority's, the endorsement
+	if err != nil || bytes.Count(data, []byte("BEGIN CERTIFICATE")) != 3 { // The node's certificate, its authority's, and the endorsement.
 		t.Errorf("it trusts more than the view: %s, %v", data, err)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// TestDamagedIdentity: a flipped bit or a cut is found, or changes nothing.
+// A flipped bit or a truncation in the identity file is either detected or harmless.
 func TestDamagedIdentity(t *testing.T) {
 	dir := t.TempDir()
 	id, err := OpenIdentity(dir, "n1")

@@ -36,7 +36,7 @@ func (l leaser) serve(t *testing.T) (addr string) {
 	return at.Addr().String()
 }
 
-// TestSilentMetadataNode: one whose machine stands still takes the time of a few calls, and not that of all.
+// A metadata node that hangs makes only a few calls time out. The client then switches to another node.
 func TestSilentMetadataNode(t *testing.T) {
 	conns := NewConns(nil)
 	defer func() { _ = conns.Close() }()
@@ -47,7 +47,7 @@ func TestSilentMetadataNode(t *testing.T) {
 	}
 	defer func() { _ = views.Close() }()
 	c := NewClient(conns, views, []string{leaser{silent: true}.serve(t), leaser{}.serve(t)})
-	for wait := 100 * time.Millisecond; wait < time.Minute; wait *= 2 { // the node that answers may be slow too
+	for wait := 100 * time.Millisecond; wait < time.Minute; wait *= 2 { // The timeout grows, because the healthy node may be slow too.
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
 		err = c.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
 			_, err := m.Lease(ctx, &atollpb.LeaseRequest{})

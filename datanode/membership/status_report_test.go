@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// busy is a node that uses something all the time.
+// busy is a fake node that always has usage to report.
 type busy struct {
 	applied uint64
 	awaited bool
@@ -40,7 +40,7 @@ func (b *busy) AddUses(r *atollpb.NodeReport, again bool) {
 	r.NamespaceUses = []*atollpb.NamespaceUse{{NamespaceId: uint64(len(b.again))}}
 }
 
-// loser loses the first two reports that it gets.
+// loser is a fake metadata leader that fails the first two reports.
 type loser struct {
 	atollpb.UnimplementedMetadataServer
 	reports chan *atollpb.NodeReport
@@ -54,12 +54,13 @@ func (l *loser) Report(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.
 	select {
 	case l.reports <- r.GetReport():
 		return &atollpb.ReportResponse{}, nil
-	case <-ctx.Done(): // the test takes only two
+	case <-ctx.Done(): // The test receives only two reports.
 		return nil, ctx.Err()
 	}
 }
 
-// What a report that was lost has told of is told again, and the leader learns that what it knows is from before the start.
+// The usage in a lost report is sent again. The first report that arrives tells the leader that its earlier usage data
+// predates the node's start.
 func TestReportsAreToldAgain(t *testing.T) {
 	l := &loser{reports: make(chan *atollpb.NodeReport)}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -72,7 +73,7 @@ func TestReportsAreToldAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conns, subject := NewConns(nil), &busy{awaited: true} // else a lost report would be told again in a second
+	conns, subject := NewConns(nil), &busy{awaited: true} // Otherwise each retry would take a second.
 	r := &Reporter{
 		Subject: subject, ClusterID: func() string { return "c" }, Views: views, Log: slog.New(slog.DiscardHandler),
 		Client: NewClient(conns, views, []string{listener.Addr().String()}),
@@ -99,7 +100,8 @@ func TestReportsAreToldAgain(t *testing.T) {
 	}
 }
 
-// A change that somebody waits for is urgent; entries that are applied are while this node is to become the primary.
+// A report is urgent if it has a change that another party may be waiting for. Newly applied entries are urgent only while
+// this node is about to become the primary.
 func TestUrgent(t *testing.T) {
 	told := &atollpb.NodeReport{ViewRevision: 3, State: atollpb.NodeState_NODE_STATE_SERVING, AppliedIndex: 7}
 	for _, c := range []struct {
