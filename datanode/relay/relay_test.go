@@ -27,26 +27,26 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// groupID is not the first group: a relay serves the one that it was made for.
+// groupID is deliberately not the first group's id, to check that a relay uses the group that it is configured for.
 const groupID = 7
 
-// node is a relay with the service that others reach it by. What it is to deliver comes out of heard.
+// node is a Relay together with its gRPC server. The messages that it delivers are sent to heard.
 type node struct {
 	atollpb.UnimplementedReplicationServer
 	*Relay
 	t       *testing.T
 	addr    string
 	heard   chan string
-	applied atomic.Uint64 // index
-	stop    func()        // stops the service
+	applied atomic.Uint64 // Index of the last applied entry.
+	stop    func()        // Stops the gRPC server.
 }
 
-// Publish is atollpb.ReplicationServer.
+// Publish implements atollpb.ReplicationServer.
 func (n *node) Publish(s grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
 	return n.Receive(s)
 }
 
-// say publishes for a client of the node.
+// say publishes a message as a client of the node would. Receivers deliver it once they have applied the entry with the index after.
 func (n *node) say(namespace uint64, text string, after uint64) {
 	n.Relay.Publish(&Message{Namespace: namespace, Channel: []byte("c"), Payload: []byte(text), Index: after})
 }
@@ -81,14 +81,14 @@ func (n *node) serve() {
 	}
 }
 
-// show gives the node a view in which the members are the group.
+// show installs a view in which the group consists of members. The first member is the primary.
 func (n *node) show(revision uint64, members ...*node) {
 	n.t.Helper()
 	g := &atollpb.Group{Id: groupID, Primary: members[0].cfg.NodeID}
 	f := &atollpb.ViewFrame{
 		Full: true, Last: true, Revision: revision, Groups: []*atollpb.Group{g, {Id: 1, Replicas: []string{"n9"}}},
 		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
-		Nodes:   []*atollpb.Node{{Id: "n9", ClusterAddr: "127.0.0.1:1"}}, // of another group
+		Nodes:   []*atollpb.Node{{Id: "n9", ClusterAddr: "127.0.0.1:1"}}, // A node of another group.
 	}
 	for i, m := range members {
 		f.Nodes = append(f.Nodes, &atollpb.Node{Id: m.cfg.NodeID, ClusterAddr: m.addr})
@@ -106,7 +106,7 @@ func (n *node) show(revision uint64, members ...*node) {
 	}
 }
 
-// sendsTo returns the ids of those that the node sends to.
+// sendsTo returns the ids of the peers that the node sends to.
 func (n *node) sendsTo() (ids string) {
 	if list := n.peers.Load(); list != nil {
 		for _, p := range *list {
@@ -125,7 +125,7 @@ func eventually(t *testing.T, what string, yes func() bool) {
 	}
 }
 
-// group returns nodes n1, n2 and so on, which run and know each other.
+// group starts nodes n1, n2 and so on, as members of one group.
 func group(t *testing.T, size int) []*node {
 	t.Helper()
 	var list []*node
@@ -164,13 +164,13 @@ func group(t *testing.T, size int) []*node {
 	})
 	for _, n := range list {
 		n.show(3, list...)
-		running.Go(func() { _ = n.Run(ctx) }) // nil
+		running.Go(func() { _ = n.Run(ctx) }) // Always returns nil.
 		eventually(t, "the peers", func() bool { return n.peers.Load() != nil })
 	}
 	return list
 }
 
-// conns returns how a node gets its connections, which are closed with the test.
+// conns returns a function for Config.Conn. Its connections are closed when the test ends.
 func conns(t *testing.T) func(address string) (grpc.ClientConnInterface, error) {
 	var mu sync.Mutex
 	made := make(map[string]*grpc.ClientConn)
@@ -191,7 +191,7 @@ func conns(t *testing.T) func(address string) (grpc.ClientConnInterface, error) 
 	}
 }
 
-// Each message gets to each other node once, in the order of its publisher, and to nobody from there.
+// Each message reaches each other node once, in its publisher's order. Receivers don't forward it.
 func TestEveryNodeIsTold(t *testing.T) {
 	nodes := group(t, 3)
 	const each = 500
@@ -210,14 +210,14 @@ func TestEveryNodeIsTold(t *testing.T) {
 	}
 }
 
-// What is published when a node is back gets there by itself.
+// When a node comes back after an outage, the relay reconnects automatically and delivers new messages.
 func TestAfterAnOutage(t *testing.T) {
 	nodes := group(t, 2)
 	nodes[0].say(1, "before", 0)
 	nodes[1].hears("1 before")
 	nodes[1].stop()
 	for range 20 {
-		nodes[0].say(1, "meanwhile", 0) // and isn't held up
+		nodes[0].say(1, "meanwhile", 0) // Must not block.
 	}
 	nodes[1].serve()
 	for began := time.Now(); time.Since(began) < time.Minute; {
@@ -233,7 +233,7 @@ func TestAfterAnOutage(t *testing.T) {
 	t.Error("nothing gets there any more")
 }
 
-// What waits for a node that takes nothing is bounded, in bytes and in time, and is none of the publisher's business.
+// The queue for an unreachable peer is bounded in bytes and in age, and never blocks the publisher.
 func TestWaitingIsBounded(t *testing.T) {
 	nodes := group(t, 2)
 	nodes[1].stop()
@@ -256,13 +256,13 @@ func TestWaitingIsBounded(t *testing.T) {
 		t.Errorf("%d bytes of what is too old wait, and %d messages were dropped", p.bytes, n.dropped.Load())
 	}
 	p.mu.Unlock()
-	m.Payload = bytes.Repeat(m.Payload, 20) // alone, a large one goes too
+	m.Payload = bytes.Repeat(m.Payload, 20) // A message above the byte limit is accepted if the queue is empty.
 	if n.Relay.Publish(m); n.dropped.Load() != 40 {
 		t.Error("a large message was dropped")
 	}
 }
 
-// Nodes that leave the group are sent nothing more, and one that isn't in it sends nothing.
+// A node sends nothing to nodes that have left the group, and nothing at all while it is outside the group itself.
 func TestPeersAreThoseOfTheView(t *testing.T) {
 	nodes := group(t, 3)
 	eventually(t, "both peers", func() bool { return strings.Count(nodes[0].sendsTo(), "n") == 2 })
@@ -276,7 +276,7 @@ func TestPeersAreThoseOfTheView(t *testing.T) {
 	eventually(t, "both peers", func() bool { return strings.Count(nodes[0].sendsTo(), "n") == 2 })
 }
 
-// publishStream hands one request to a server.
+// publishStream is a fake stream that delivers one request to a server.
 type publishStream struct {
 	grpc.ServerStream
 	ctx     context.Context
@@ -295,7 +295,7 @@ func (s *publishStream) Recv() (*atollpb.PublishRequest, error) {
 	return r, nil
 }
 
-// Nothing is delivered for another cluster, version or node, or from a node that isn't of the group.
+// Receive rejects requests for another cluster, wire version or node, and requests from a node outside the group.
 func TestReceiveIsForTheGroup(t *testing.T) {
 	n := group(t, 2)[0]
 	for what, want := range map[string]codes.Code{
@@ -321,8 +321,8 @@ func TestReceiveIsForTheGroup(t *testing.T) {
 	}
 }
 
-// Who is told of a write by a node that hasn't applied it yet is told once it has, and of what came behind it after that. Other
-// namespaces don't wait, and nobody waits for ever.
+// A node delays the notification of a write until it has applied that write, and later messages of the namespace queue
+// behind it. Other namespaces don't wait, and the delay is bounded.
 func TestEventsWaitForTheirWrites(t *testing.T) {
 	nodes := group(t, 2)
 	nodes[0].say(2, "late", 1)

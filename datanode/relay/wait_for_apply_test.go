@@ -4,12 +4,12 @@ import (
 	"testing"
 )
 
-// TestLateMessagesHoldUpNobody: events of one namespace that wait for their writes are dropped where they are too many, and
-// another's messages, which come by the same stream, pass.
+// If too many of a namespace's notifications are waiting for their writes, further ones are dropped. Other namespaces'
+// messages on the same stream still pass.
 func TestLateMessagesHoldUpNobody(t *testing.T) {
 	r := New(Config{})
 	l := newDelayQueue(r)
-	l.perNamespace[1] = 1 // one waits already
+	l.perNamespace[1] = 1 // As if one message were already waiting.
 	const size = 1 << 20
 	for range bytesMax/size + 5 {
 		if l.admit(&Message{Namespace: 1, Payload: make([]byte, size)}) {
