@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestAcks: those of the group's replicas count, and whoever waits hears of an acknowledgement and of the role's end.
+// Acks counts only the group's replicas. A waiter is woken by an acknowledgement, and when the node stops being the primary.
 func TestAcks(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -55,7 +55,7 @@ func TestAcks(t *testing.T) {
 	})
 }
 
-// TestAcksCountNodes: a replica that has reconnected has two streams until the primary gives up the old one. It is still one copy.
+// A replica that has reconnected has two streams until the primary drops the old one. It still counts as one copy.
 func TestAcksCountNodes(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -72,7 +72,7 @@ func TestAcksCountNodes(t *testing.T) {
 	})
 }
 
-// ackStream delivers acknowledgements, and then ends.
+// ackStream is a fake stream that delivers the given acknowledgements, and then ends.
 type ackStream struct {
 	followStream
 	acks []*atollpb.SinkAck
@@ -87,7 +87,7 @@ func (s *ackStream) Recv() (*atollpb.SinkMessage, error) {
 	return &atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}, nil
 }
 
-// TestAcksOfAFullSync: entries in a full sync that isn't installed yet don't count. The replica would drop them if it became the primary.
+// Entries of a full sync don't count as acknowledged until the sync is installed. The replica would drop them if it became the primary.
 func TestAcksOfAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b")

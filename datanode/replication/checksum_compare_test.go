@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// compareAll compares all rows of a primary with its replica's, and returns how many ranges differ.
+// compareAll compares all rows of the primary a with those of its replica b, and returns how many ranges differ.
 func compareAll(t *testing.T, a, b *node) (differing int) {
 	t.Helper()
 	c := &comparer{m: a.member, size: 10_000}
@@ -31,7 +31,7 @@ func compareAll(t *testing.T, a, b *node) (differing int) {
 			return now > done || a.allCompared() && !a.member.source.comparing.Load().sent.Load()
 		})
 		if now, _ := b.member.differences.counts(); now == done {
-			continue // the follower was further already
+			continue // The replica was already past the comparison's index.
 		}
 		if c.from == nil {
 			if ranges < 3 {
@@ -44,7 +44,7 @@ func compareAll(t *testing.T, a, b *node) (differing int) {
 	}
 }
 
-// allCompared says that every follower is done with the last range.
+// allCompared reports whether every follower is done with the latest comparison.
 func (n *node) allCompared() bool {
 	o := n.member.source
 	o.mu.Lock()
@@ -57,7 +57,7 @@ func (n *node) allCompared() bool {
 	return true
 }
 
-// TestComparison: while clients write, a primary and its replica are found to be the same.
+// The comparison finds no difference between a primary and its replica, even while clients write.
 func TestComparison(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -78,8 +78,8 @@ func TestComparison(t *testing.T) {
 	})
 }
 
-// TestDifferenceIsFound: a value that became another one on its way to the replica, with all checksums right, is found, and named until
-// the two are the same again.
+// The comparison detects a value that changed on its way to the replica despite valid record checksums. The replica reports
+// the difference until the rows are equal again.
 func TestDifferenceIsFound(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -89,7 +89,7 @@ func TestDifferenceIsFound(t *testing.T) {
 			t.Fatalf("%d ranges differ", n)
 		}
 		c.mu.Lock()
-		a.spoil = func(data []byte) { // the one record of a small write
+		a.spoil = func(data []byte) { // data is the single record of a small write.
 			at := bytes.LastIndex(data, []byte("0150"))
 			if at < 0 {
 				return

@@ -16,21 +16,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// fakeMetadata is the metadata service of a group with a record: it decides by rpc/group, as metadata/control does, when the test says so.
+// fakeMetadata is the metadata service of a group with automatic failover. Like metadata/control, it follows the rules of
+// rpc/group, but it acts only when the test tells it to.
 type fakeMetadata struct {
 	began  time.Time
 	record group.Record
 	watch  group.Watch
-	tells  sync.Mutex // views reach a node one after another
+	tells  sync.Mutex // Serializes the delivery of views.
 	up     map[*node]bool
 }
 
-// newGroup starts nodes whose group has a record, with the first of them as the primary and the rest in sync.
+// newGroup starts a group with automatic failover. The first node is the primary, and all nodes are in the in-sync set.
 func newGroup(t *testing.T, ids ...string) (c *cluster, nodes []*node) {
 	return newGroupOn(t, func() vfs.FS { return nil }, ids...)
 }
 
-// newGroupOn is recorded with a disk for each node; nil is the default.
+// newGroupOn is like newGroup, but calls disk for each node's filesystem. A nil result selects the default.
 func newGroupOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, nodes []*node) {
 	c = newCluster(t)
 	c.records = &fakeMetadata{began: time.Now(), up: make(map[*node]bool)}
@@ -62,7 +63,7 @@ func newGroupOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, no
 	return c, nodes
 }
 
-// makeDir makes a directory that a power cut doesn't take away.
+// makeDir creates a directory and fsyncs it and its parents, so that it survives a power cut.
 func makeDir(t *testing.T, fs vfs.FS, dir string) {
 	must(t, fs.MkdirAll(dir, 0o755))
 	for ; dir != "/"; dir = fs.PathDir(dir) {
@@ -71,7 +72,7 @@ func makeDir(t *testing.T, fs vfs.FS, dir string) {
 	must(t, diskfile.SyncDir(fs, dir))
 }
 
-// put has the group say what the record does. The lock is held.
+// put stores the group's record, and rebuilds c.group from it. The caller must hold c.mu.
 func (c *cluster) put(r group.Record) {
 	c.records.record = r
 	g := &atollpb.Group{Id: testGroup, ModifiedRevision: r.Revision}
@@ -87,7 +88,7 @@ func (c *cluster) record() group.Record {
 	return c.records.record
 }
 
-// up starts a node, which registers, and down stops it.
+// up starts a node and registers it with the metadata service. The method down stops it.
 func (c *cluster) up(n *node) {
 	n.start()
 	c.mu.Lock()
@@ -100,15 +101,15 @@ func (c *cluster) up(n *node) {
 }
 
 func (c *cluster) down(n *node) {
-	c.records.tells.Lock() // a view may be on its way
+	c.records.tells.Lock() // Waits for any view that is being delivered.
 	c.mu.Lock()
 	delete(c.records.up, n)
 	c.mu.Unlock()
-	c.records.tells.Unlock() // before stop, which waits for a primary that may be in changeGroup
+	c.records.tells.Unlock() // Must precede stop, which waits for a primary that may be in changeGroup.
 	n.stop()
 }
 
-// changeRecord commits a change of the record, and tells all nodes.
+// changeRecord commits a change of the group's record, and sends the new view to all running nodes.
 func (c *cluster) changeRecord(f func(group.Record) (group.Record, error)) error {
 	c.mu.Lock()
 	c.revision++
@@ -138,13 +139,14 @@ func (c *cluster) publishView() {
 		if err == nil {
 			_, err = n.views.Install(ch)
 		}
-		if err != nil && !errors.Is(err, tenant.ErrGap) && !errors.Is(err, context.Canceled) { // the test's end stops them one by one
+		// At the end of the test, the nodes stop one by one.
+		if err != nil && !errors.Is(err, tenant.ErrGap) && !errors.Is(err, context.Canceled) {
 			c.t.Errorf("node %s gets no view: %v", n.id, err)
 		}
 	}
 }
 
-// lease is Config.Lease.
+// lease implements Config.Lease.
 func (c *cluster) lease(_ context.Context, r *atollpb.LeaseRequest) (bool, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -153,7 +155,7 @@ func (c *cluster) lease(_ context.Context, r *atollpb.LeaseRequest) (bool, error
 	return ok, nil
 }
 
-// changeGroup is Config.ChangeGroup.
+// changeGroup implements Config.ChangeGroup.
 func (c *cluster) changeGroup(_ context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
 	change := group.Change{Kind: group.Add, Revision: r.GetRecordRevision(), Member: group.MemberOf(r.GetMember())}
 	if r.GetKind() == atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE {
@@ -165,7 +167,7 @@ func (c *cluster) changeGroup(_ context.Context, r *atollpb.ChangeGroupRequest) 
 	return &atollpb.ChangeGroupResponse{Revision: c.record().Revision}, nil
 }
 
-// fence has nodes promise the end of the present epoch.
+// fence makes the nodes promise to accept no more entries of the current epoch.
 func (c *cluster) fence(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range nodes {
@@ -182,7 +184,8 @@ func (c *cluster) fence(nodes ...*node) {
 	}
 }
 
-// choose begins a new epoch, with the member that has promised and has most. gone is a node whose process has ended, if not nil.
+// choose begins a new epoch, whose primary is the fenced member with the most complete log. If gone is not nil, it is a node
+// whose process has exited.
 func (c *cluster) choose(gone *node) *node {
 	c.t.Helper()
 	c.mu.Lock()
@@ -202,7 +205,7 @@ func (c *cluster) choose(gone *node) *node {
 	return c.nodes[change.Member.Node]
 }
 
-// failover replaces a primary that has been stopped by one of the others.
+// failover replaces the stopped primary gone with one of the others, and waits until that node accepts writes.
 func (c *cluster) failover(gone *node, others ...*node) *node {
 	c.t.Helper()
 	c.fence(others...)
@@ -211,7 +214,8 @@ func (c *cluster) failover(gone *node, others ...*node) *node {
 	return n
 }
 
-// run executes one run on the key's namespace, as a session does whose namespace promises d. The commit waits as await says.
+// run executes one transaction on key in namespace 1, like a session whose namespace has the durability d. The commit waits
+// for the durability await.
 func (n *node) run(key string, d, await store.Durability, write bool, f func(tx *store.Tx, db store.DB)) (index uint64, err error) {
 	s := n.member.Store()
 	in := s.Enter()
@@ -231,7 +235,7 @@ func (n *node) run(key string, d, await store.Durability, write bool, f func(tx 
 	return tx.Index(), err
 }
 
-// retryWhile calls f for as long as f returns the passing error, up to a minute.
+// retryWhile retries f for up to a minute while it returns the transient error passing.
 func retryWhile(passing error, f func() error) error {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		if err := f(); !errors.Is(err, passing) || time.Now().After(deadline) {
@@ -244,7 +248,7 @@ func (n *node) write(key, value string, d store.Durability) (uint64, error) {
 	return n.writeAs(key, value, d, d)
 }
 
-// writeAs holds a write while the primary has no lease or gathers its members. Nothing is written then.
+// writeAs sets a key. It retries while the primary has no lease or is still waiting for its members, since such attempts write nothing.
 func (n *node) writeAs(key, value string, d, await store.Durability) (index uint64, err error) {
 	err = retryWhile(store.ErrPrimaryUnconfirmed, func() error {
 		index, err = n.run(key, d, await, true, func(tx *store.Tx, db store.DB) {
@@ -255,7 +259,8 @@ func (n *node) writeAs(key, value string, d, await store.Durability) (index uint
 	return index, err
 }
 
-// read waits longer than commitWaitMax for the members, which may need a save or a full sync before they follow a new primary.
+// read returns a key's value. It retries in order to wait longer than commitWaitMax for the members, which may need a save
+// or a full sync before they follow a new primary.
 func (n *node) read(key string, d store.Durability) (value string, err error) {
 	err = retryWhile(store.ErrMaybe, func() error {
 		_, err := n.run(key, d, d, false, func(tx *store.Tx, db store.DB) {
@@ -267,7 +272,7 @@ func (n *node) read(key string, d store.Durability) (value string, err error) {
 	return value, err
 }
 
-// inSync reports whether the set is exactly of these nodes.
+// inSync reports whether the in-sync set consists of exactly these nodes.
 func (c *cluster) inSync(nodes ...*node) bool {
 	r := c.record()
 	return len(r.InSync) == len(nodes) && !slices.ContainsFunc(nodes, func(n *node) bool {

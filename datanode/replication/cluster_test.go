@@ -43,9 +43,9 @@ type cluster struct {
 	group    *atollpb.Group
 	spaces   []*atollpb.Namespace
 	nodes    map[string]*node
-	metadata string            // the history of the metadata service, "m" if empty
-	records  *fakeMetadata     // of a group with a record; nil: it has none
-	disks    map[string]string // incarnations by node id, "" for a removed node; others have their id's
+	metadata string            // History id of the metadata service. Empty means "m".
+	records  *fakeMetadata     // nil for a legacy group.
+	disks    map[string]string // Overrides incarnations by node id. "" means a removed node. The default is the node's id.
 }
 
 // node is one member, which can be stopped and started again on the same directory.
@@ -60,30 +60,30 @@ type node struct {
 	conns    map[string]*grpc.ClientConn
 	hadData  bool
 	stop     func()
-	cut      func(m *atollpb.SnapshotFrame) error // fault in a snapshot's stream
-	spoil    func(data []byte)                    // changes the log's stream
+	cut      func(m *atollpb.SnapshotFrame) error // Injects a fault into the snapshot stream.
+	spoil    func(data []byte)                    // Modifies the data of the log stream.
 	boot     string
 	mem      *vfs.MemFS   // holds the node's files
 	fs       vfs.FS       // what the member uses: mem, unless the test has wrapped it to inject faults
-	ends     func(error)  // what ends the process comes here; nil: it fails the test
-	log      *slog.Logger // nil: the test's, if it is verbose
-	follows  atomic.Int64 // streams of followers
+	ends     func(error)  // Receives fatal errors. If it is nil, they fail the test.
+	log      *slog.Logger // If nil, the node logs to stderr in verbose mode.
+	follows  atomic.Int64 // Number of Follow streams that the node has served.
 	lost     *lost.Values
 	syncRate int64 // Config.BytesPerSecond
 }
 
-// testGroup is not the first group: a member takes part in the one that it was made for.
+// testGroup is deliberately not the first group's id, to check that a member uses the group that it is configured for.
 const testGroup = 7
 
 func newCluster(t *testing.T) *cluster {
 	return &cluster{t: t, nodes: make(map[string]*node), group: &atollpb.Group{Id: testGroup}}
 }
 
-// change commits a change of the metadata and hands it to the nodes named.
+// change commits a metadata change, and installs the new view on the given nodes.
 func (c *cluster) change(f func(), to ...*node) {
 	c.mu.Lock()
 	c.revision++
-	c.group = proto.CloneOf(c.group) // views hold the old one
+	c.group = proto.CloneOf(c.group) // Existing views still reference the old value.
 	f()
 	c.mu.Unlock()
 	for _, n := range to {
@@ -165,8 +165,8 @@ func (n *node) start() {
 			return Placement{Group: n.c.frame().Groups[0], Nodes: n.c.frame().Nodes, Revision: 1}
 		},
 		NoteData: func() error {
-			// Else a process killed after the note, and before this, could never start again.
-			look := n.mem // past the faults of the test's disk
+			// CURRENT must exist before the node records that it has data. Otherwise a process killed in between could never start again.
+			look := n.mem // Bypasses the injected faults.
 			if memory, ok := fs.(*vfs.MemFS); ok {
 				look = memory
 			}
@@ -200,7 +200,7 @@ func (n *node) start() {
 	n.stop = sync.OnceFunc(func() {
 		cancel()
 		n.server.Stop()
-		wg.Wait() // until then the member may add a connection
+		wg.Wait() // Until then, the member may still add a connection.
 		for _, c := range n.conns {
 			_ = c.Close()
 		}
@@ -214,7 +214,8 @@ func (n *node) start() {
 	t.Cleanup(func() { n.stop() })
 }
 
-// options is Config.Options. The block cache is made here, so that its cleanup comes after the node's stop: a node may open a store while the test ends.
+// options returns Config.Options. The block cache is created here so that its cleanup runs after the node has stopped,
+// because a node may open a store while the test ends.
 func (n *node) options(fs vfs.FS, log *slog.Logger) func(dir string) store.Options {
 	shared := storetest.Options(n.c.t, fs, "")
 	shared.Logger, shared.ReserveBytes = log, 1
@@ -247,7 +248,7 @@ func (n *node) conn(addr string) (grpc.ClientConnInterface, error) {
 	return c, err
 }
 
-// beginEpoch is what the metadata service does.
+// beginEpoch implements Config.BeginEpoch, as the metadata service does.
 func (c *cluster) beginEpoch(_ context.Context, r *atollpb.BeginEpochRequest) error {
 	c.mu.Lock()
 	if c.group.GetPrimary() != r.GetNodeId() || c.group.GetEpoch() != r.GetEpoch() {
@@ -281,7 +282,7 @@ func (c *cluster) first(n *node, to ...*node) {
 type service struct {
 	atollpb.UnimplementedReplicationServer
 	n      *node
-	member *Member // of one life of the node: a call may outlast that
+	member *Member // Fixed, because a call may outlast a restart, which replaces n.member.
 }
 
 func (s *service) Follow(st grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
@@ -293,7 +294,7 @@ func (s *service) Snapshot(r *atollpb.SnapshotRequest, st grpc.ServerStreamingSe
 	return s.member.Snapshot(r, &faulty{st, s.n})
 }
 
-// spoiling changes a log's stream where the test says.
+// spoiling passes the data of a log stream through node.spoil.
 type spoiling struct {
 	grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]
 	n *node
@@ -309,7 +310,7 @@ func (s *spoiling) Send(m *atollpb.SourceMessage) error {
 	return s.BidiStreamingServer.Send(m)
 }
 
-// faulty breaks a snapshot's stream where the test says.
+// faulty breaks a snapshot stream when node.cut returns an error.
 type faulty struct {
 	grpc.ServerStreamingServer[atollpb.SnapshotFrame]
 	n *node
@@ -365,7 +366,7 @@ func (n *node) ready() bool {
 
 func (n *node) writable() bool { return n.ready() && n.member.Store().Role() == store.Primary }
 
-// equal says that n shows exactly what other shows.
+// equal reports whether n has applied the same entry as other. If so, it fails the test unless their rows and counters match.
 func (n *node) equal(other *node) bool {
 	a, b := n.member.Store(), other.member.Store()
 	if a == nil || b == nil || a.Applied() != b.Applied() {
@@ -418,7 +419,7 @@ func (n *node) scribble(path string, fromEnd int64, text string) {
 	must(n.c.t, errors.Join(err, file.Close()))
 }
 
-// tear leaves half a record at the end of a stopped node's log.
+// tear appends a partial record to a stopped node's log, like a torn write.
 func (n *node) tear() {
 	n.c.t.Helper()
 	logs := n.segments()
@@ -454,7 +455,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// newLegacyPair starts a primary with keys and a replica that has them.
+// newLegacyPair starts a legacy group with the primary a, which has 100 keys, and the replica b, which has caught up.
 func newLegacyPair(t *testing.T) (c *cluster, a, b *node) {
 	c = newCluster(t)
 	a, b = c.add("a"), c.add("b")
@@ -467,7 +468,7 @@ func newLegacyPair(t *testing.T) (c *cluster, a, b *node) {
 	return c, a, b
 }
 
-// force moves the primary as an operator does who accepts a loss.
+// force promotes the node to in a new history, like an operator who accepts data loss. Only the nodes in see get the new view.
 func (c *cluster) force(to *node, history string, see ...*node) {
 	c.change(func() {
 		c.group = &atollpb.Group{
@@ -492,7 +493,7 @@ func (n *node) backUpDisk() (rollBack func()) {
 	}
 }
 
-// restart stops a primary and starts it again, with what changes its disk between the two.
+// restart stops a primary, calls between, which may change its disk, and starts it again.
 func (n *node) restart(between func()) {
 	n.c.t.Helper()
 	n.stop()

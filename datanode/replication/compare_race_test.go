@@ -17,7 +17,7 @@ import (
 
 var comparisonsUnderLoad = flag.Int("comparisons", 0, "how many ranges TestComparisonUnderLoad compares")
 
-// TestComparisonUnderLoad: equal copies are never reported to differ, although many snapshots of the primary meet a commit in flight and are taken again.
+// Equal copies are never reported to differ, even though many of the primary's snapshots collide with a commit in flight and are retried.
 func TestComparisonUnderLoad(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		_, nodes := newGroup(t, "a", "b", "x")
@@ -54,7 +54,7 @@ func TestComparisonUnderLoad(t *testing.T) {
 	})
 }
 
-// TestRetriedComparisonHasAnotherID: a request that the primary withdraws may have reached a replica, which pairs digests by their id.
+// Each retry of a comparison has a new id. The withdrawn request may have reached a replica, which pairs digests by their id.
 func TestRetriedComparisonHasAnotherID(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -79,8 +79,8 @@ func appendUnapplied(t *testing.T, s *store.Store) {
 	must(t, s.Append(replog.AppendHeader(nil, &replog.Entry{Kind: replog.KindData, Epoch: at.Epoch, Index: at.Index + 1})))
 }
 
-// TestWithdrawnComparison: earlier releases repeat a withdrawn request at a later entry under the same id. The replica doesn't compare the digests of two
-// different entries.
+// Primaries of earlier releases retry a withdrawn request at a later entry under the same id. The replica must not compare
+// the digests of two different entries.
 func TestWithdrawnComparison(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestPromiseP10DamagedReplica: a replica that finds damage takes a full sync, and a damaged node gives none.
+// A replica that detects corruption takes a full sync, and a corrupt node refuses to serve one (P10).
 func TestPromiseP10DamagedReplica(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -27,7 +27,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 			t.Errorf("the new generation is damaged: %v", err)
 		}
 		began := time.Now()
-		for range 3 { // as if the primary's data were damaged: each time it waits longer
+		for range 3 { // As if the primary's data were corrupt. The backoff grows each time.
 			old = b.member.Store()
 			old.NoteDamage(harm)
 			a.put(200, 201)
@@ -54,15 +54,15 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 	})
 }
 
-// A part of the log that can't be read is no damage of the rows, which have all of it: the primary goes on, and the replica that
-// needs it takes a full sync.
+// An unreadable part of the log isn't corruption of the store, because the rows are already flushed. The primary keeps
+// running, and a replica that needs those entries takes a full sync.
 func TestDamagedPartOfTheLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
 		b.stop()
 		a.put(100, 300)
 		a.stop()
-		a.start() // which begins a new segment with its first entry
+		a.start() // The first entry after a restart begins a new segment.
 		eventually(t, "the primary again", a.writable)
 		a.put(300, 301)
 		eventually(t, "the fsync", func() bool { st := a.member.Store().Log().State(); return st.SyncedIndex == st.Last })

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestDemotedPrimaryShowsOnlyCommitted: what a former primary has written and the group hasn't kept is not shown in namespaces whose writes outlive the primary. The
-// next one may lack it.
+// In namespaces whose writes must survive a failover, a demoted primary doesn't expose its uncommitted entries. The next
+// primary may lack them.
 func TestDemotedPrimaryShowsOnlyCommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -43,7 +43,8 @@ func TestDemotedPrimaryShowsOnlyCommitted(t *testing.T) {
 	})
 }
 
-// TestDemotedPrimaryNeedsNoFullSync: a primary that another one replaces while it lives has shown an entry that nobody else has, and goes on with the rows that it has.
+// A primary that is replaced while it is running has applied an entry that no other node has. It rolls that entry back and
+// follows the new primary without a full sync.
 func TestDemotedPrimaryNeedsNoFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b", "x")

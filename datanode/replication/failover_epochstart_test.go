@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// openRead is a run whose role may change meanwhile.
+// openRead is a read transaction that stays open while the node's role changes.
 type openRead struct {
 	in *store.ReaderEpoch
 	tx store.Tx
@@ -35,14 +35,14 @@ func (r *openRead) end(d store.Durability) error {
 	return r.tx.Commit(d)
 }
 
-// aboutToLead reports whether a node has noted that it is about to lead the record's epoch.
+// aboutToLead reports whether the node has persisted that it is about to lead the group's current epoch.
 func (n *node) aboutToLead() bool {
 	note, err := n.member.readLeaderNote()
 	return err == nil && note.Epoch == n.c.record().Epoch
 }
 
-// TestReadAcrossEpochStart: a run that a replica has let in is a replica's to the end. It waits for nobody whom the node hears of only once it leads, which
-// in turn waits for the run.
+// A transaction that began on a replica follows a replica's rules until it ends. It must not wait for the in-sync set while
+// the node is being promoted: the promotion waits for the transaction, so that would deadlock.
 func TestReadAcrossEpochStart(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b")
@@ -51,7 +51,7 @@ func TestReadAcrossEpochStart(t *testing.T) {
 		c.down(a)
 		c.fence(b)
 		c.choose(a)
-		for !b.aboutToLead() { // b then blocks on a mutex until the read ends, which stops the fake clock
+		for !b.aboutToLead() { // b then blocks on a mutex until the read ends, which stops the fake clock.
 			runtime.Gosched()
 		}
 		if err := r.end(store.Replicated); err != nil {
@@ -61,7 +61,8 @@ func TestReadAcrossEpochStart(t *testing.T) {
 	})
 }
 
-// TestInheritedRows: a new primary shows rows that not all of the in-sync set have only once they have them, also in a namespace that it has shown before.
+// A new primary exposes the rows that it has inherited only once the whole in-sync set has them. That holds even in a
+// namespace that it has already served as a replica.
 func TestInheritedRows(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b", "x")
@@ -97,7 +98,7 @@ func TestInheritedRows(t *testing.T) {
 	})
 }
 
-// writeLater writes without a word of the group, and returns the entry.
+// writeLater sets a key without waiting for the replicas' acknowledgements, and returns the entry's index.
 func (n *node) writeLater(t *testing.T, key, value string) uint64 {
 	t.Helper()
 	index, err := n.writeAs(key, value, store.Replicated, store.Later)
@@ -105,7 +106,7 @@ func (n *node) writeLater(t *testing.T, key, value string) uint64 {
 	return index
 }
 
-// watchedFS calls made for each file that gets its name.
+// watchedFS calls made whenever a file gets its final name.
 type watchedFS struct {
 	vfs.FS
 	made func(path string)
@@ -117,7 +118,7 @@ func (f watchedFS) Rename(from, to string) error {
 	return err
 }
 
-// TestFenceDuringEpochStart: a node that promises the end of an epoch while it is about to lead that epoch doesn't lead it.
+// If a node is fenced for an epoch while it is preparing to lead that epoch, it doesn't lead it.
 func TestFenceDuringEpochStart(t *testing.T) {
 	for _, file := range []string{voteFile, leaderFile} {
 		t.Run(file, func(t *testing.T) {
@@ -127,7 +128,7 @@ func TestFenceDuringEpochStart(t *testing.T) {
 				c.down(b)
 				var once sync.Once
 				var promising sync.WaitGroup
-				defer promising.Wait() // the promise still needs the store after the node has given up
+				defer promising.Wait() // Promise still needs the store after the node has stepped back.
 				armed := false
 				b.fs = watchedFS{b.mem, func(path string) {
 					c.mu.Lock()
@@ -144,7 +145,7 @@ func TestFenceDuringEpochStart(t *testing.T) {
 							}
 						})
 						if file == leaderFile {
-							promising.Wait() // else the promise waits for the file
+							promising.Wait() // Not for the vote file, because Promise waits for that file's write.
 						}
 					})
 				}}
@@ -158,7 +159,7 @@ func TestFenceDuringEpochStart(t *testing.T) {
 				c.choose(a)
 				epoch := c.record().Epoch
 				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.votes.state(); return !v.Obeys(epoch) })
-				eventually(t, "b to give up", func() bool { // before it leads, or just after
+				eventually(t, "b to give up", func() bool { // Either before it becomes the primary, or just after.
 					role := b.member.Store().Role()
 					return role == store.Quiesced || role == store.Replica && b.member.Status().Note == "the group is about to choose a primary"
 				})
@@ -167,7 +168,8 @@ func TestFenceDuringEpochStart(t *testing.T) {
 	}
 }
 
-// TestRestartedPrimaryShowsOnlyCommitted: what a primary had shown its own clients isn't committed because its next process shows it.
+// A restarted primary may expose entries that its previous process had applied. That doesn't make them committed, and
+// replicas must not apply them yet.
 func TestRestartedPrimaryShowsOnlyCommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b", "x")
@@ -180,7 +182,7 @@ func TestRestartedPrimaryShowsOnlyCommitted(t *testing.T) {
 		}
 		c.down(x)
 		last := a.writeLater(t, "k", "not kept")
-		c.down(a) // which hands over its rows
+		c.down(a) // A clean stop flushes the uncommitted row to Pebble.
 		c.up(a)
 		eventually(t, "a to lead again", a.writable)
 		eventually(t, "b to have the entry", func() bool {

@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// All members lose their power at once, and each disk keeps another part of what wasn't fsynced. Many times:
+// All members lose power at once, and each disk keeps a different part of its unsynced data. For a long run:
 //
 //	go test ./datanode/replication -run TestGroupPowerCuts -group.cuts 10000 -timeout 0
 var groupCuts = flag.Int("group.cuts", 6, "cuts of the whole group's power in TestGroupPowerCuts")
 
-// TestGroupPowerCuts: what was acknowledged as durable is there after each of them, and nothing is there that nobody wrote.
+// Every write that was acknowledged as durable survives each power cut, and no value appears that was never written.
 func TestGroupPowerCuts(t *testing.T) {
 	for seed, left := seedtest.Seed(t), *groupCuts; left > 0 && !t.Failed(); seed, left = seed+1, left-cutsOfGroup {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestGroupPowerCuts(t *testing.T) {
 }
 
 const (
-	cutsOfGroup = 100 // then another one begins, whose log is short again
+	cutsOfGroup = 100 // After this many cuts the test starts a new group, to keep the log short.
 	countedKeys = 6
 )
 
@@ -43,7 +43,7 @@ func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
 		for k := range counts {
 			writing.Go(func() { counts[k].write(leads, k, begun, stop) })
 		}
-		for range rng.IntN(100) { // the power fails after so many writes, while others are in flight
+		for range rng.IntN(100) { // The power fails after this many writes, while others are in flight.
 			<-begun
 		}
 		var must [countedKeys]int64
@@ -71,7 +71,7 @@ func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
 			if err != nil || got < must[k] || got > counts[k].tried.Load() {
 				t.Errorf("cut %d: %s is %q, %v: %d was acknowledged, and %d written", cut, counts[k].key(k), text, err, must[k], counts[k].tried.Load())
 			}
-			counts[k].acknowledged.Store(got) // the old processes have gone on for a moment on the disks of before
+			counts[k].acknowledged.Store(got) // The old processes briefly kept acknowledging writes on the discarded disks.
 		}
 		if t.Failed() {
 			return
@@ -80,7 +80,7 @@ func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
 	}
 }
 
-// counted is a key to which ever higher numbers are written.
+// counted tracks a key to which increasing numbers are written.
 type counted struct{ tried, acknowledged atomic.Int64 }
 
 func (*counted) key(k int) string { return fmt.Sprint("count", k) }
@@ -94,7 +94,7 @@ func (w *counted) write(n *node, k int, begun chan<- struct{}, stop <-chan struc
 		}
 		next := w.tried.Add(1)
 		if _, err := n.write(w.key(k), strconv.FormatInt(next, 10), store.Durable); err != nil {
-			return // the node goes down
+			return // The node is stopping.
 		}
 		w.acknowledged.Store(next)
 	}

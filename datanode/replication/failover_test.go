@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestStatusWhileFullSyncIsUncommitted: a node doesn't say that it serves while it answers LOADING.
+// A node must not report itself as serving while it answers LOADING.
 func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, nodes := newGroup(t, "a", "b")
@@ -17,18 +17,18 @@ func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 		eventually(t, "the replica", nodes[1].ready)
 		var st Status
 		eventually(t, "a look between two heartbeats", func() bool {
-			b.blocked.Store(&b.uncommitted) // as installStaged does where the group has yet to keep the last entries
+			b.blocked.Store(&b.uncommitted) // As installStaged does if the sync's last entries are not yet committed.
 			st = b.Status()
 			return b.Blocked() == &b.uncommitted
 		})
 		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != b.uncommitted {
 			t.Errorf("the state of a node that answers LOADING is %v, %q", st.State, st.Note)
 		}
-		eventually(t, "the replica to serve again", nodes[1].ready) // by the next heartbeat
+		eventually(t, "the replica to serve again", nodes[1].ready) // The next heartbeat unblocks it.
 	})
 }
 
-// TestGroupLosesNothing: what was acknowledged as replicated or durable is there after the primary has ended, each time that one does.
+// Writes that were acknowledged as replicated or durable survive each of several failovers.
 func TestGroupLosesNothing(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := newGroup(t, "a", "b", "c")

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// TestFencing: what a node may do follows from who has seen the higher epoch, and from nothing else.
+// TestFencing checks how the primary answers a follower, given the follower's position and the highest epoch that it has seen.
 func TestFencing(t *testing.T) {
 	src := sourceState{log: group.Log{History: "h", Epochs: []group.EpochStart{{Epoch: 10, Index: 1}, {Epoch: 20, Index: 101}}, Last: 200}, epoch: 20, first: 50}
 	for _, c := range []struct {
@@ -37,7 +37,8 @@ func TestFencing(t *testing.T) {
 	}
 }
 
-// TestSameEntries: the last common entry decides where both nodes know its checksum; an earlier version's doesn't say it.
+// If both nodes know the checksum of the last common entry, it decides whether their logs match. Followers of earlier
+// releases don't send it.
 func TestSameEntries(t *testing.T) {
 	x, y := new(uint32(1)), new(uint32(2))
 	src := sourceState{log: group.Log{History: "h", Epochs: []group.EpochStart{{Epoch: 10, Index: 1}, {Epoch: 20, Index: 101}}, Last: 200}, epoch: 20, first: 50}
@@ -47,7 +48,7 @@ func TestSameEntries(t *testing.T) {
 	for _, c := range []struct {
 		name                       string
 		epoch, index, applied      uint64
-		written, shown             *uint32 // the follower's
+		written, shown             *uint32 // The follower's checksums of its last written and last applied entry.
 		sourceWritten, sourceShown *uint32
 		want                       atollpb.FollowAction
 		cut                        uint64

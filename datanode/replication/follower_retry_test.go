@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestStreamBackoff: streams that end for want of room on this node's disk get rare, however long it took until there was an entry.
+// If streams keep ending because the follower's disk is full, the backoff grows to its maximum, however long each stream had
+// waited for an entry.
 func TestStreamBackoff(t *testing.T) {
 	const idle = 2 * time.Minute
 	var r streamBackoff
@@ -30,7 +31,8 @@ func TestStreamBackoff(t *testing.T) {
 	}
 }
 
-// TestNoRoomForASnapshot: a follower whose disk is too small lets the primary's checkpoint go, and takes a snapshot as soon as it has room.
+// A follower whose disk is too small for a snapshot backs off long enough for the primary to drop its checkpoint. It takes a
+// full sync as soon as it has space.
 func TestNoRoomForASnapshot(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const idle = 2 * time.Minute

@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestPromiseP1ViewBeforeData: an entry that needs a newer view is not shown before that view is there;
-// the source sends the view itself when the metadata service doesn't.
+// An entry that requires a newer view isn't applied before that view is installed (P1). The primary sends the view itself if
+// the metadata service doesn't.
 func TestPromiseP1ViewBeforeData(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -24,7 +24,7 @@ func TestPromiseP1ViewBeforeData(t *testing.T) {
 		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
 		stop := make(chan struct{})
 		var watch sync.WaitGroup
-		watch.Go(func() { // at no moment may the data be ahead of the view
+		watch.Go(func() { // The data must never be ahead of the view.
 			for i := 0; ; i++ {
 				select {
 				case <-stop:
@@ -47,7 +47,7 @@ func TestPromiseP1ViewBeforeData(t *testing.T) {
 		for i := range 50 {
 			c.change(func() {
 				c.spaces = append(c.spaces, &atollpb.Namespace{Id: c.revision, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
-			}, a) // b's metadata service is away
+			}, a) // Only a gets the view, as if b had lost the metadata service.
 			a.put(i, i+1)
 		}
 		eventually(t, "the entries", func() bool { return b.equal(a) })
@@ -59,8 +59,8 @@ func TestPromiseP1ViewBeforeData(t *testing.T) {
 	})
 }
 
-// TestViewWithoutWrites: a follower that has lost the metadata service gets newer views from its source, also
-// right behind an entry, and its stream goes on.
+// A follower that has lost the metadata service gets newer views from the primary, even directly after an entry, and without
+// a break of its stream.
 func TestViewWithoutWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -79,7 +79,7 @@ func TestViewWithoutWrites(t *testing.T) {
 	})
 }
 
-// TestDecodeLongRecord: a long record costs its length, not its length for every chunk.
+// Decoding a record that spans many chunks allocates in proportion to its length, and doesn't copy it again for every chunk.
 func TestDecodeLongRecord(t *testing.T) {
 	e := &replog.Entry{Kind: replog.KindData, Epoch: 1, Index: 1, Payload: make([]byte, 16<<20)}
 	rec := append(replog.AppendHeader(nil, e), e.Payload...)

@@ -45,10 +45,11 @@ func (n *node) savedKeys(name string) (keys []string) {
 	return keys
 }
 
-// TestForkInOneEpoch: a primary whose disk has lost written pages without a reboot goes on in its epoch, and gives the numbers of entries
-// again that its replica shows. Epoch and index of the two logs' ends may be the same then. The replica keeps what only it has.
+// If a primary's disk loses written pages without a reboot, the primary continues its epoch and reuses indexes that its
+// replica has applied. The two logs may then end at the same epoch and index, but with different entries. The replica must
+// detect the fork, and preserve its own data in a save.
 func TestForkInOneEpoch(t *testing.T) {
-	for _, more := range []int{0, 10, 50, 100} { // the replica has 50 entries that are lost
+	for _, more := range []int{0, 10, 50, 100} { // The primary loses 50 entries that the replica has.
 		t.Run(fmt.Sprint(more, " new entries"), func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				_, a, b := newLegacyPair(t)
@@ -75,7 +76,7 @@ func TestForkInOneEpoch(t *testing.T) {
 	}
 }
 
-// TestForkTwice: a second fork may end at the very entry that the first one did, and is kept beside it.
+// A second fork may end at the same index as the first. It gets a save of its own.
 func TestForkTwice(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -95,7 +96,7 @@ func TestForkTwice(t *testing.T) {
 	})
 }
 
-// TestReplicaLostEntries: a replica whose disk has lost written pages goes on from what is left, and keeps nothing.
+// A replica whose disk has lost written pages resumes from its remaining log, without a full sync or a save.
 func TestReplicaLostEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -116,8 +117,8 @@ func TestReplicaLostEntries(t *testing.T) {
 	})
 }
 
-// TestForkBelowTheLog: the primary's log begins after the replica's last entry, so nothing tells whether the replica has entries of its own. They
-// are kept for a while, unless the replica has taken its last entry from this very process.
+// If the primary's log starts after the replica's last entry, a fork can't be ruled out. The replica then preserves its data
+// in a save for a limited time, unless it received its last entry from the primary's current process.
 func TestForkBelowTheLog(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarted ", restarted), func(t *testing.T) {
@@ -152,7 +153,7 @@ func TestForkBelowTheLog(t *testing.T) {
 					t.Errorf("kept %v", kept)
 				}
 				if now := b.member.cfg.Now().Add(73 * time.Hour); restarted {
-					b.stop() // Tidy is for one goroutine, and the janitor calls it too
+					b.stop() // Tidy isn't safe for concurrent use, and the member's janitor calls it too.
 					b.member.lost.Tidy(now, false)
 					if kept := b.member.saves.Names(""); len(kept) != 0 {
 						t.Errorf("kept %v for ever", kept)
@@ -163,7 +164,7 @@ func TestForkBelowTheLog(t *testing.T) {
 	}
 }
 
-// fixture is a member that serves a store and doesn't run.
+// fixture is a Member that has a store, but whose Run method is never called.
 type fixture struct {
 	*savetest.Node
 	m *Member
@@ -181,7 +182,7 @@ func newFixture(t *testing.T, fs vfs.FS) *fixture {
 
 const replacedPrefix = "replaced-"
 
-// savesDisk is full while a save is there that was kept before a full sync.
+// savesDisk reports a full disk while there is a save that preserves the data replaced by a full sync.
 type savesDisk struct{ vfs.FS }
 
 func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
@@ -192,7 +193,8 @@ func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: 1 << 40}, nil
 }
 
-// TestReplacedSaveMakesRoom: what was kept before one full sync doesn't stand in the way of the next. What is kept before that has the files that are in use.
+// If a full sync lacks space, the save from an earlier full sync is deleted. The save of the current store stays, since it
+// shares its files with that store.
 func TestReplacedSaveMakesRoom(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, savesDisk{vfs.NewMem()})
@@ -214,8 +216,7 @@ func TestReplacedSaveMakesRoom(t *testing.T) {
 	})
 }
 
-// TestPreservingIsRetried: while what only the replica has can't be kept, the primary's data doesn't replace it; a process that ended between the
-// two finds the save.
+// A diverged replica doesn't begin a full sync while it can't save its own data. It retries until the save succeeds.
 func TestPreservingIsRetried(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
@@ -223,7 +224,7 @@ func TestPreservingIsRetried(t *testing.T) {
 		a.restart(func() { rollBack = a.backUpDisk() })
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
-		must(t, b.member.saves.Claim()) // as a save under way does
+		must(t, b.member.saves.Claim()) // As a save in progress does.
 		number := b.member.number
 		a.restart(rollBack)
 		eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
@@ -237,12 +238,12 @@ func TestPreservingIsRetried(t *testing.T) {
 	})
 }
 
-// TestForkedTail: entries that differ and that the follower never showed are kept, and cut.
+// Diverged entries that the follower has not applied are preserved in a save and then truncated, without a full sync.
 func TestForkedTail(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		s := b.member.Store()
-		c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // ends following
+		c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // Makes b stop following.
 		eventually(t, "the end of following", func() bool { return b.member.Blocked() != nil && !b.member.Status().SourceUp })
 		end := s.Applied()
 		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
@@ -257,10 +258,10 @@ func TestForkedTail(t *testing.T) {
 	})
 }
 
-// TestForkWhileThePrimaryWrites: entries that a primary appends while it looks at a follower's position make that no common one.
+// If the primary appends an entry while it checks a follower's position, it must not mistake that entry for one that both logs share.
 func TestForkWhileThePrimaryWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		var reading atomic.Bool // of the log: it ends where a write has come
+		var reading atomic.Bool // While set, the next read of the log triggers a write, which clears it.
 		var k *fixture
 		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".log") && reading.CompareAndSwap(true, false) {
@@ -289,7 +290,7 @@ func TestForkWhileThePrimaryWrites(t *testing.T) {
 	})
 }
 
-// TestAcksAreForgottenOnDemotion: what a follower has taken of a primary says nothing once that is one no more, also where its stream ends behind that.
+// A demoted primary forgets what its followers have acknowledged, even if a follower's stream ends only after the demotion.
 func TestAcksAreForgottenOnDemotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// TestLegacyNoteFormat: another format ends the process; a broken note is none, and a new epoch is asked for.
+// A primary.json of another format is a fatal error. A corrupt one is treated as missing, so the node requests a new epoch.
 func TestLegacyNoteFormat(t *testing.T) {
 	_, err := parseLegacyNote([]byte(`{"format":2,"epoch":7}`))
 	if !errors.Is(err, store.ErrFormat) || !fatal(err) || !strings.Contains(err.Error(), "format 2, this program reads format 1") {
@@ -42,7 +42,7 @@ func TestLegacyNoteFormat(t *testing.T) {
 	}
 }
 
-// TestSnapshotManifest: a broken manifest of a sync begins the sync anew, and doesn't pass for a complete one.
+// A corrupt manifest of a full sync is rejected, so that the sync starts over. It must never pass for a complete one.
 func TestSnapshotManifest(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -77,7 +77,7 @@ func TestSnapshotManifest(t *testing.T) {
 	})
 }
 
-// TestSnapshotFormat: a checkpoint of another format is refused before a file of it is written.
+// A snapshot of another format is refused before any of its files is written.
 func TestSnapshotFormat(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -94,7 +94,7 @@ func TestSnapshotFormat(t *testing.T) {
 	})
 }
 
-// TestWireVersion: a follower of another version is refused before anything else is looked at.
+// A follower with another wire version is refused before any other check.
 func TestWireVersion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)

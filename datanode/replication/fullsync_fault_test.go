@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// An error at every operation:
+// To inject an error at every file operation:
 //
 //	go test ./datanode/replication -run TestFullSyncOnABadDisk -errors.step 1 -v
 var errorStep = flag.Int("errors.step", 0, "TestFullSyncOnABadDisk: fail one file operation in so many, each in a sync of its own")
 
-// badDisk fails one operation of those that are not Pebble's: the tests of the store fail Pebble's.
+// badDisk fails one file operation. It skips Pebble's operations, which the store's tests cover.
 type badDisk struct {
 	at int
 
@@ -28,14 +28,14 @@ type badDisk struct {
 	hit  string
 }
 
-// String is errorfs.Injector.
+// String implements errorfs.Injector.
 func (d *badDisk) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return fmt.Sprintf("operation %d %s", d.at, d.hit)
 }
 
-// MaybeError is errorfs.Injector.
+// MaybeError implements errorfs.Injector.
 func (d *badDisk) MaybeError(op errorfs.Op) error {
 	if savetest.CalledByPebble() {
 		return nil
@@ -55,8 +55,8 @@ func (d *badDisk) failed() bool {
 	return d.hit != ""
 }
 
-// TestFullSyncOnABadDisk fails one file operation of a node that takes a full sync and follows. It goes on, or its
-// process ends; after a start on a good disk it has everything.
+// TestFullSyncOnABadDisk fails one file operation of a node that takes a full sync and then follows the log. The node either
+// recovers or exits. After a restart on a healthy disk, it must have all data.
 func TestFullSyncOnABadDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
@@ -68,7 +68,7 @@ func TestFullSyncOnABadDisk(t *testing.T) {
 			b.fs, b.ends = errorfs.Wrap(b.mem, d), func(err error) {
 				select {
 				case ended <- err:
-				default: // one end is enough
+				default: // The first fatal error is enough.
 				}
 			}
 			b.start()

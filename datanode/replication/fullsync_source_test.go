@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// shortDisk says that there is no room left while full is set.
+// shortDisk reports no free space while full is set.
 type shortDisk struct {
 	vfs.FS
 	full atomic.Bool
@@ -26,7 +26,8 @@ func (d *shortDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return u, nil
 }
 
-// A checkpoint keeps files that the store has replaced: on a disk that is short of room none is kept, and none is made.
+// A checkpoint retains sstables that compactions have replaced. When disk space is low, the primary therefore drops its
+// checkpoints and makes no new ones.
 func TestCheckpointsOnAShortDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -61,8 +62,8 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 	})
 }
 
-// TestCheckpointOfAnotherHistory: a primary that has begun a new history makes a new checkpoint for the followers that need one, however
-// young the old one is, and whoever was taking the old one.
+// After a primary has begun a new history, followers get a new checkpoint. That holds however recent the old one is, and
+// even for a follower that was downloading it.
 func TestCheckpointOfAnotherHistory(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, _ := newLegacyPair(t)

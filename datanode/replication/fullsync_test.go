@@ -31,7 +31,7 @@ func TestFullSyncThenFollow(t *testing.T) {
 		c.first(a)
 		eventually(t, "the primary", a.writable)
 		a.put(0, 2000)
-		b.start() // without a view of its own: the source brings it
+		b.start() // b has no view yet. The primary sends it.
 		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
 		if v := b.views.Current(); v == nil || v.Revision() != c.revision {
 			t.Error("the snapshot has not brought the view")
@@ -39,7 +39,7 @@ func TestFullSyncThenFollow(t *testing.T) {
 		a.put(1000, 3000)
 		eventually(t, "the log", func() bool { return b.equal(a) })
 
-		// A restart goes on from the log.
+		// After a restart, the replica resumes from the log.
 		gen := b.member.number
 		b.stop()
 		a.put(3000, 3500)
@@ -51,8 +51,8 @@ func TestFullSyncThenFollow(t *testing.T) {
 	})
 }
 
-// TestSnapshotCutAtEveryFrame breaks the stream at every frame in turn, sometimes with a restart of the
-// follower, and expects it to go on from there.
+// TestSnapshotCutAtEveryFrame breaks the snapshot stream at every frame in turn, with and without a restart of the follower.
+// The download must resume and complete.
 func TestSnapshotCutAtEveryFrame(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
@@ -96,7 +96,7 @@ func TestSnapshotCutAtEveryFrame(t *testing.T) {
 	}
 }
 
-// A damaged snapshot that was staged ends with itself: the node takes another.
+// A corrupt staged snapshot isn't fatal: the node discards it and downloads another.
 func TestDamagedStagingIsTakenAgain(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -130,7 +130,7 @@ func TestDamagedStagingIsTakenAgain(t *testing.T) {
 	})
 }
 
-// TestGenerationSwapUnderLoad: runs go on while a full sync replaces the generation, and the old one goes.
+// Reads keep succeeding while a full sync replaces the generation, and the old generation is then deleted.
 func TestGenerationSwapUnderLoad(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -162,7 +162,7 @@ func TestGenerationSwapUnderLoad(t *testing.T) {
 		}
 		for i := range 3 {
 			history := fmt.Sprint("h", i+2)
-			c.force(a, history, a, b) // every follower takes a full sync
+			c.force(a, history, a, b) // A new history makes every follower take a full sync.
 			eventually(t, "the primary", func() bool { return a.member.Store().Applied().History == history && a.writable() })
 			a.put(i*100, i*100+200)
 			eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
@@ -187,7 +187,8 @@ func TestGenerationSwapUnderLoad(t *testing.T) {
 	})
 }
 
-// TestSnapshotOfAnotherLog: a primary that loses written pages while a replica takes its files gives it entries of another log.
+// If the primary loses written pages while a replica downloads a snapshot, the entries that it then sends belong to a forked
+// log. The replica must discard the staged store.
 func TestSnapshotOfAnotherLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -207,8 +208,8 @@ func TestSnapshotOfAnotherLog(t *testing.T) {
 	})
 }
 
-// TestFullSyncIsShownAfterAPowerCut: what the tables of a snapshot hold a part of is noted as shown, durably, before they are current. Else the next
-// process could show a part of the last entry.
+// A snapshot's sstables may contain a part of its last entry. The replica must therefore durably record that entry as
+// applied before it writes CURRENT. Otherwise it could expose a partial entry after a power cut.
 func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// wire gives the frames of an input, each behind its length in two bytes.
+// wire is a fake stream that reads its frames from a fuzz input. Each frame has a two-byte length prefix.
 type wire struct {
 	grpc.ClientStream
 	b []byte
@@ -60,8 +60,8 @@ func endOf(crcs ...uint32) *atollpb.SnapshotFrame {
 	return &atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_End{End: &atollpb.SnapshotEnd{FileCrcs: crcs}}}
 }
 
-// FuzzSnapshotFrames takes a snapshot from a source that sends anything: files are written where a snapshot's are, each
-// within the size that it was announced with, and a whole one has exactly that.
+// FuzzSnapshotFrames downloads a snapshot from a source that sends arbitrary frames. Files must stay inside the snapshot's
+// directory and within their announced sizes. In a complete snapshot they must have exactly these sizes.
 func FuzzSnapshotFrames(f *testing.F) {
 	a, b := &atollpb.SnapshotFile{Name: "000001.sst", Size: 10}, &atollpb.SnapshotFile{Name: "MANIFEST-000001", Size: 3}
 	ab := replog.Checksum([]byte("0123456789"))
@@ -90,7 +90,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 		fo := &follower{m: m, staged: &staging{number: 1}}
 		tk := &download{f: fo, silence: time.NewTimer(time.Hour)}
 		defer tk.silence.Stop()
-		if have > 0 { // the rest of a snapshot that was begun
+		if have > 0 { // Resume a partial download.
 			if err := tk.begin(header("s", &atollpb.SnapshotFile{Name: "000001.sst", Size: uint64(have)}).GetHeader()); err != nil {
 				t.Fatal(err)
 			}
@@ -104,7 +104,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 	})
 }
 
-// checkFiles looks at what is on the disk after a snapshot was taken, or broke off.
+// checkFiles checks the files on disk after a download, which is complete if whole is set.
 func checkFiles(t *testing.T, f *follower, whole bool) {
 	t.Helper()
 	fs, sizes := f.m.cfg.FS, map[string]uint64{}

@@ -43,8 +43,8 @@ func TestPlannedPromotion(t *testing.T) {
 	})
 }
 
-// TestRestartAfterARestore: a primary that was killed goes on in its epoch, unless the metadata service was restored meanwhile: that may not
-// know who was the primary since, and has to be asked.
+// A restarted primary continues its epoch, unless the metadata service was restored from a backup in the meantime. The
+// restored service may not know of later primaries, so the node must request a new epoch.
 func TestRestartAfterARestore(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
@@ -55,7 +55,7 @@ func TestRestartAfterARestore(t *testing.T) {
 			if a.views, err = tenant.OpenViews(a.mem, a.dir); err != nil {
 				t.Fatal(err)
 			}
-			a.installView() // before it takes up a role: it joins first
+			a.installView() // A real node gets the view when it joins, before it takes a role.
 			if err := a.views.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -74,8 +74,8 @@ func TestRestartAfterARestore(t *testing.T) {
 	})
 }
 
-// TestPrimaryAfterARestore: the metadata service comes back from a backup of before the group's last epoch. The node that was the primary in
-// that one has all there is, and goes on; another doesn't.
+// The metadata service is restored from a backup that predates the group's last epoch. That epoch's primary has all data and
+// may lead again. Any other node refuses to lead.
 func TestPrimaryAfterARestore(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -113,8 +113,8 @@ func TestPrimaryAfterARestore(t *testing.T) {
 	})
 }
 
-// TestRestartedPrimary: on the same boot it goes on in its epoch; on another one it asks for a new
-// epoch, and a replica that holds more than it cuts or takes a snapshot.
+// A restarted primary continues its epoch if the machine hasn't rebooted. After a reboot or with a torn log it requests a
+// new epoch, and its replica follows it there.
 func TestRestartedPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -154,7 +154,7 @@ func TestRestartedPrimary(t *testing.T) {
 	})
 }
 
-// A stream that is cut may leave entries in the log that are not shown yet.
+// A broken stream may leave unapplied entries in a replica's log. A forced promotion applies them.
 func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -172,14 +172,14 @@ func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
 			t.Errorf("applied %+v, want entry %d of h2", got, end.Index+2)
 		}
 		b.put(0, 10)
-		a.start() // of the old history: it takes a full sync, and shows nothing until then
+		a.start() // a has the old history, so it serves nothing until it has taken a full sync.
 		a.installView()
 		eventually(t, "the old primary", func() bool { return a.ready() && a.equal(b) })
 	})
 }
 
-// TestOlderGroup: after a restore from an older backup the group is that of before a forced promotion. The last primary goes on by
-// itself, once the metadata service lets it; a replica of its waits for the operator.
+// The metadata service is restored to its state before a forced promotion. The last primary resumes as soon as the metadata
+// names it again. Its replica refuses to lead, and waits for the operator.
 func TestOlderGroup(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -206,8 +206,8 @@ func TestOlderGroup(t *testing.T) {
 	})
 }
 
-// TestQuiescedRestart: a primary that was killed after it had quiesced has reported its log's end as
-// final, so it takes no write when it comes back, not for a moment.
+// A primary that has quiesced for a switchover has reported the end of its log as final. After a restart it must therefore
+// accept no write, not even briefly.
 func TestQuiescedRestart(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
@@ -244,7 +244,7 @@ func TestQuiescedRestart(t *testing.T) {
 	})
 }
 
-// TestPromiseP5OtherIncarnation: a node whose place another disk has taken stops acknowledging writes.
+// A primary steps down when the view gives its node id another incarnation, that is, another data directory (P5).
 func TestPromiseP5OtherIncarnation(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, _ := newLegacyPair(t)
@@ -254,8 +254,8 @@ func TestPromiseP5OtherIncarnation(t *testing.T) {
 	})
 }
 
-// TestPrimaryLostEntries: a power cut takes entries of the primary that a replica shows. The replica takes a
-// full sync of less than it has shown, and is a replica again.
+// A power cut loses entries on the primary that a replica has applied. The replica takes a full sync to that older state,
+// and then follows again.
 func TestPrimaryLostEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)

@@ -31,7 +31,7 @@ func (s *service) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atol
 	return s.member.PutBack(ctx, r)
 }
 
-// set writes a value on a primary, or removes the key where that is empty.
+// set writes a key on a primary. An empty value deletes the key.
 func (n *node) set(key, value string) {
 	n.c.t.Helper()
 	var tx store.Tx
@@ -53,7 +53,7 @@ func (n *node) get(key string) string {
 	return string(r.Data)
 }
 
-// lostOf asks a node for its lists, page by page.
+// lostOf sends a lost-writes request to the node, and collects all pages of the response.
 func (n *node) lostOf(op atollpb.LostOp, more func(*atollpb.LostRequest)) (lists []*atollpb.LostList, keys []string, restored uint64) {
 	n.c.t.Helper()
 	r := &atollpb.LostRequest{ClusterId: "c", ToNodeId: n.id, WireVersion: rpc.WireVersion, Op: op, Limit: 7}
@@ -76,7 +76,8 @@ func (n *node) lostOf(op atollpb.LostOp, more func(*atollpb.LostRequest)) (lists
 	return nil, nil, 0
 }
 
-// failedOver returns a pair whose primary a had writes that b never got, when b was made the primary; b has gone on, and a is stopped.
+// failedOver returns two nodes after a forced promotion of b, which never received the last writes of the former primary a.
+// Node b has taken more writes since, and a is stopped.
 func failedOver(t *testing.T) (c *cluster, a, b *node) {
 	c = newCluster(t)
 	a, b = c.add("a"), c.add("b")
@@ -104,14 +105,14 @@ func failedOver(t *testing.T) (c *cluster, a, b *node) {
 	b.set("k3", "newer")
 	b.set("new3", "newer")
 	b.set("new4", "newer")
-	b.set("new4", "") // is as it was at the fork, and was changed all the same
+	b.set("new4", "") // The key is missing, as it was at the fork, but still counts as changed.
 	b.set("k5", "lost")
 	b.set("k11", "newer")
 	b.set("k15", "newer")
 	return c, a, b
 }
 
-// TestLostWrites: the old primary lists exactly the writes that it alone had, and writes back those whose keys nobody has changed since.
+// The former primary lists exactly the writes that only it had, and writes back those whose keys have not changed since.
 func TestLostWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := failedOver(t)
@@ -141,11 +142,11 @@ func TestLostWrites(t *testing.T) {
 			t.Errorf("lists %v", lists)
 		}
 
-		// A later change counts too.
+		// A change after the listing counts too.
 		b.set("k7", "newer")
 		_, keys, restored := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil)
 		left := []string{"k11 removed changed", "k3 written changed", "k7 written changed", "new3 written changed", "new4 written changed"}
-		if !slices.Equal(keys, left) || restored != 17 { // k5 has the same value again
+		if !slices.Equal(keys, left) || restored != 17 { // k5 counts as restored, because it already has the lost value.
 			t.Errorf("%d were written back, and not %v", restored, keys)
 		}
 		for key, value := range map[string]string{
@@ -156,7 +157,8 @@ func TestLostWrites(t *testing.T) {
 			}
 		}
 
-		// Again it does nothing, also if the node ended before it had noted what it did; then an operator insists.
+		// A repeated restore changes nothing, even if the node was killed before it recorded its progress. Finally, the
+		// operator forces an overwrite.
 		b.set("new0", "newest")
 		end := b.member.Store().Applied()
 		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 0 || b.member.Store().Applied() != end {
@@ -208,7 +210,7 @@ func TestLostWritesOverwriteInOrder(t *testing.T) {
 	})
 }
 
-// TestLostWritesOfAFullSync: a node that has all of a primary's data, and hasn't shown it yet, keeps what it alone has when another node leads instead.
+// If another node is promoted while a node has a complete but uninstalled full sync, the node preserves the staged data in a save.
 func TestLostWritesOfAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -241,7 +243,7 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 	})
 }
 
-// TestPromotedDuringAFullSync: a node that an operator makes the primary has older data than the full sync that it was taking, which is kept as a save.
+// If an operator promotes a node during a full sync, the node serves its older data, and preserves the newer staged data in a save.
 func TestPromotedDuringAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -279,7 +281,7 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 	})
 }
 
-// plainValues are strings as their rows have them. Package datanode has the real ones.
+// plainValues returns a lost.Values that handles only plain strings. The real implementation is in package datanode.
 func (n *node) plainValues() *lost.Values {
 	return &lost.Values{
 		Read: savetest.ReadString,
@@ -308,14 +310,13 @@ func (n *node) plainValues() *lost.Values {
 	}
 }
 
-// The names of preserved data on disk begin with these.
+// Name prefixes of the directories that hold preserved data.
 const (
 	divergedPrefix = "diverged-"
 	lostPrefix     = "lost-"
 )
 
-// TestRejoinCountsNoDivergedSave: the save from which a former primary lists its lost writes is temporary. The gauge of saves that need an operator
-// never counts it.
+// The save from which a former primary lists its lost writes is temporary. The gauge of saves that need an operator never counts it.
 func TestRejoinCountsNoDivergedSave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := failedOver(t)

@@ -30,7 +30,7 @@ func TestPromiseP7OnlyTombstonesArePurged(t *testing.T) {
 	})
 }
 
-// roleLines counts the lines that say that a role can't be taken up, or a namespace not be purged.
+// roleLines counts the log messages about a failed role change, and those about a failed purge.
 type roleLines struct {
 	slog.Handler
 	role, purge atomic.Int64
@@ -48,7 +48,7 @@ func (l *roleLines) Handle(_ context.Context, r slog.Record) error {
 	return nil
 }
 
-// TestPurgeOnAFullDisk: a purge that finds no room is tried again, and logged once; the node leads meanwhile.
+// A purge that fails on a full disk is retried, and logged only once. The node remains the primary meanwhile.
 func TestPurgeOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -61,7 +61,7 @@ func TestPurgeOnAFullDisk(t *testing.T) {
 		eventually(t, "the primary", a.writable)
 		disk.full.Store(true)
 		eventually(t, "the store to see that the disk is full", a.member.Store().DiskFull)
-		for range 3 { // each view has it try
+		for range 3 { // Each new view triggers an attempt.
 			c.change(func() {
 				c.spaces = append(c.spaces, &atollpb.Namespace{Id: 90 + c.revision, Name: "x", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: c.revision})
 			}, a)

@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestRestartShowsWhatWasShown: a replica's next process shows no entry of its log that isn't known to be committed, and none less than before.
-// Once it leads, it shows all.
+// A restarted replica applies all entries that it had applied before, but none that aren't known to be committed. Once it is
+// promoted, it applies its whole log.
 func TestRestartShowsWhatWasShown(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -42,8 +42,8 @@ func TestRestartShowsWhatWasShown(t *testing.T) {
 	})
 }
 
-// TestReplicaAlone: restarted without its primary, a replica serves what it has and says so, so that it
-// can be promoted; but not what it knows to be of another history.
+// A replica that restarts without its primary serves its data and reports that, so that it can be promoted. It doesn't serve
+// data that it knows to be from another history.
 func TestReplicaAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
@@ -58,7 +58,7 @@ func TestReplicaAlone(t *testing.T) {
 		}
 		b.stop()
 		b.start()
-		for range 3 { // a stream fails, and another one
+		for range 3 { // It must stay blocked over several failed connection attempts.
 			b.member.update(func(s *Status) { s.Note = "" })
 			eventually(t, "the next stream", func() bool { return b.member.Status().Note != "" })
 			if why := b.member.Blocked(); why == nil {
@@ -68,13 +68,13 @@ func TestReplicaAlone(t *testing.T) {
 	})
 }
 
-// An entry of an epoch that ended before it is of another history too.
+// A replica also stops serving if it has applied entries beyond the end of their epoch, even without a primary to tell it so.
 func TestReplicaBeyondItsEpochAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		a.stop()
 		end := b.member.Store().Applied().Index
-		c.change(func() { c.setEpoch(end - 10) }, b) // a power cut took entries of the primary
+		c.change(func() { c.setEpoch(end - 10) }, b) // As if a power cut had lost the primary's last entries.
 		eventually(t, "the replica to see it", func() bool {
 			why := b.member.Blocked()
 			return why != nil && *why != b.member.starting
@@ -82,8 +82,8 @@ func TestReplicaBeyondItsEpochAlone(t *testing.T) {
 	})
 }
 
-// TestExpelled: a node that was removed, or whose place another disk has got, serves nothing and takes no
-// write from the view on that says so, and serves again when it is counted on again.
+// A node stops serving reads and writes once its view says that it was removed, or replaced by another incarnation. It
+// serves again when a later view includes it.
 func TestExpelled(t *testing.T) {
 	for _, disk := range []string{"", "another"} {
 		t.Run("disk "+disk, func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestExpelled(t *testing.T) {
 				eventually(t, "the replica", func() bool { return b.equal(a) })
 				expel(b)
 				a.stop()
-				count(b) // with nobody to follow
+				count(b) // b must serve again even without a primary to follow.
 			})
 		})
 	}

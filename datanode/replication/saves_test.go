@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
-// TestSaveOfAReplica: a replica saves while it applies.
+// A replica can make saves while it applies entries.
 func TestSaveOfAReplica(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
