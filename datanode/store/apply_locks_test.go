@@ -19,15 +19,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// follower is a replica that shows what a primary's log has, in entries that the test makes of it.
+// follower is a replica that applies a primary's log. The test chooses how many of the primary's entries go into each of its own.
 type follower struct {
 	*store.Store
 	t       *testing.T
 	primary *store.Store
 	from    *replog.Reader
 	to      *replog.Reader
-	seen    uint64 // entries of the primary's
-	needs   uint64 // the revision that the next ones name
+	seen    uint64 // Number of the primary's entries read so far.
+	needs   uint64 // View revision that the next entries require.
 }
 
 func follow(t *testing.T, primary *store.Store) *follower {
@@ -48,11 +48,11 @@ func follow(t *testing.T, primary *store.Store) *follower {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.applyNext(1) // the epoch's, for which the applier has the store for itself
+	f.applyNext(1) // The entry that begins the epoch, which the applier applies with the whole store locked.
 	return f
 }
 
-// applyNext appends what comes next in the primary's log as one entry, and applies it.
+// applyNext merges the given number of the primary's next entries into one entry, which it appends and applies.
 func (f *follower) applyNext(entries int) {
 	var all replog.Entry
 	var records []byte
@@ -98,7 +98,7 @@ func set(t *testing.T, s *store.Store, ns uint64, keys ...string) {
 	})
 }
 
-// readHolding calls f in a run that has declared keys.
+// readHolding calls f in a read transaction that holds the locks of the given keys.
 func readHolding(s *store.Store, ns uint64, f func(tx *store.Tx), keys ...string) {
 	in := s.Enter()
 	if in == nil {
@@ -115,11 +115,11 @@ func readHolding(s *store.Store, ns uint64, f func(tx *store.Tx), keys ...string
 	f(&tx)
 }
 
-// A long read of a replica's is in the way of nobody but those who want what it reads.
+// A long read on a replica blocks only the entries that change what it reads. Readers of other namespaces never wait for it.
 func TestLongReadsOfAReplica(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
-	readHolding(f.Store, 7, func(*store.Tx) { // as KEYS does
+	readHolding(f.Store, 7, func(*store.Tx) { // Declares no keys, like KEYS.
 		set(t, primary, 7, "k")
 		set(t, primary, 8, "k")
 		f.applyNext(1)
@@ -150,7 +150,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 				f.applyNext(int(last - f.seen))
 				shown.Store(true)
 			}()
-			for range 50 { // the applier waits
+			for range 50 { // The applier is blocked throughout this loop.
 				time.Sleep(time.Millisecond)
 				for _, ns := range []uint64{6, 8} {
 					readHolding(f.Store, ns, func(*store.Tx) {}, "k")
@@ -163,7 +163,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 		<-done
 	}
 	err := primary.WithoutSweeper(func() error {
-		for f.seen < primary.Log().State().Last { // what the sweeper has done since
+		for f.seen < primary.Log().State().Last { // Entries that the sweeper has written in the meantime.
 			f.applyNext(1)
 		}
 		sameRows(t, primary, f.Store)
@@ -174,7 +174,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 	}
 }
 
-// Readers of a replica see all of a run or nothing, whatever it has changed.
+// Readers on a replica see either all or none of a transaction's writes, including deletions and FLUSHDB.
 func TestReplicaReadsAreAtomic(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
@@ -231,8 +231,8 @@ func TestReplicaReadsAreAtomic(t *testing.T) {
 	}
 }
 
-// A run that was let in by an older view sees nothing that needs a newer one, not even where it has locked nothing (P1). Nobody else waits
-// for it.
+// A transaction that began under an older view sees no entry that requires a newer view, even if it has locked no keys (P1).
+// Other readers don't wait for that transaction.
 func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
@@ -249,7 +249,7 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 			if at := f.Applied(); at.MinRevision != 0 {
 				t.Fatalf("the run is beside data of revision %d", at.MinRevision)
 			}
-			readHolding(f.Store, 9, func(*store.Tx) {}) // hangs if the applier keeps others out
+			readHolding(f.Store, 9, func(*store.Tx) {}) // Hangs if the waiting applier blocks new readers.
 		}
 	})
 	<-done
@@ -258,7 +258,8 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 	}
 }
 
-// Whichever step of a removal is the last that a crash or a change of primary leaves, the store is whole, and the next primary does the rest.
+// A large deletion takes several entries. If a crash or a failover interrupts it after any of them, the store is consistent,
+// and the next primary finishes the deletion.
 func TestRemovalEndsBetweenSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
@@ -272,7 +273,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 			eventually(t, "the steps", func() bool { return primary.Log().State().Last >= before+10 })
 			for f.seen < before+8 {
 				if f.applyNext(1); f.seen < before && !sizetest.Long(t) {
-					continue // the entries that fill the store
+					continue // These entries only fill the store.
 				}
 				if err := f.Verify(); err != nil {
 					t.Fatalf("behind entry %d of the removal: %v", int64(f.seen-before), err)
@@ -286,7 +287,8 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 	}
 }
 
-// Rows that nobody sees, before a large new value is there or after an old one has gone, wait for nobody who reads its key.
+// Entries that touch only invisible rows don't wait for readers of the key. Such rows belong to a large value that is not
+// yet committed, or to one that has been replaced.
 func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	primary := spillStore(t, vfs.NewMem())
 	if err := putLarge(primary, "k", 3*largeValueRows, nil); err != nil {
@@ -343,7 +345,8 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	})
 	beside("a value that has gone", primary.Log().State().Last)
 
-	// A value that is shown by an entry for which the applier has had the store for itself is seen from then on.
+	// Here the entry that makes the value visible requires a newer view, so it is applied with the whole store locked. Later
+	// changes to the value's rows must still wait for readers.
 	if err := putLarge(primary, "k", largeValueRows, func() { ahead = primary.Log().State().Last }); err != nil {
 		t.Fatal(err)
 	}
@@ -351,7 +354,7 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	for old = version(); version() == old; f.applyNext(1) {
 		f.needs++
 	}
-	write(t, primary, 7, func(tx *store.Tx) { // and not the key's own row
+	write(t, primary, 7, func(tx *store.Tx) { // Changes a sub row, but not the key row.
 		tx.PutSub(tx.DB(0), []byte("k"), version(), store.SubMember, []byte("f0001"), bytes.Repeat([]byte("w"), largeValueRowBytes))
 	})
 	written := primary.Log().State().Last

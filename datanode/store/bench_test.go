@@ -37,8 +37,8 @@ func benchStore(b *testing.B) *store.Store {
 	return s
 }
 
-// BenchmarkRun measures commands through Begin, Commit and End on a real disk, alone in their runs and
-// 16 at a time. One operation is one command.
+// BenchmarkRun measures commands through Begin, Commit and End on a real disk, with 1 and with 16 commands per transaction.
+// One operation is one command.
 func BenchmarkRun(b *testing.B) {
 	for _, size := range []int{1, 16} {
 		for _, command := range []string{"set", "get", "incr"} {

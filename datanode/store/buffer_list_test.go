@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// unreadable refuses to read sstables while on is set.
+// unreadable is a filesystem on which reads of sstables fail while on is set.
 type unreadable struct {
 	vfs.FS
 	on *atomic.Bool
@@ -41,14 +41,14 @@ func (f unreadableFile) ReadAt(p []byte, at int64) (int, error) {
 	return f.File.ReadAt(p, at)
 }
 
-// TestScanReportsReadError: a row of the write buffer isn't taken for the first one where Pebble's can't be read.
+// If Pebble's rows can't be read, a scan must fail instead of starting at the first row of the write buffer.
 func TestScanReportsReadError(t *testing.T) {
 	fs := unreadable{vfs.NewMem(), new(atomic.Bool)}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	for _, name := range []string{"a", "b"} {
 		write(t, s, tenant, func(tx *store.Tx) { tx.PutSub(tx.DB(0), []byte("k"), 1, store.SubGroup, []byte(name), nil) })
 		if name == "b" {
-			break // it stays in the write buffer
+			break // This row stays in the write buffer.
 		}
 		if _, err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)
@@ -80,13 +80,12 @@ func TestScanReportsReadError(t *testing.T) {
 	}
 }
 
-// TestScansSeeWholeEntries: a walk beside runs that give each key another name meets every key once, whatever is handed over to
-// Pebble meanwhile.
+// A scan sees every key exactly once, even while other transactions rename all keys and write buffers are being flushed.
 func TestScansSeeWholeEntries(t *testing.T) {
 	const keys = 40
 	walks := sizetest.Pick(t, 100, 400)
 	s := storetest.Open(t)
-	move := func(from, to string) { // not as an exclusive run: walks go on beside it
+	move := func(from, to string) { // Not an exclusive transaction, so that scans run concurrently.
 		r := store.TxOptions{Write: true}
 		for i := range keys {
 			r.Hashes = append(r.Hashes, store.HashKey(0, fmt.Appendf(nil, "%s%d", from, i)), store.HashKey(0, fmt.Appendf(nil, "%s%d", to, i)))
@@ -139,11 +138,11 @@ func TestScansSeeWholeEntries(t *testing.T) {
 	<-moved
 }
 
-// TestCheckpointBlocksNoWriter: a checkpoint that comes while a write buffer is on its way waits for it, and nobody with it.
+// A checkpoint waits for a flush in progress, and doesn't block writers while it waits.
 func TestCheckpointBlocksNoWriter(t *testing.T) {
 	s := storetest.Open(t)
 	release := s.BlockFlushes()
-	for range 130 { // more than a write buffer, less than two
+	for range 130 { // More than one write buffer holds, but less than two.
 		if err := put(s, tenant, "k", make([]byte, 8<<10)); err != nil {
 			t.Fatal(err)
 		}
@@ -156,7 +155,7 @@ func TestCheckpointBlocksNoWriter(t *testing.T) {
 		}
 		done <- err
 	}()
-	for range 20 { // they would hang
+	for range 20 { // These writes hang if the checkpoint blocks writers.
 		if err := put(s, tenant, "k", []byte("v")); err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +167,7 @@ func TestCheckpointBlocksNoWriter(t *testing.T) {
 	}
 }
 
-// TestFlushedBufferIsFreed: nothing refers to the memory of rows that Pebble has.
+// After a flush, nothing references the write buffer, so the garbage collector can free it.
 func TestFlushedBufferIsFreed(t *testing.T) {
 	s := storetest.Open(t)
 	if err := put(s, tenant, "k", make([]byte, 500_000)); err != nil {
@@ -184,8 +183,8 @@ func TestFlushedBufferIsFreed(t *testing.T) {
 	})
 }
 
-// TestCommitReleasesReadState: a run that has walked holds no write buffer and no files once it commits, since it may wait there
-// for the space that they take.
+// Commit unpins the write buffers and sstables that the transaction's scans have pinned, because the commit may have to wait
+// for the space that they occupy.
 func TestCommitReleasesReadState(t *testing.T) {
 	s := storetest.Open(t)
 	if err := put(s, tenant, "k", make([]byte, 500_000)); err != nil {
@@ -213,7 +212,7 @@ func TestCommitReleasesReadState(t *testing.T) {
 	})
 }
 
-// TestFullDiskRetiresTheLog: what a pin has held goes when it ends, also while there is no room for a flush.
+// Log segments are deleted when their pin is released, even while the disk has no space for a flush.
 func TestFullDiskRetiresTheLog(t *testing.T) {
 	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
@@ -239,7 +238,7 @@ func TestFullDiskRetiresTheLog(t *testing.T) {
 	eventually(t, "the store to have flushed", func() bool { return s.Durable() >= last })
 	fs.on.Store(true)
 	defer fs.on.Store(false)
-	fill(50) // which are in the write buffer alone
+	fill(50) // These rows can't be flushed.
 	first := s.Log().State().First
 	pin.Release()
 	eventually(t, "the log to let go of what was pinned", func() bool { return s.Log().State().First > first })

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// fillWith writes small entries of one letter to another namespace, which take many chunks of the write buffer.
+// fillWith writes many small values, all made of letter, to another namespace. They occupy many chunks of the write buffer.
 func fillWith(t *testing.T, s *store.Store, letter byte) {
 	t.Helper()
 	for i := range 100 {
@@ -23,8 +23,8 @@ func fillWith(t *testing.T, s *store.Store, letter byte) {
 	}
 }
 
-// TestReadersHoldTheirBuffers: whoever has begun to read sees the same rows after their buffer has gone to Pebble and others have been filled. Once the reader has
-// ended, the buffer is released.
+// A reader sees the same rows even after their write buffer has been flushed and later buffers have been filled. The buffer
+// is released when the reader ends.
 func TestReadersHoldTheirBuffers(t *testing.T) {
 	const rows = 100
 	value := func(i int) string { return strings.Repeat(fmt.Sprint(i, " "), 300) }
@@ -81,7 +81,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 	}
 }
 
-// appendHookFS calls a function once, in the next write to the log.
+// appendHookFS calls hook once, during the next write to the log.
 type appendHookFS struct {
 	vfs.FS
 	hook atomic.Pointer[func()]
@@ -107,11 +107,12 @@ func (f appendHookFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.File.WriteAt(p, at)
 }
 
-// TestSealDuringAnAppend: an entry that was encoded in one write buffer and applied to the next outlives the first.
+// If a write buffer is sealed during a log append, the entry is encoded in that buffer's memory but applied to the next
+// buffer. Its rows must survive the reuse of the first buffer's memory.
 func TestSealDuringAnAppend(t *testing.T) {
 	fs := &appendHookFS{FS: vfs.NewMem()}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
-	for round := range sizetest.Pick(t, 3, 10) { // which chunk is used again, and when, is up to chance
+	for round := range sizetest.Pick(t, 3, 10) { // Repeated, because which chunk is reused, and when, is random.
 		fillWith(t, s, 'x')
 		released, want := s.NewestReleased(), strings.Repeat(fmt.Sprint(round), 100)
 		fs.hook.Store(new(s.Seal))

@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestFreezePointCheckpoint: the files and the log of a moment are the store as it was, though more was written before they were copied than a
-// write buffer holds; then Pebble gets the rest.
+// A checkpoint of a freeze point contains the store as of that point, even if more than one write buffer of data is written
+// before the files are copied. Flushes resume after the checkpoint.
 func TestFreezePointCheckpoint(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
@@ -26,8 +26,8 @@ func TestFreezePointCheckpoint(t *testing.T) {
 	}
 	for i, busy := range []bool{false, true} {
 		release := func() {}
-		if busy { // a write buffer is on its way: the moment's rows are in two
-			if err := s.FlushBuffers(t.Context()); err != nil { // with an older buffer on its way too, fill would wait for ever
+		if busy { // A flush is pending, so the freeze point's rows are in two write buffers.
+			if err := s.FlushBuffers(t.Context()); err != nil { // With an older buffer unflushed too, fill would block forever.
 				t.Fatal(err)
 			}
 			release = s.BlockFlushes()
@@ -42,7 +42,7 @@ func TestFreezePointCheckpoint(t *testing.T) {
 		}
 		want := dump(s, tenant, 0)
 		release()
-		fill(1000, 1130) // more than a write buffer
+		fill(1000, 1130) // More than one write buffer holds.
 		dir := fmt.Sprint("copy", i)
 		if err := fs.MkdirAll(dir, 0o700); err != nil {
 			t.Fatal(err)
@@ -55,7 +55,7 @@ func TestFreezePointCheckpoint(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Pin.Release()
-		fill(2000, 2400) // which would hang if the moment were held on
+		fill(2000, 2400) // Hangs if the freeze point still blocks flushes.
 		then, err := store.Open(storetest.Options(t, fs, dir))
 		if err != nil {
 			t.Fatal(err)

@@ -12,9 +12,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// BenchmarkCold reads keys at random from rows of many times the memory that the caches have: those that are there, and
-// those that aren't. blocks/op is how many blocks a read takes that no cache has, each one read of the disk;
-// bytes/row what a row of 1,000 bytes takes on the disk, and amplification how often it was written there in all.
+// BenchmarkCold reads random keys, both existing and missing ones, from a data set many times larger than the caches. It reports:
+//
+// blocks/op: the block cache misses per read, each of which is one disk read.
+//
+// bytes/row: the disk space that a row of 1,000 bytes occupies.
+//
+// amplification: how many times each row was written to sstables.
 func BenchmarkCold(b *testing.B) {
 	const keys, size = 100_000, 1000
 	o := storetest.Options(b, vfs.Default, b.TempDir())
@@ -35,7 +39,7 @@ func BenchmarkCold(b *testing.B) {
 	for from := 0; from < keys; from += 1000 {
 		write(b, s, tenant, func(tx *store.Tx) {
 			for _, i := range order[from : from+1000] {
-				_, _ = rng.Read(value) // which never fails
+				_, _ = rng.Read(value) // Never fails.
 				tx.Put(tx.DB(0), fmt.Appendf(nil, "key:%012d", i), store.Row{Type: store.TypeString, Data: value})
 			}
 		})
@@ -60,7 +64,7 @@ func BenchmarkCold(b *testing.B) {
 	}
 }
 
-// BenchmarkColdMembers reads members of a hash that no cache has: one by its name, and a hundred in a row.
+// BenchmarkColdMembers reads uncached members of a hash: a single member by name, and a range of 100 members.
 func BenchmarkColdMembers(b *testing.B) {
 	const members = 1 << 20
 	o := storetest.Options(b, vfs.Default, b.TempDir())

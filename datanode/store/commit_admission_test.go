@@ -13,12 +13,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// slowDisk is a disk on which an fsync of the log takes until it is let go, and a large write a while.
+// slowDisk is a filesystem on which fsyncs of the log block until busy is closed, and large writes are delayed.
 type slowDisk struct {
 	vfs.FS
 	large time.Duration
 	mu    sync.Mutex
-	busy  chan struct{} // closed when the disk is done; nil: at once
+	busy  chan struct{} // Closed to unblock fsyncs. If it is nil, they don't block.
 }
 
 type slowFile struct {
@@ -51,13 +51,13 @@ func (f slowFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// TestSmallWritesPassLargeOnes: while the disk is behind with what large runs have written, others' small ones go on. The
-// large ones wait, and not for ever.
+// While fsyncs lag behind large transactions, small writes of other namespaces proceed. The large transactions wait, but
+// only for a limited time.
 func TestSmallWritesPassLargeOnes(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		disk := &slowDisk{FS: vfs.NewMem()}
 		o := storetest.Options(t, disk, "data")
-		o.SegmentBytes, o.WriteBufferBytes = 1<<30, 64<<20 // the log alone is behind
+		o.SegmentBytes, o.WriteBufferBytes = 1<<30, 64<<20 // Large enough that only the log's fsync is backlogged.
 		s := storetest.OpenWith(t, o)
 		done := make(chan struct{})
 		disk.mu.Lock()
@@ -108,8 +108,8 @@ func TestSmallWritesPassLargeOnes(t *testing.T) {
 	})
 }
 
-// TestLargeTxCooldown: large runs have the group commit for themselves while nobody else wants it, and for a quarter of the time
-// where another namespace writes.
+// Large transactions may occupy the group commit all the time if there are no other writers, but only a quarter of the time
+// while another namespace writes.
 func TestLargeTxCooldown(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		o := storetest.Options(t, &slowDisk{FS: vfs.NewMem(), large: 10 * time.Millisecond}, "data")
@@ -148,7 +148,7 @@ func TestLargeTxCooldown(t *testing.T) {
 	})
 }
 
-// TestHeavyTxLimit: of one namespace, and no other's run waits for a place of theirs.
+// The number of concurrent heavy transactions is limited per namespace. Other namespaces and smaller transactions don't wait for a slot.
 func TestHeavyTxLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)
@@ -175,7 +175,7 @@ func TestHeavyTxLimit(t *testing.T) {
 		begin(2, store.HeavyBytes, "a").End()
 		begin(1, store.HeavyBytes-1, "less").End()
 		held[0].Put(held[0].DB(0), []byte("a"), str("v"))
-		if err := held[0].Commit(store.Local); err != nil { // which needs no place while it waits for the disk
+		if err := held[0].Commit(store.Local); err != nil { // Gives up its slot while it waits for the fsync.
 			t.Fatal(err)
 		}
 		<-ended

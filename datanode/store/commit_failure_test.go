@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestManySmallRows: a run of many tiny rows is large for a memtable although its payload is small;
-// Pebble then keeps the bytes, and the next run must not reuse them.
+// Transactions with thousands of tiny rows keep all of them: a later transaction must not reuse memory that still holds an
+// earlier one's rows.
 func TestManySmallRows(t *testing.T) {
 	s := storetest.Open(t)
 	put := func(key string) {
@@ -50,7 +50,8 @@ func TestManySmallRows(t *testing.T) {
 	}
 }
 
-// TestRoleChangesAgainstApplying: a promotion and a close may come while a replica applies.
+// A promotion can race with a replica's applier, and succeeds only once the whole log is applied. ApplyTo fails after a
+// promotion, and after Close.
 func TestRoleChangesAgainstApplying(t *testing.T) {
 	primary := storetest.Open(t)
 	for i := range 300 {
@@ -105,8 +106,7 @@ func tryWrite(s *store.Store) error {
 	return tx.Commit(store.Async)
 }
 
-// TestFullDisk: a write that finds no room is refused with nothing done, and writes go on by themselves
-// when there is room.
+// On a full disk, a write is refused and has no effect. Writes resume automatically once there is space.
 func TestFullDisk(t *testing.T) {
 	var full errorfs.Toggle
 	full.Injector = errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -141,7 +141,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// tolerant lets the taking back of a failed record succeed: overwriting needs no room.
+// tolerant lets the rollback of a failed log append succeed, because overwriting existing bytes needs no disk space.
 type tolerant struct {
 	vfs.FS
 	full *errorfs.Toggle
@@ -166,7 +166,7 @@ func (f tolerantFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// TestFailedFsyncEndsAllWriting: the process is asked to end, and until it does nothing is acknowledged.
+// After a failed fsync the store calls Options.Fatal, and acknowledges no further writes.
 func TestFailedFsyncEndsAllWriting(t *testing.T) {
 	var on errorfs.Toggle
 	on.Injector = errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -206,5 +206,5 @@ func TestFailedFsyncEndsAllWriting(t *testing.T) {
 	if err := tryWrite(s); !errors.Is(err, store.ErrClosed) {
 		t.Errorf("after it: %v", err)
 	}
-	_ = s.Close() // the log says what failed
+	_ = s.Close() // Returns the log's fsync error.
 }

@@ -38,18 +38,17 @@ const (
 	flippedBit harm = "a flip"
 )
 
-// TestDamage damages one file in each of many copies of a disk, opens the store, and reads every key. The reads must
-// fail, or agree with one state of the workload that is no older than the last fsync. If the open or a read fails,
-// Verify must report damage too.
+// TestDamage damages one file in each of many copies of a disk, opens the store, and reads every key. The reads must fail,
+// or agree with one state of the workload that is no older than the last fsync. If the open or a read fails, Verify must
+// report damage too.
 //
-// Much random damage is harmless, because it hits an obsolete file or one of two copies. So every harm is first applied
-// to every kind of file that holds data, until it is detected.
+// Much random damage is harmless, because it hits an obsolete file or one of two copies. So every harm is first applied to
+// every kind of file that holds data, until it is detected.
 //
-// Seen to fail with Pebble's excise over a table that isn't looked at first, without the check of the MANIFEST,
-// with records of the log that are not checked when they are
-// read, with a row that is decoded although its read failed, and with a check that skips sstables.
+// The test catches these seeded bugs: using Pebble's Excise on an unchecked sstable, skipping the MANIFEST check, not
+// verifying log records when they are read, decoding a row after its read failed, and skipping sstables in Verify.
 func TestDamage(t *testing.T) {
-	const disksMin, harmsPerDiskMax = 2, 100 // The log's last fsync is recorded on every other disk.
+	const disksMin, harmsPerDiskMax = 2, 100 // Two disks, because only every other one records the log's last fsync.
 	total := cmp.Or(*harms, sizetest.Pick(t, 20, 200))
 	perDisk := min(harmsPerDiskMax, (total+disksMin-1)/disksMin)
 	tried, found := make(map[string]int), make(map[string]int)
@@ -91,7 +90,7 @@ func TestDamage(t *testing.T) {
 	}
 	for _, kind := range slices.Sorted(maps.Keys(tried)) {
 		t.Logf("%-8s %4d damaged, %4d found", kind, tried[kind], found[kind])
-		// Nothing is read of OPTIONS, and of two notes one is enough.
+		// OPTIONS files are never read, and the files that record fsyncs have two slots, of which one is enough.
 		if found[kind] == 0 && tried[kind] > 10 && kind != "OPTIONS" && !strings.HasSuffix(kind, "synced") {
 			t.Errorf("no damage of a %s was found", kind)
 		}
@@ -100,14 +99,14 @@ func TestDamage(t *testing.T) {
 
 func pick[T any](rng *rand.Rand, list []T) T { return list[rng.IntN(len(list))] }
 
-// corruptor damages disks that a workload has left.
+// corruptor damages copies of the disk that a workload has written.
 type corruptor struct {
 	t      *testing.T
 	rng    *rand.Rand
 	w      *workload
-	models []*model // by the number of runs
-	must   int      // runs that were fsynced
-	noted  bool     // so says the log
+	models []*model // models[n] is the expected state after n operations.
+	must   int      // Number of operations that were fsynced, and so must survive.
+	noted  bool     // Whether the log has recorded its last fsync.
 	spaces []uint64
 }
 
@@ -139,7 +138,7 @@ func (h *corruptor) try(o store.Options, disk *vfs.MemFS, kind, path string, wit
 	h.t.Helper()
 	must := h.must
 	if kind == "log" && !h.noted {
-		must = 0 // nothing behind the place may know that it was fsynced: it looks like a torn tail then
+		must = 0 // Without a record of the fsync, damage in the log may be indistinguishable from a torn tail.
 	}
 	how := h.corrupt(disk, path, []byte(content(h.t, disk)[path]), with)
 	o.FS, o.Fatal = disk, func(error) {}
@@ -188,9 +187,9 @@ func (h *corruptor) corrupt(disk *vfs.MemFS, path string, b []byte, with harm) (
 	at := 0
 	if len(b) > 0 {
 		at = h.rng.IntN(len(b))
-		if h.rng.IntN(4) == 0 { // headers
+		if h.rng.IntN(4) == 0 { // Aim at the header.
 			at = h.rng.IntN(min(len(b), 160))
-		} else if h.rng.IntN(4) == 0 { // footers
+		} else if h.rng.IntN(4) == 0 { // Aim at the footer.
 			at = len(b) - 1 - h.rng.IntN(min(len(b), 160))
 		}
 	}
@@ -224,14 +223,14 @@ func writeFile(t *testing.T, disk *vfs.MemFS, path string, b []byte) {
 	}
 }
 
-// read opens the store and reads every key. It returns what was refused, nil if nothing was.
+// read opens the store and reads every key. It returns the error of the open or of a failed read, or nil if all succeeded.
 func (h *corruptor) read(o store.Options, must int, what string) (refused error) {
 	h.t.Helper()
 	s, err := store.Open(o)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = s.Close() }() // it may not be able to flush
+	defer func() { _ = s.Close() }() // The final flush may fail on a damaged disk.
 	left := h.models[must:]
 	for _, ns := range h.spaces {
 		for db := range 3 {
@@ -260,7 +259,7 @@ func (h *corruptor) read(o store.Options, must int, what string) (refused error)
 	return refused
 }
 
-// matches whether a state has that value; an empty one is no key.
+// matches reports whether key has the value got in the model w. The zero value stands for a missing key.
 func (h *corruptor) matches(w *model, at modelDB, key string, got value) bool {
 	want, ok := w.dbs[at][key]
 	if !ok || want.expire != 0 && want.expire <= h.w.now.Load() {
@@ -296,7 +295,7 @@ func readKey(s *store.Store, ns uint64, db int, key string) (v value, err error)
 	return v, nil
 }
 
-// large returns incompressible bytes that start with a text: a row of them has a block of its own.
+// large returns 64 KiB of incompressible bytes that start with text. A row with this value fills an sstable block of its own.
 func large(text string) []byte {
 	b := make([]byte, 64<<10)
 	rng := rand.New(rand.NewPCG(uint64(len(text)), 5))
@@ -307,16 +306,18 @@ func large(text string) []byte {
 	return b
 }
 
-// closedStoreWithRows returns a closed store on disk, whose namespaces each have one large row in the same sstable.
+// closedStoreWithRows creates and closes a store in which each namespace has one large row, all in the same sstable. It
+// returns the options that reopen the store.
 func closedStoreWithRows(t *testing.T, fs *vfs.MemFS, spaces ...uint64) store.Options {
 	t.Helper()
 	o := storetest.Options(t, fs, "data")
-	o.WriteBufferBytes = 8 << 20 // one buffer has all rows: of two, the second's first block would have a row and the system's
+	// All rows must fit in one write buffer. With two, a tenant's row would share the second sstable's first block with the system rows.
+	o.WriteBufferBytes = 8 << 20
 	s, err := store.Create(o, replog.Start{})
 	if err == nil {
 		err = s.BeginEpoch(1, "history", 0)
 	}
-	for _, ns := range append([]uint64{1}, spaces...) { // the first row is in a block with the system's, which an open reads
+	for _, ns := range append([]uint64{1}, spaces...) { // Namespace 1's row shares a block with the system rows, which Open reads.
 		if err == nil {
 			err = put(s, ns, "k", large(fmt.Sprintf("the row of %d", ns)))
 		}
@@ -352,7 +353,7 @@ func corruptRow(t *testing.T, fs *vfs.MemFS, ns uint64) {
 	}
 }
 
-// reopen opens a store as the primary's.
+// reopenStore opens an existing store as a primary.
 func reopenStore(t *testing.T, o store.Options) *store.Store {
 	t.Helper()
 	s, err := store.Open(o)
@@ -368,14 +369,14 @@ func reopenStore(t *testing.T, o store.Options) *store.Store {
 	return s
 }
 
-// TestDamageOfRunningStore: a broken block is met by the read that touches it, not by the start. The
-// log names the file, nothing is written from then on, and what is whole is served.
+// A corrupt block is detected by the read that touches it, not at startup. The store then logs the file's name and refuses
+// writes, but still serves the intact rows.
 func TestDamageOfRunningStore(t *testing.T) {
 	fs := vfs.NewMem()
 	o := closedStoreWithRows(t, fs, 7, 8)
 	var said syncBuffer
 	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
-	corruptRow(t, fs, 7) // before, or a compaction might have read it by then
+	corruptRow(t, fs, 7) // Before the open, because a compaction could otherwise read the block while it is intact.
 	s := reopenStore(t, o)
 	if v, err := readKey(s, 7, 0, "k"); !errors.Is(err, store.ErrDamage) {
 		t.Fatalf("read %d bytes, %v", len(v.data), err)
@@ -390,14 +391,14 @@ func TestDamageOfRunningStore(t *testing.T) {
 		t.Errorf("a write: %v", err)
 	}
 	for deadline := time.Now().Add(time.Minute); !strings.Contains(said.String(), "a file of rows") && time.Now().Before(deadline); {
-		time.Sleep(time.Millisecond) // a compaction may have met it first, and be about to say so
+		time.Sleep(time.Millisecond) // A compaction may have detected the damage first, and not have logged it yet.
 	}
 	for _, text := range []string{"a file of rows is damaged", "file=data/pebble/", "to_namespace_id=", "takes no writes any more"} {
 		if !strings.Contains(said.String(), text) {
 			t.Errorf("the log doesn't say %q:\n%s", text, said.String())
 		}
 	}
-	if err := s.Close(); err != nil { // the check is of a stopped node's files: compactions still replace those of whole tables
+	if err := s.Close(); err != nil { // Verify needs a closed store, because compactions still replace intact sstables.
 		t.Fatal(err)
 	}
 	_, found := verify(t, o, 7, 8, 9)
@@ -408,7 +409,7 @@ func TestDamageOfRunningStore(t *testing.T) {
 	}
 }
 
-// TestPurgeBesideDamage: a purge loses no row of a table whose part beside it can't be read.
+// A purge loses no rows of neighbouring namespaces, even if the adjacent block of their shared sstable is corrupt.
 func TestPurgeBesideDamage(t *testing.T) {
 	for _, beside := range []uint64{7, 9} {
 		t.Run(fmt.Sprint(beside), func(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestLostDirectory: a store whose files are removed or replaced under it takes no writes, names what is gone, reads on, and ends at once.
-// What was moved away and is back is as it was.
+// If a store's files are removed or replaced while it is open, it refuses writes, reports the missing path, keeps serving
+// reads, and closes promptly. If the directory is moved away and back, writes resume.
 func TestLostDirectory(t *testing.T) {
 	remove := func(t *testing.T, path string) {
 		t.Helper()
@@ -71,8 +71,9 @@ func TestLostDirectory(t *testing.T) {
 	t.Run("back", func(t *testing.T) {
 		dir := t.TempDir() + "/data"
 		s := storetest.OpenWith(t, storetest.Options(t, vfs.Default, dir))
-		for _, err := range []error{os.Rename(dir, dir+".away"), put(s, tenant, "k", []byte("v"))} { // within the second
-			if err != nil && !errors.Is(err, store.ErrLost) { // the store's own check may come before the write
+		// The write usually precedes the store's next directory check, which runs once per second.
+		for _, err := range []error{os.Rename(dir, dir+".away"), put(s, tenant, "k", []byte("v"))} {
+			if err != nil && !errors.Is(err, store.ErrLost) { // The check may also come first.
 				t.Fatal(err)
 			}
 		}
@@ -90,7 +91,8 @@ func TestLostDirectory(t *testing.T) {
 	})
 }
 
-// TestSegmentRollWithoutDirectory: an append that finds no directory before the second is over isn't taken for a full disk.
+// If the directory is removed and an append needs a new segment before the periodic check notices, the error is ErrLost and
+// not ErrDiskFull.
 func TestSegmentRollWithoutDirectory(t *testing.T) {
 	dir := t.TempDir() + "/data"
 	o := storetest.Options(t, vfs.Default, dir)

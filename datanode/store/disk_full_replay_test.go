@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestOpenOnAFullDisk: where the replay needs room that there isn't, the open says so, and the next one has everything.
+// If the log replay needs more disk space than is free, Open fails with ErrDiskFull. A later Open with enough space recovers all data.
 func TestOpenOnAFullDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, mem, "data"))
 	release := s.BlockFlushes()
-	const keys = 200 // more than a write buffer takes
+	const keys = 200 // More than one write buffer holds.
 	for i := range keys {
 		if err := put(s, tenant, fmt.Sprint(i), make([]byte, 8<<10)); err != nil {
 			t.Fatal(err)
@@ -29,7 +29,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	release()
 	var full atomic.Bool
 	full.Store(true)
-	var opened atomic.Bool // Pebble, whose own temporary file has a name like a table's
+	var opened atomic.Bool // Skips the first match: while it opens, Pebble creates a temporary file that is named like an sstable.
 	disk := errorfs.Wrap(killed, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpCreate && storetest.IsTable(op.Path) && opened.Swap(true) && full.Load() {
 			return syscall.ENOSPC
@@ -52,7 +52,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestOpenMakesRoom: what the log holds for replicas that are away goes before the replay, if the disk is short of room.
+// If disk space is low, Open deletes the log segments that are retained for disconnected replicas before it replays the log.
 func TestOpenMakesRoom(t *testing.T) {
 	disk := &fakeDisk{FS: vfs.NewMem()}
 	disk.available.Store(1 << 30)

@@ -19,11 +19,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// fullDiskFS is a disk that has no room while on is set, but for Pebble's MANIFEST: the reserve is for that.
+// fullDiskFS is a filesystem that is full while on is set. Writes to Pebble's MANIFEST still succeed, because the disk
+// reserve exists for them.
 type fullDiskFS struct {
 	vfs.FS
 	on   *atomic.Bool
-	says bool // GetDiskUsage knows it
+	says bool // Whether GetDiskUsage reports that the disk is full.
 }
 
 func newFullDiskFS(says bool) *fullDiskFS {
@@ -37,7 +38,7 @@ func newFullDiskFS(says bool) *fullDiskFS {
 	return s
 }
 
-// GetDiskUsage is vfs.FS.
+// GetDiskUsage implements vfs.FS.
 func (s *fullDiskFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	if !s.says {
 		return s.FS.GetDiskUsage(path)
@@ -49,8 +50,9 @@ func (s *fullDiskFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return u, nil
 }
 
-// TestShortageOfSpace: while the disk is full writes are refused with nothing done, and reads go on; when it
-// has room again, writes go on in the same process. Found by a write that fails, or before one does.
+// While the disk is full, writes are refused without any effect, and reads continue. Once there is space, writes resume
+// without a restart. The store learns of the full disk either from a failed write ("found") or from its free-space check
+// ("foreseen").
 func TestShortageOfSpace(t *testing.T) {
 	t.Run("found", func(t *testing.T) { runFullDisk(t, newFullDiskFS(false)) })
 	t.Run("foreseen", func(t *testing.T) { runFullDisk(t, newFullDiskFS(true)) })
@@ -83,7 +85,7 @@ func runFullDisk(t *testing.T, disk *fullDiskFS) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.CheckSpace() // as each second
+		s.CheckSpace() // The store runs this check every second.
 		w.step()
 		if _, err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)
@@ -104,7 +106,7 @@ func runFullDisk(t *testing.T, disk *fullDiskFS) {
 	}
 }
 
-// refuses tries what a full disk refuses, and what it doesn't.
+// refuses checks that writes, purges and checkpoints fail on a full disk, and that reads and fsyncs still succeed.
 func (w *workload) refuses(foreseen bool) error {
 	w.t.Helper()
 	if foreseen {
@@ -118,7 +120,7 @@ func (w *workload) refuses(foreseen bool) error {
 		if err := w.try(); !errors.Is(err, store.ErrDiskFull) {
 			w.t.Errorf("a run: %v", err)
 		}
-		w.s.CheckSpace() // the next one may try again where the disk can't say that it is full
+		w.s.CheckSpace() // If the disk doesn't report that it is full, this lets the next write try the disk again.
 	}
 	if err := w.purge(); !errors.Is(err, store.ErrDiskFull) {
 		w.t.Errorf("a purge: %v", err)

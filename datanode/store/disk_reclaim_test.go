@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// noise doesn't compress.
+// noise returns n incompressible bytes.
 func noise(rng *rand.Rand, n int) string {
 	b := make([]byte, n)
 	for i := range b {
@@ -21,8 +21,7 @@ func noise(rng *rand.Rand, n int) string {
 	return string(b)
 }
 
-// TestRemovedRowsGiveSpaceBack: what rows had on the disk is free soon after they were removed, though nobody writes any more, and their
-// neighbours stay.
+// The disk space of deleted rows is freed soon, even without further writes, and the neighbouring namespace keeps its rows.
 func TestRemovedRowsGiveSpaceBack(t *testing.T) {
 	keys, rng := sizetest.Pick(t, 600, 2000), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
@@ -69,7 +68,7 @@ func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {
 	}
 }
 
-// TestLogMakesRoom: segments that are kept for replicas which are away go before a disk refuses writes.
+// Log segments that are retained for disconnected replicas are deleted before the store refuses writes for lack of space.
 func TestLogMakesRoom(t *testing.T) {
 	s, disk := onFakeDisk(t, func(o *store.Options) { o.SegmentBytes, o.WriteBufferBytes = 64<<10, 256<<10 })
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
@@ -88,7 +87,8 @@ func TestLogMakesRoom(t *testing.T) {
 	if err := s.SyncLog(); err != nil { // only fsynced segments can be dropped
 		t.Fatal(err)
 	}
-	// Without Pebble no segment goes. The fake disk would gain no room by that, and be full.
+	// Blocking flushes keeps the segments from being deleted yet. Deleting them frees no space on the fake disk, so the
+	// store would then find it full.
 	release := s.BlockFlushes()
 	disk.available.Store(3 << 18) // three quarters of the reserve
 	s.CheckSpace()

@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// onFakeDisk makes a store with a reserve of 1 MiB, on a disk that has room.
+// onFakeDisk creates a store with a disk reserve of 1 MiB, on a fake disk with plenty of free space.
 func onFakeDisk(t *testing.T, with ...func(*store.Options)) (*store.Store, *fakeDisk) {
 	disk := &fakeDisk{FS: vfs.NewMem()}
 	disk.available.Store(1 << 30)
@@ -25,7 +25,7 @@ func onFakeDisk(t *testing.T, with ...func(*store.Options)) (*store.Store, *fake
 	return storetest.OpenWith(t, o), disk
 }
 
-// TestFreeingOnAFullDisk: below the reserve a disk takes what frees space, but no more of it than leaves a quarter of the reserve.
+// When free space is below the reserve, the store still accepts writes that free space, as long as a quarter of the reserve remains.
 func TestFreeingOnAFullDisk(t *testing.T) {
 	s, disk := onFakeDisk(t)
 	run := func(frees bool, f func(tx *store.Tx, db store.DB)) error {
@@ -75,7 +75,7 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestSweepOnAFullDisk: what has run out goes while the disk is short of room.
+// The sweeper deletes expired keys even when free space is below the reserve.
 func TestSweepOnAFullDisk(t *testing.T) {
 	var ms atomic.Int64
 	s, disk := onFakeDisk(t, func(o *store.Options) { o.Now = func() time.Time { return time.UnixMilli(ms.Load()) } })
@@ -88,7 +88,7 @@ func TestSweepOnAFullDisk(t *testing.T) {
 	eventually(t, "an expired key to go", func() bool { return s.Namespace(tenant).DBCounters(0).Keys == 0 })
 }
 
-// TestReplicaOnAFullDisk: a replica must take its primary's entries in their order, to come to those that free space.
+// A replica accepts entries even when free space is below the reserve. It must apply them in order to reach those that free space.
 func TestReplicaOnAFullDisk(t *testing.T) {
 	primary := storetest.Open(t)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })

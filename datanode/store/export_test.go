@@ -13,7 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// The bounds of pace and of heavy runs.
+// Limits and timeouts, exported for tests.
 const (
 	UnsyncedBytes    = unsyncedBytes
 	AdmissionWaitMax = admissionWaitMax
@@ -22,29 +22,29 @@ const (
 	SublevelsMax     = sublevelsMax
 )
 
-// L0Full is crowded.
+// L0Full exports l0Full.
 func L0Full(m *pebble.Metrics) bool { return l0Full(m) }
 
-// CompactL0Chain is compactL0Chain on a disk with so many bytes free.
+// CompactL0Chain calls compactL0Chain as if the disk had the given number of free bytes.
 func (s *Store) CompactL0Chain(ctx context.Context, free uint64) error {
 	s.disk.free.Store(free)
 	return s.compactL0Chain(ctx)
 }
 
-// EndWorkers leaves the store as it is during a replay: nothing happens behind.
+// EndWorkers stops the store's background goroutines, which don't run during a log replay either.
 func (s *Store) EndWorkers() {
 	s.life.cancel()
 	s.life.workers.Wait()
 }
 
-// GateFree is free.
+// GateFree exports gateFree.
 func (n *Namespace) GateFree() bool { return n.gateFree() }
 
-// HeavyTxMax is heavyTxMax.
+// HeavyTxMax exports heavyTxMax.
 func HeavyTxMax() int { return heavyTxMax() }
 
-// Rows returns every row that is replicated: all but the position and the stored counters, which each
-// node writes when it likes.
+// Rows returns every replicated row. That excludes the flushed position and the stored counters, which each node writes on
+// its own schedule.
 func (s *Store) Rows() ([]string, error) {
 	var list []string
 	err := s.walk(func(k rowKey, key, value []byte) error {
@@ -83,14 +83,14 @@ type space struct{ ns, ks uint64 }
 // audit is what Verify finds in one keyspace.
 type audit struct {
 	keys, bytes, expires, timed, garbage int64
-	expiry                               map[string]int64  // of key rows
-	indexed                              map[string]int64  // by expiry rows
-	versions                             map[uint64]string // of spread key rows and garbage rows: the user key
-	subs                                 map[uint64]string // versions of sub rows
+	expiry                               map[string]int64  // Expiry times according to the key rows.
+	indexed                              map[string]int64  // Expiry times according to the expiry index.
+	versions                             map[uint64]string // User key of each version that a key row or garbage marker names.
+	subs                                 map[uint64]string // User key of each version that has sub rows.
 	subBytes, ownBytes                   map[uint64]uint64
 }
 
-// Verify walks all rows and recounts what is kept about them. No run may be under way.
+// Verify scans all rows and checks the counters and indexes against them. No transaction may be running.
 func (s *Store) Verify() error {
 	found := make(map[space]*audit)
 	err := s.walk(func(k rowKey, key, value []byte) error {
@@ -117,7 +117,7 @@ func (s *Store) Verify() error {
 			a := found[space{ks.ns.id, ks.number}]
 			delete(found, space{ks.ns.id, ks.number})
 			if ks.dropped.Load() || a == nil {
-				a = new(audit) // what is left of its rows counts for nothing
+				a = new(audit) // The remaining rows of a dropped keyspace aren't counted.
 			}
 			err = errors.Join(err, a.check(ks))
 		}
@@ -221,7 +221,7 @@ func (Codec) Sub(ns, ks uint64, key []byte, version uint64, score bool, name []b
 	return append(appendSubPrefix(nil, keyspacePrefix(ns, ks), kind, key, version), name...)
 }
 
-// Row is the key of a sub row of any kind.
+// Row returns the key of a sub row of any kind.
 func (Codec) Row(ns, ks uint64, s Sub, key []byte, version uint64, name []byte) []byte {
 	return append(appendSubPrefix(nil, keyspacePrefix(ns, ks), s.kind(), key, version), name...)
 }
@@ -237,25 +237,25 @@ func (Codec) Parse(k []byte) (ns, ks uint64, kind byte, rest []byte, ok bool) {
 	return r.ns, r.ks, r.kind, bytes.Clone(r.rest), ok
 }
 
-// Ranked says how many sorted sets have fences, and what they take and may take.
+// Ranked returns the number of sorted sets in the rank cache, the cache's size in bytes, and its limit.
 func (s *Store) Ranked() (sets, bytes, limit int) {
 	s.ranks.mu.Lock()
 	defer s.ranks.mu.Unlock()
 	return len(s.ranks.sets), s.ranks.bytes, s.ranks.limit
 }
 
-// BuildFilter builds the filter of keys anew.
+// BuildFilter rebuilds the key filter.
 func (s *Store) BuildFilter(ctx context.Context) error { return s.buildFilter(ctx) }
 
-// BoundFilter gives the next filters room for so many rows, and no more.
+// BoundFilter limits the capacity of future key filters to the given number of rows.
 func (s *Store) BoundFilter(rows int64) {
 	s.filter.build.Lock()
 	defer s.filter.build.Unlock()
 	s.filter.rowsMin, s.filter.limit = rows, filterBytes(rows)
 }
 
-// GiveUpFilter builds a filter where an attempt before has left one and there is no room for any, and says
-// whether one is left.
+// GiveUpFilter simulates an unfinished filter from an earlier build, lowers the memory limit to zero, and builds again. It
+// reports whether any filter remains.
 func (s *Store) GiveUpFilter(ctx context.Context) (left bool, err error) {
 	s.filter.build.Lock()
 	s.filter.limit = 0
@@ -265,37 +265,37 @@ func (s *Store) GiveUpFilter(ctx context.Context) (left bool, err error) {
 	return s.filter.next.Load() != nil || s.filter.current.Load() != nil, err
 }
 
-// FilterDenies says that the filter takes a key for absent.
+// FilterDenies reports whether the key filter says that a key doesn't exist.
 func (s *Store) FilterDenies(ns uint64, db int, key []byte) bool {
 	prefix := s.Namespace(ns).database(db).prefix
 	return s.filter.absent(xxhash.Sum64(appendKeyRow(nil, prefix, key)), false)
 }
 
-// FilterDeniesMember says that the filter takes a member of a collection for absent.
+// FilterDeniesMember reports whether the key filter says that a member of a collection doesn't exist.
 func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64, name []byte) bool {
 	prefix := s.Namespace(ns).database(db).prefix
 	return s.filter.absent(xxhash.Sum64(append(appendSubPrefix(nil, prefix, kindMember, key, version), name...)), true)
 }
 
-// Filtering says that there is a filter.
+// Filtering reports whether the store has a key filter.
 func (s *Store) Filtering() bool { return s.filter.current.Load() != nil }
 
-// CheckSpace looks at the free space, as the store does each second.
+// CheckSpace runs the free-space check, which the store otherwise runs every second.
 func (s *Store) CheckSpace() { s.checkSpace() }
 
-// Compact rewrites all rows.
+// Compact runs a manual compaction of all rows.
 func (s *Store) Compact(ctx context.Context) error {
 	return s.db.Compact(ctx, []byte{0}, []byte{0xff, 0xff}, false)
 }
 
-// WithoutSweeper runs f while the store's sweeper doesn't.
+// WithoutSweeper runs f while the store's sweeper is paused.
 func (s *Store) WithoutSweeper(f func() error) error {
 	s.sweeper.mu.Lock()
 	defer s.sweeper.mu.Unlock()
 	return f()
 }
 
-// DiskBytes is about what the rows of a namespace take on the disk.
+// DiskBytes estimates the disk space that a namespace's rows occupy.
 func (s *Store) DiskBytes(id uint64) uint64 {
 	prefix := namespacePrefix(id)
 	n, err := s.db.EstimateDiskUsage(prefix, prefixEnd(prefix))
@@ -305,10 +305,10 @@ func (s *Store) DiskBytes(id uint64) uint64 {
 	return n
 }
 
-// BlocksRead is how many blocks were not in the cache.
+// BlocksRead returns the number of block cache misses.
 func (s *Store) BlocksRead() int64 { return s.db.Metrics().BlockCache.Misses }
 
-// Written returns what the sstables take, and what was written to all that there were.
+// Written returns Pebble's current disk usage, and the total bytes written to sstables by flushes and compactions.
 func (s *Store) Written() (disk, written uint64) {
 	m := s.db.Metrics()
 	for _, l := range m.Levels {
@@ -317,25 +317,25 @@ func (s *Store) Written() (disk, written uint64) {
 	return m.DiskSpaceUsage(), written
 }
 
-// FlushBuffers gives Pebble all that is applied.
+// FlushBuffers flushes all applied entries to Pebble.
 func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx) }
 
-// RetireLog drops old segments as the store does each second.
+// RetireLog deletes old log segments, which the store otherwise does every second.
 func (s *Store) RetireLog() error { return s.retireLog() }
 
-// BlockFlushes keeps rows from being handed over until release is called.
+// BlockFlushes blocks flushes until release is called.
 func (s *Store) BlockFlushes() (release func()) {
 	s.flusher.sem <- struct{}{}
 	return func() { <-s.flusher.sem }
 }
 
-// Newest says of the write buffer that takes what is applied now whether it is in memory.
+// Newest returns a function that reports whether the currently active write buffer has not yet been garbage collected.
 func (s *Store) Newest() (held func() bool) {
 	p := weak.Make(s.buffers.load()[0].Buffer)
 	return func() bool { return p.Value() != nil }
 }
 
-// NewestReleased says of the write buffer that takes what is applied now whether its last holder has released it.
+// NewestReleased returns a function that reports whether the currently active write buffer has been released by its last holder.
 func (s *Store) NewestReleased() (released func() bool) {
 	top := s.buffers.load()[0]
 	return func() bool {
@@ -347,16 +347,16 @@ func (s *Store) NewestReleased() (released func() bool) {
 	}
 }
 
-// Seal begins a new write buffer.
+// Seal seals the active write buffer and starts a new one.
 func (s *Store) Seal() { s.seal() }
 
-// Durable is the position that retireLoop has last had noted.
+// Durable returns the index up to which recovery no longer needs the log, as last recorded by the log's retention loop.
 func (s *Store) Durable() uint64 { return s.retention.safeIndex.Load() }
 
-// WritesScanned is how many rows of its own the walks of a run have looked at.
+// WritesScanned returns how many of the transaction's own pending writes its scans have examined.
 func (tx *Tx) WritesScanned() int { return tx.reader.writesScanned }
 
-// TombstoneSpanBytes is the memory that is counted for what walks have found to be gone, and what it takes.
+// TombstoneSpanBytes returns the memory that is accounted for tombstone spans, and the memory that they actually use.
 func (s *Store) TombstoneSpanBytes() (counted, held int64) {
 	s.tombstones.mu.Lock()
 	defer s.tombstones.mu.Unlock()
@@ -366,16 +366,17 @@ func (s *Store) TombstoneSpanBytes() (counted, held int64) {
 	return s.tombstones.bytes, held
 }
 
-// BlockAdmission has large runs wait for their place until release is called.
+// BlockAdmission makes large transactions wait for admission until release is called.
 func (s *Store) BlockAdmission() (release func()) {
 	s.committer.admission <- struct{}{}
 	return func() { <-s.committer.admission }
 }
 
-// Skipped is how many removed rows the walks of a run have met, about.
+// Skipped returns roughly how many deleted rows the transaction's scans have stepped over.
 func (tx *Tx) Skipped() int { return tx.reader.skipped }
 
-// DeadCollections returns how many collections of a database wait for the sweeper, and where it begins to look for them.
+// DeadCollections returns how many deleted collections of a database await the sweeper, and the position at which the
+// sweeper will resume its search.
 func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {
 	ks := s.Namespace(ns).database(db)
 	ks.garbageCursor.mu.Lock()
@@ -383,16 +384,16 @@ func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {
 	return ks.garbage.Load(), ks.garbageCursor.name
 }
 
-// Flush stands for what the run has emptied.
+// Flush returns the id of the FLUSHDB or FLUSHALL that the transaction executes.
 func (tx *Tx) Flush() uint64 { return tx.flushID }
 
-// DetachedMax is detachedMax.
+// DetachedMax exports detachedMax.
 const DetachedMax = detachedMax
 
-// EncodeRow is a key row as it is stored.
+// EncodeRow returns the stored encoding of a key row.
 func EncodeRow(r Row) []byte { return appendRow(nil, &r) }
 
-// TablesOver is how many tables have a part of a namespace between their first and their last row.
+// TablesOver returns the number of sstables whose key range overlaps a namespace.
 func (s *Store) TablesOver(id uint64) int {
 	prefix := namespacePrefix(id)
 	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(prefix, prefixEnd(prefix)))

@@ -10,18 +10,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// fault is what goes wrong with one file operation.
+// fault is a kind of error that is injected into one file operation.
 type fault int
 
 const (
-	faultEIO        fault = iota // EIO, at any operation
-	faultENOSPC                  // ENOSPC, where room is needed
-	faultShortWrite              // half of a write is done, then ENOSPC
+	faultEIO        fault = iota // EIO, in any operation.
+	faultENOSPC                  // ENOSPC, in an operation that needs disk space.
+	faultShortWrite              // Half of a write succeeds, followed by ENOSPC.
 )
 
 func (h fault) String() string { return [...]string{"EIO", "ENOSPC", "short write"}[h] }
 
-// may says whether the fault can happen to an operation.
+// may reports whether the fault applies to an operation.
 func (h fault) may(op errorfs.Op) bool {
 	switch op.Kind {
 	case errorfs.OpFileWrite, errorfs.OpFileWriteAt:
@@ -29,12 +29,12 @@ func (h fault) may(op errorfs.Op) bool {
 	case errorfs.OpCreate, errorfs.OpLink, errorfs.OpRename, errorfs.OpReuseForWrite, errorfs.OpMkdirAll, errorfs.OpFilePreallocate:
 		return h != faultShortWrite
 	case errorfs.OpGetDiskUsage:
-		return false // memory doesn't know it either
+		return false // The in-memory filesystem doesn't support it anyway.
 	}
 	return h == faultEIO
 }
 
-// faults fails the operation number at, counted from 0, of those that the fault can happen to.
+// faults injects one fault. It counts the operations that the fault applies to, starting at 0, and fails operation number at.
 type faults struct {
 	how   fault
 	at    int
@@ -42,11 +42,11 @@ type faults struct {
 
 	mu   sync.Mutex
 	seen int
-	hit  *errorfs.Op // what has failed
-	half string      // the file whose next write stops half-way
+	hit  *errorfs.Op // The operation that failed.
+	half string      // The file whose next write stops halfway.
 }
 
-// disk is the filesystem with the faults.
+// disk returns the filesystem that injects the fault.
 func (f *faults) disk() vfs.FS { return errorfs.Wrap(shortWriteFS{f.inner, f}, f) }
 
 func (f *faults) String() string {
@@ -59,7 +59,7 @@ func (f *faults) String() string {
 	return fmt.Sprintf("%s at operation %d: %s", f.how, f.at, at)
 }
 
-// MaybeError is errorfs.Injector.
+// MaybeError implements errorfs.Injector.
 func (f *faults) MaybeError(op errorfs.Op) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,14 +86,14 @@ func (f *faults) errorOf(op errorfs.Op) error {
 	return &fs.PathError{Op: fmt.Sprintf("operation of kind %d on", op.Kind), Path: op.Path, Err: errno}
 }
 
-// failed says whether the fault has happened, and whether to an fsync.
+// failed reports whether the fault has been injected, and whether it hit an fsync.
 func (f *faults) failed() (yes, fsync bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.hit != nil, f.hit != nil && (f.hit.Kind == errorfs.OpFileSync || f.hit.Kind == errorfs.OpFileSyncData)
 }
 
-// stops says whether this write of a file is the one that stops half-way.
+// stops reports whether the current write to the named file must stop halfway.
 func (f *faults) stops(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -104,7 +104,7 @@ func (f *faults) stops(name string) bool {
 	return true
 }
 
-// shortWriteFS does what errorfs can't: a part of a write.
+// shortWriteFS injects partial writes, which errorfs can't do.
 type shortWriteFS struct {
 	vfs.FS
 	f *faults

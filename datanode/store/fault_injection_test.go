@@ -22,20 +22,20 @@ var (
 	errorLife = flag.String("errors.life", "", "TestLives: what TestErrors starts it with")
 )
 
-// TestErrors fails one file operation of a store's life, with writes, purges, sweeps, flushes, compactions, log
-// rotation, checkpoints and restarts. The error is reported, and then nothing has happened; or the process
-// ends, as it must after an fsync. Either way nothing is lost and nothing invented.
+// TestErrors fails one file operation in a workload of writes, purges, sweeps, flushes, compactions, log rotation,
+// checkpoints and restarts. Either the store returns the error and the operation has no effect, or the process exits, as it
+// must after a failed fsync. In both cases no acknowledged write is lost, and no data appears that was never written.
 func TestErrors(t *testing.T) { everyFault(t, "whole", 211) }
 
-// TestErrorsAtOpen is the same for the opening of a store that has a log to replay, and of a checkpoint that
-// was staged. Opened once more, without a fault, it holds what it held.
+// TestErrorsAtOpen is like TestErrors, but injects the fault while opening a store that has a log to replay, or a staged
+// checkpoint. When the store is opened again without a fault, its contents must be unchanged.
 func TestErrorsAtOpen(t *testing.T) {
 	t.Run("store", func(t *testing.T) { everyFault(t, "opened", 97) })
 	t.Run("snapshot", func(t *testing.T) { everyFault(t, "staged", 97) })
 }
 
-// everyFault runs lives with each fault at one operation after the other, until one comes to no operation.
-// They run in processes of their own, since the end of some is that of the process.
+// everyFault injects each kind of fault into successive file operations, one per faultRun, until a faultRun finishes before
+// it reaches its fault. The runs execute in child processes, because some faults make the process exit.
 func everyFault(t *testing.T, kind string, quickStep int) {
 	seed, step := seedtest.Seed(t), cmp.Or(*errorStep, sizetest.Pick(t, quickStep, 9))
 	for _, how := range []fault{faultEIO, faultENOSPC, faultShortWrite} {
@@ -45,7 +45,7 @@ func everyFault(t *testing.T, kind string, quickStep int) {
 			for {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run", "^TestLives$", "-errors.life",
 					fmt.Sprintln(kind, seed, int(how), at, step))
-				cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0") // else a second for each
+				cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0") // Otherwise the race detector sleeps for a second at each exit.
 				out, err := cmd.CombinedOutput()
 				said := exitLine.FindSubmatch(out)
 				if err != nil || said == nil {
@@ -73,7 +73,7 @@ func everyFault(t *testing.T, kind string, quickStep int) {
 	}
 }
 
-// A process says with its last words how far it has come.
+// A child process's last line of output gives its outcome, as one of these texts, and the operation that it has reached.
 const (
 	allDone     = "all done"
 	processEnds = "the process ends"
@@ -81,7 +81,8 @@ const (
 
 var exitLine = regexp.MustCompile(`(?m)^(` + allDone + `|` + processEnds + `) at operation (\d+)$`)
 
-// TestLives is a process of TestErrors: life after life, until one of them ends the process.
+// TestLives is the child process of TestErrors. It executes one faultRun after another, until a fault ends the process or no
+// operation is left to fail.
 func TestLives(t *testing.T) {
 	if *errorLife == "" {
 		t.Skip("a part of TestErrors")
@@ -106,7 +107,7 @@ func TestLives(t *testing.T) {
 		l.finish()
 		if l.exited && !t.Failed() {
 			fmt.Printf("\n%s at operation %d\n", processEnds, at)
-			os.Exit(0) // a process doesn't go on without its store, and Pebble leaves goroutines behind
+			os.Exit(0) // A real node exits without its store, and Pebble leaks goroutines here.
 		}
 		if happened, _ := l.fault.failed(); !happened {
 			fmt.Printf("\n%s at operation %d\n", allDone, at)

@@ -16,7 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// faultRun is one store from its making to its end, on a disk with one fault.
+// faultRun runs one store from creation to close, on a disk with one injected fault.
 type faultRun struct {
 	t     *testing.T
 	w     *workload
@@ -27,11 +27,11 @@ type faultRun struct {
 	s     *store.Store
 	epoch uint64
 
-	created bool          // before that a node begins anew; mu guards it, and closed
-	closed  bool          // in order: everything is on the disk
-	exited  bool          // after an error that a process ends with
-	ending  chan struct{} // closed where the process ends
-	mu      sync.Mutex    // held for ever from there on, so that nothing goes on
+	created bool          // The store exists. Before that, a node would start over. mu guards created and closed.
+	closed  bool          // The store was closed cleanly, so all data is on disk.
+	exited  bool          // An error occurred after which a real process would exit.
+	ending  chan struct{} // Closed when the process begins to exit.
+	mu      sync.Mutex    // Never unlocked once the process begins to exit, which stops the test.
 }
 
 func newFaultRun(t *testing.T, seed uint64, how fault, at int) *faultRun {
@@ -41,17 +41,17 @@ func newFaultRun(t *testing.T, seed uint64, how fault, at int) *faultRun {
 	l.o = storetest.Options(t, l.fault.disk(), "data")
 	l.o.Now, l.o.WriteBufferBytes, l.o.SegmentBytes, l.o.RetainBytes = l.w.clock, 64<<10, 16<<10, 32<<10
 	l.o.DropFields, l.o.FlushGrace = dropFirst, flushGrace
-	l.o.SyncEvery = time.Hour // the workload does it
+	l.o.SyncEvery = time.Hour // The workload requests its own fsyncs.
 	l.o.Fatal = l.end
 	return l
 }
 
-// end is the end of the process, from any goroutine. What the disk holds then is what the next one finds.
+// end is Options.Fatal, and may be called from any goroutine. It checks the disk as the next process would find it, and exits.
 func (l *faultRun) end(err error) {
 	l.mu.Lock()
 	close(l.ending)
 	code := 1
-	defer func() { os.Exit(code) }() // a judge's Fatal comes here too
+	defer func() { os.Exit(code) }() // Deferred, so that it also runs after t.Fatal in a check.
 	if happened, _ := l.fault.failed(); !happened {
 		l.t.Errorf("nothing has failed, and the process ends: %v", err)
 	}
@@ -66,7 +66,7 @@ func (l *faultRun) end(err error) {
 	code = 0
 }
 
-// verifyDisk holds what is on the disk against the model.
+// verifyDisk compares the disk's contents with the model.
 func (l *faultRun) verifyDisk() {
 	c := crashImage{percent: []int{0, 50, 100}[l.fault.at%3]}
 	c.take(l.w, l.mem, uint64(l.fault.at))
@@ -75,7 +75,7 @@ func (l *faultRun) verifyDisk() {
 	}
 	o := l.o
 	o.Fatal = func(err error) { panic(err) }
-	defer func() { // a Fatal of check passes here
+	defer func() { // Deferred, so that it also runs after t.Fatal in check.
 		if l.t.Failed() {
 			l.t.Logf("%v", l.fault)
 		}
@@ -83,7 +83,7 @@ func (l *faultRun) verifyDisk() {
 	l.w.check(o, c, l.open)
 }
 
-// finish judges a life that hasn't ended the process.
+// finish checks the outcome of a faultRun that didn't end the process.
 func (l *faultRun) finish() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -101,14 +101,14 @@ func (l *faultRun) finish() {
 	}
 }
 
-// expect takes the error of an operation that may fail.
+// expect fails the test if an operation returned an error before the fault was injected.
 func (l *faultRun) expect(what string, err error) {
 	if happened, _ := l.fault.failed(); err != nil && !happened {
 		l.errorf("%s: nothing has failed yet: %v", what, err)
 	}
 }
 
-// errorf blames only a process that lives.
+// errorf reports a test failure. If the process is already exiting, it blocks instead.
 func (l *faultRun) errorf(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -149,7 +149,7 @@ func (l *faultRun) run() {
 	}
 }
 
-// begin makes a store the primary's.
+// begin makes s the primary, in a new epoch.
 func (l *faultRun) begin(s *store.Store) {
 	l.s, l.w.s = s, s
 	l.epoch++
@@ -164,7 +164,7 @@ func (l *faultRun) begin(s *store.Store) {
 	}
 }
 
-// step makes one run. Where it is refused, the store must be as it was, and take the next one.
+// step runs one transaction. If the transaction is refused, the store must be unchanged and must accept the next one.
 func (l *faultRun) step() {
 	err := l.w.try()
 	if err == nil {
@@ -174,7 +174,7 @@ func (l *faultRun) step() {
 	var d store.Damage
 	switch {
 	case errors.Is(err, store.ErrDiskFull):
-		l.s.CheckSpace() // as each second
+		l.s.CheckSpace() // The store runs this check every second.
 	case errors.Is(err, store.ErrClosed), errors.Is(err, store.ErrMaybe):
 		select {
 		case <-l.ending:
@@ -190,7 +190,7 @@ func (l *faultRun) step() {
 	}
 }
 
-// compare reads everything. The fault may come to one of the reads.
+// compare compares all rows with the model. It retries if the fault hits one of its reads.
 func (l *faultRun) compare() {
 	before, _ := l.fault.failed()
 	err := l.s.WithoutSweeper(l.w.differs)
@@ -219,7 +219,7 @@ func (l *faultRun) checkpoint(dir string) {
 	}
 }
 
-// purge deletes a namespace, and waits for its space to be given back unless the fault comes to that.
+// purge deletes a namespace, and waits until its space is reclaimed or the fault has been injected.
 func (l *faultRun) purge() {
 	for err := l.w.purge(); err != nil; err = l.w.purge() {
 		l.expect("purge", err)
@@ -245,7 +245,7 @@ func (l *faultRun) setClosed(closed bool) {
 	l.closed = closed
 }
 
-// reopen ends the life where it fails: nobody goes on without a store.
+// reopen closes and reopens the store. If that fails, the faultRun ends, because a node can't continue without a store.
 func (l *faultRun) reopen() {
 	l.close()
 	if !l.closed {

@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// crashedStore is what a killed process has left, and the model of it.
+// crashedStore is the disk that a killed process has left behind, together with the model of its contents.
 type crashedStore struct {
 	disk crashImage
 	w    *workload
@@ -22,7 +22,7 @@ type crashedStore struct {
 	open opener
 }
 
-// newCrashedStore makes a store with a log to replay, or a checkpoint of it.
+// newCrashedStore creates a store with a log to replay or, if staged is set, a checkpoint of that store.
 func newCrashedStore(t *testing.T, seed uint64, staged bool) *crashedStore {
 	l := newFaultRun(t, seed, faultEIO, -1)
 	s, err := store.Create(l.o, replog.Start{})
@@ -54,14 +54,14 @@ func newCrashedStore(t *testing.T, seed uint64, staged bool) *crashedStore {
 	return b
 }
 
-// runOpen opens what a base has left, with the fault.
+// runOpen opens a copy of the crashed store b, with the fault injected.
 func (l *faultRun) runOpen(b *crashedStore) {
 	l.w, l.open, l.o.Dir, l.o.Now = b.w, b.open, b.dir, b.w.clock
 	l.o.DropFields, l.o.FlushGrace = dropFirst, flushGrace
 	l.mem = b.disk.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: l.w.rng})
 	l.fault.inner = l.mem
 	l.o.FS = l.fault.disk()
-	l.created, l.closed = true, true // everything is on the disk already
+	l.created, l.closed = true, true // All data is already on disk.
 	s, err := l.open(l.o)
 	l.expect("open", err)
 	if err != nil {
@@ -80,8 +80,8 @@ func (l *faultRun) runOpen(b *crashedStore) {
 	l.close()
 }
 
-// TestPowerCutsAtOpen cuts the power at every fsync of openings, which move markers and replay the log: what was
-// there before is there after the next one.
+// TestPowerCutsAtOpen cuts the power at every fsync of Open, which moves Pebble's marker files and replays the log. The next
+// Open must still find all data.
 func TestPowerCutsAtOpen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
 	b := newCrashedStore(t, rng.Uint64(), false)

@@ -20,19 +20,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Each cut of the power is a copy of the disk at the begin or the end of an fsync, or between two runs, with a
-// part of what was not fsynced. Many of them:
+// A power cut is simulated by cloning the disk with only a part of its unsynced data, at the start or end of an fsync, or
+// between two transactions. For a long run:
 //
 //	go test ./datanode/store -run TestPowerCuts -cuts 100000 -timeout 3h
 var powerCuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default of the test tier)")
 
-// TestPowerCuts opens every cut disk and holds it against the model: nothing is lost that was
-// acknowledged as Local, nothing is there that was not written, and rows, counters, expiry index and sub rows
-// agree.
+// TestPowerCuts opens the disk after each power cut and compares it with the model. No write that was acknowledged as Local
+// may be lost, no data may appear that was never written, and rows, counters, expiry index and sub rows must agree.
 //
-// Seen to fail with a log that is not fsynced before Pebble's files, with a new segment whose directory is
-// not fsynced, without the fsync of Local, with a forgotten counter, with versions that entries don't carry,
-// with a torn tail that isn't cut, and with Pebble's own order of MANIFEST and marker.
+// The test catches these seeded bugs: not fsyncing the log before Pebble's files, not fsyncing the directory of a new
+// segment, skipping the fsync for Local, omitting a counter, omitting versions from entries, not truncating a torn tail, and
+// using Pebble's own order of writing the MANIFEST and its marker.
 func TestPowerCuts(t *testing.T) {
 	for seed, left := seedtest.Seed(t), cmp.Or(*powerCuts, sizetest.Pick(t, 20, 600)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -45,31 +44,31 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// powerCutRun runs one workload over many lives of a disk.
+// powerCutRun runs one workload across many power cuts and restarts.
 type powerCutRun struct {
 	t    *testing.T
-	rng  *rand.Rand // of the test's goroutine
+	rng  *rand.Rand // Used only by the test's goroutine.
 	most int
 	done int
-	o    store.Options // with the disk of this life
+	o    store.Options // Its FS is the disk in use since the last restart.
 
-	mu     sync.Mutex // what follows is used by Pebble's goroutines too
+	mu     sync.Mutex // Guards the fields below, which Pebble's goroutines use too.
 	disk   *vfs.MemFS
 	w      *workload
 	chose  *rand.Rand
-	armed  bool // the store is made: before that nothing points to it
+	armed  bool // Set once the store is created. A real node would not reopen it before that.
 	images []crashImage
 }
 
-// crashImage is a disk after a power cut, with what it may and must hold.
+// crashImage is a disk after a power cut, together with the operations that it may and must contain.
 type crashImage struct {
 	disk    *vfs.MemFS
 	percent int
 	ns      []uint64
-	next    uint64      // namespace to be made
-	ops     []operation // the last one may be under way
-	must    int         // acknowledged as fsynced
-	all     int         // acknowledged: with everything kept, nothing of it may be missing
+	next    uint64      // Id of the next namespace to create.
+	ops     []operation // The last operation may have been in flight.
+	must    int         // Number of operations acknowledged as fsynced.
+	all     int         // Number of operations acknowledged. All must survive if no unsynced data is dropped.
 }
 
 const imagesAtOnce = 20
@@ -104,7 +103,7 @@ func (p *powerCutRun) use(disk *vfs.MemFS) {
 	p.disk, p.o.FS = disk, powerFS{disk, p.cut}
 }
 
-// runUntilCut runs a store until a power cut, and opens what that has left.
+// runUntilCut runs the workload on s, cuts the power, and opens the store on the resulting disk.
 func (p *powerCutRun) runUntilCut(s *store.Store, epoch uint64) (*store.Store, error) {
 	if err := s.BeginEpoch(epoch, "history", 0); err != nil {
 		return nil, err
@@ -118,7 +117,7 @@ func (p *powerCutRun) runUntilCut(s *store.Store, epoch uint64) (*store.Store, e
 		return nil, err
 	}
 	p.checkImages()
-	// The model first, by a copy: a second cut may come while the disk is opened.
+	// Determine the model's state first, on a copy of the disk, because another power cut may come during the open.
 	p.w.continueFrom(p.check(crashImage{
 		disk: next.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: p.rng}), percent: next.percent,
 		ns: next.ns, next: next.next, ops: next.ops, must: next.must, all: next.all,
@@ -138,7 +137,7 @@ func (p *powerCutRun) step() {
 			p.t.Fatal(err)
 		}
 	}
-	if p.rng.IntN(20) == 0 { // a hand-over that is given up somewhere, and done again
+	if p.rng.IntN(20) == 0 { // Cancel a flush at a random point. A later flush repeats it.
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Duration(p.rng.IntN(300))*time.Microsecond)
 		_ = p.w.s.FlushBuffers(ctx)
 		cancel()
@@ -151,7 +150,7 @@ func (p *powerCutRun) step() {
 	}
 }
 
-// cut is called where an fsync begins and where it has ended.
+// cut is called at the start and at the end of each fsync, and sometimes takes a crash image.
 func (p *powerCutRun) cut() {
 	p.mu.Lock()
 	wanted := p.armed && len(p.images) < imagesAtOnce && p.chose.IntN(4) == 0
@@ -174,14 +173,14 @@ func (p *powerCutRun) clone() crashImage {
 	return c
 }
 
-// take copies the disk. What must be there is asked before, and what may be there after.
+// take clones the disk. It records the operations that must survive before the clone, and those that may survive after it.
 func (c *crashImage) take(w *workload, disk *vfs.MemFS, seed uint64) {
 	c.must, c.all = w.acknowledged()
 	c.disk = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: c.percent, RNG: rand.New(rand.NewPCG(seed, 3))})
 	w.begun(c)
 }
 
-// checkImages checks the disks that were cut since the last time.
+// checkImages checks the crash images that were taken since its last call.
 func (p *powerCutRun) checkImages() {
 	p.mu.Lock()
 	taken := p.images
@@ -192,7 +191,7 @@ func (p *powerCutRun) checkImages() {
 	}
 }
 
-// check opens a cut disk, holds it against the model, and returns the model at the place that it is at.
+// check opens a crash image and compares it with the model. It returns a workload whose model matches the recovered state.
 func (p *powerCutRun) check(c crashImage) *workload {
 	p.t.Helper()
 	p.done++
@@ -263,25 +262,27 @@ func (f powerFile) around(sync func() error) error {
 func (f powerFile) Sync() error     { return f.around(f.File.Sync) }
 func (f powerFile) SyncData() error { return f.around(f.File.SyncData) }
 
-// copyWith is the workload that a cut disk is checked with: its model is this one's before the cut's runs.
+// copyWith returns a workload for checking the crash image c. It starts from a copy of w's base model, to which c's
+// operations have not been applied yet.
 func (w *workload) copyWith(s *store.Store, c *crashImage) *workload {
 	out := &workload{t: w.t, rng: w.rng, s: s, now: w.now, ns: slices.Clone(c.ns), nextNS: c.next, base: newModel(), done: w.done, ops: c.ops}
 	for at, db := range w.base.dbs {
 		out.base.dbs[at] = maps.Clone(db)
 	}
-	maps.Copy(out.base.detached, w.base.detached) // whose databases never change
+	maps.Copy(out.base.detached, w.base.detached) // Detached databases never change, so a shallow copy suffices.
 	maps.Copy(out.base.purged, w.base.purged)
 	return out
 }
 
-// continueFrom takes the model of a copy.
+// continueFrom adopts the model of a workload that copyWith has made.
 func (w *workload) continueFrom(from *workload) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ns, w.nextNS, w.base, w.done, w.ops, w.live, w.top = from.ns, from.nextNS, from.base, from.done, from.ops, from.live, from.top
 }
 
-// acknowledged returns how many runs were acknowledged, up to the last as fsynced, and at all.
+// acknowledged returns the number of operations up to the last one that was acknowledged as fsynced, and the number of all
+// acknowledged operations.
 func (w *workload) acknowledged() (fsynced, all int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -293,8 +294,7 @@ func (w *workload) acknowledged() (fsynced, all int) {
 	return fsynced, len(w.ops)
 }
 
-// begun notes the runs that were acknowledged, and the one that is under way, if one is; with the
-// namespaces.
+// begun records in c the acknowledged operations, the one in flight if there is any, and the current namespaces.
 func (w *workload) begun(c *crashImage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -305,8 +305,8 @@ func (w *workload) begun(c *crashImage) {
 	c.ns, c.next = slices.Clone(w.ns), w.nextNS
 }
 
-// TestPowerCutsDuringFlush cuts the power at every fsync while a write buffer goes to Pebble in several tables: the position must not
-// be there without all of them.
+// TestPowerCutsDuringFlush cuts the power at every fsync while a write buffer is flushed as several sstables. The flushed
+// position must never be recovered without all of these sstables.
 func TestPowerCutsDuringFlush(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	var mu sync.Mutex
@@ -320,7 +320,7 @@ func TestPowerCutsDuringFlush(t *testing.T) {
 		}
 	}}, "data")
 	s := storetest.OpenWith(t, o)
-	const keys = 6000 // less than the write buffer takes, and enough for the position to have a table of its own
+	const keys = 6000 // Fits in one write buffer, but is enough for the flushed position to get its own sstable.
 	write(t, s, tenant, func(tx *store.Tx) {
 		for i := range keys {
 			tx.Put(tx.DB(0), fmt.Append(nil, i), str("v"))

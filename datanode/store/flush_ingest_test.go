@@ -14,12 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// manyRows of one collection are enough for a table of their own.
+// manyRows is enough rows for a flush to give their collection its own sstable.
 const manyRows = 8000
 
 func entryName(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)) }
 
-// putEntries writes rows of the collection "c" in a run.
+// putEntries writes sub rows of the collection "c".
 func putEntries(tx *store.Tx, from, to, step int) {
 	for i := from; i < to; i += step {
 		tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte("value"))
@@ -44,7 +44,7 @@ func flushBuffers(t *testing.T, s *store.Store) {
 	}
 }
 
-// ingested is how many tables write buffers have become.
+// ingested returns the number of sstables that flushes have produced.
 func ingested(s *store.Store) (n uint64) {
 	for _, l := range s.Metrics().Levels {
 		n += l.TablesIngested
@@ -58,10 +58,11 @@ func largeBuffers(t *testing.T) store.Options {
 	return o
 }
 
-// TestRangeOverTwoTables: a range removes all older rows, also where a table ends within it, and none that were written behind it.
+// A range deletion removes all older rows, even if the flush splits the range across sstables. It removes no rows that were
+// written after it.
 func TestRangeOverTwoTables(t *testing.T) {
 	s := storetest.OpenWith(t, largeBuffers(t))
-	for from := 0; from < 3*manyRows; from += manyRows { // three tables at the bottom, so the new ones end within the range
+	for from := 0; from < 3*manyRows; from += manyRows { // Three bottom-level sstables, so that the new ones are split within the range.
 		write(t, s, tenant, func(tx *store.Tx) { putEntries(tx, from, from+manyRows, 1) })
 		flushBuffers(t, s)
 	}
@@ -91,7 +92,8 @@ func TestRangeOverTwoTables(t *testing.T) {
 	}
 }
 
-// TestAppendsAreIngestedAtBottomLevel: what continues a stream lies where no compaction takes it, although keys on both sides of it change all the time.
+// Rows appended to a stream are ingested at the bottom level, where compactions don't rewrite them, even though keys on both
+// sides of the stream change in every flush.
 func TestAppendsAreIngestedAtBottomLevel(t *testing.T) {
 	s := storetest.OpenWith(t, largeBuffers(t))
 	for i := range 3 {
@@ -111,12 +113,12 @@ func TestAppendsAreIngestedAtBottomLevel(t *testing.T) {
 	}
 }
 
-// TestFlushWithDamagedTable: a buffer gets into Pebble although the table that encloses its rows is broken just there. A replica would stand still else.
+// A flush succeeds even if an existing sstable is corrupt in the key range of the new rows. Otherwise a replica would stall.
 func TestFlushWithDamagedTable(t *testing.T) {
 	fs := vfs.NewMem()
 	o := closedStoreWithRows(t, fs, 7, 8, 9)
 	corruptRow(t, fs, 8)
-	s := reopenStore(t, o) // without room for a filter, whose scan would meet the damage too
+	s := reopenStore(t, o) // Has no memory for a key filter, whose scan would also hit the damage.
 	write(t, s, 7, func(tx *store.Tx) { putEntries(tx, 0, manyRows, 1) })
 	flushBuffers(t, s)
 	if s.Damaged() == nil || ingested(s) != 1 {
@@ -131,7 +133,8 @@ func TestFlushWithDamagedTable(t *testing.T) {
 	}
 }
 
-// TestIdleTablesAreNotEnclosed: no table of two busy tenants encloses that of an idle one between them, which each compaction would rewrite.
+// A flush of two busy tenants must not produce an sstable that spans an idle tenant between them. Every compaction of that
+// sstable would rewrite the idle tenant's rows.
 func TestIdleTablesAreNotEnclosed(t *testing.T) {
 	const before, idle, behind = 7, 8, 9
 	keys := func(n, bytes int) func(*store.Tx) {
@@ -161,7 +164,7 @@ func TestIdleTablesAreNotEnclosed(t *testing.T) {
 	}
 }
 
-// TestSmallTablesAreBounded: a stream that grows by small write buffers doesn't leave a table for each write buffer.
+// A stream that grows by many small flushes doesn't leave one sstable per flush.
 func TestSmallTablesAreBounded(t *testing.T) {
 	sizetest.LongOnly(t) // the bound applies only from 64 tables on
 	s := storetest.Open(t)

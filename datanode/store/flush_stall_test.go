@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// noTablesFS refuses to make sstables while on is set, as a disk without room does.
+// noTablesFS fails the creation of sstables while on is set, as a full disk does.
 type noTablesFS struct {
 	vfs.FS
 	on    *atomic.Bool
@@ -40,7 +40,7 @@ func (f noTablesFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	return f.FS.Create(name, c)
 }
 
-// fakeDisk says how much room it has.
+// fakeDisk reports the free space that the test sets.
 type fakeDisk struct {
 	vfs.FS
 	available atomic.Uint64
@@ -50,8 +50,7 @@ func (f *fakeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: f.available.Load(), TotalBytes: 1 << 40}, nil
 }
 
-// TestStuckCheckpoint: a checkpoint whose flush finds no room holds up neither a change of role nor
-// readers, and ends with its caller's patience.
+// A checkpoint whose flush is stuck on a full disk blocks neither a role change nor readers, and returns when its context is canceled.
 func TestStuckCheckpoint(t *testing.T) {
 	fs := newNoTablesFS()
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
@@ -77,7 +76,7 @@ func TestStuckCheckpoint(t *testing.T) {
 	fs.on.Store(false)
 }
 
-// cancelingDisk ends a context while it refuses a table.
+// cancelingDisk cancels a context while it fails the creation of an sstable.
 type cancelingDisk struct {
 	noTablesFS
 	cancel context.CancelFunc
@@ -91,7 +90,8 @@ func (f cancelingDisk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, e
 	return file, err
 }
 
-// TestCheckpointEndsDuringAnAttempt: its error is its caller's then too, and not the disk's. In some rounds the store's own loop makes the attempt.
+// If a checkpoint is canceled while a flush attempt is failing, it returns the context's error and not the disk's. The test
+// repeats, because sometimes the store's background flusher makes the attempt.
 func TestCheckpointEndsDuringAnAttempt(t *testing.T) {
 	for range 5 {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -106,7 +106,7 @@ func TestCheckpointEndsDuringAnAttempt(t *testing.T) {
 	}
 }
 
-// TestStuckReplica: a replica that can't flush goes on serving what it shows, and on applying when it can.
+// A replica that can't flush keeps serving reads, and resumes applying entries once flushes succeed again.
 func TestStuckReplica(t *testing.T) {
 	primary := storetest.Open(t)
 	scale := sizetest.Pick(t, 1, 8)
@@ -136,7 +136,7 @@ func TestStuckReplica(t *testing.T) {
 	at := uint64(0)
 	for before := time.Now(); at == 0 || time.Since(before) < time.Second; time.Sleep(time.Millisecond) {
 		in := replica.Enter()
-		if in == nil { // hangs if the applier waits for Pebble under the gate
+		if in == nil { // Hangs if the applier holds the store's gate while it waits for a flush.
 			t.Fatal("the store is closed")
 		}
 		in.Leave()
@@ -174,7 +174,7 @@ func copyLog(t *testing.T, from, to *store.Store, last uint64) {
 	}
 }
 
-// TestIdleRetention: the log shrinks to its retention when a pin ends, without another write.
+// When a pin is released, the log shrinks to its retention limit even if no further write arrives.
 func TestIdleRetention(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	size := sizetest.Pick(t, 64<<10, 1<<20)
@@ -198,7 +198,7 @@ func TestIdleRetention(t *testing.T) {
 	eventually(t, "the log to shrink to its retention", func() bool { return s.Log().State().First > 1 })
 }
 
-// TestSweepDuringApply: a sweep that comes while an entry is applied misses none of the keys that run out.
+// A sweep that runs while an entry is being applied must not cause that entry's expiring keys to be missed.
 func TestSweepDuringApply(t *testing.T) {
 	s := storetest.Open(t)
 	end := sizetest.Pick[uint64](t, 13, 30)
@@ -220,12 +220,12 @@ func TestSweepDuringApply(t *testing.T) {
 	}
 	cancel()
 	<-done
-	for ns := uint64(10); ns < end; ns++ { // by the store's own sweeper
+	for ns := uint64(10); ns < end; ns++ { // The store's background sweeper must delete the remaining keys.
 		eventually(t, "an expired key to go", func() bool { return s.Namespace(ns).DBCounters(0).Keys == 0 })
 	}
 }
 
-// TestFullReplica: a replica below its reserve takes no entry, and takes them again when there is room.
+// A replica whose disk is almost completely full refuses entries, and accepts them again once there is space.
 func TestFullReplica(t *testing.T) {
 	primary := storetest.Open(t)
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
@@ -258,7 +258,7 @@ func TestFullReplica(t *testing.T) {
 	}
 }
 
-// noRoom is a disk on which no block is left while on is set: not even for taking a write back.
+// noRoom is a filesystem without a single free block while on is set, so even the rollback of a failed write fails.
 type noRoom struct {
 	vfs.FS
 	on *atomic.Bool
@@ -281,7 +281,7 @@ func (f noRoomFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
-// TestNoBlockLeft: an append that finds no block refuses the write, and ends nothing.
+// If an append finds no free block, the write is refused, but the error isn't fatal.
 func TestNoBlockLeft(t *testing.T) {
 	fs := noRoom{vfs.NewMem(), new(atomic.Bool)}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
@@ -293,14 +293,14 @@ func TestNoBlockLeft(t *testing.T) {
 	eventually(t, "writes to be taken again", func() bool { return tryWrite(s) == nil })
 }
 
-// TestCompactionsGoOnAfterFailures: Pebble leaves the tables of a failed compaction alone for 30 s, and looks at them again only when something happens. Nothing does
-// once level 0 is full, and write buffers would wait for ever.
+// After a failed compaction, Pebble ignores its sstables for 30 s, and reconsiders them only on the next event. Once L0 is
+// full there are no more events, so flushes would wait forever unless the store intervenes.
 func TestCompactionsGoOnAfterFailures(t *testing.T) {
-	sizetest.LongOnly(t) // it waits for the 30 s
+	sizetest.LongOnly(t) // It waits for those 30 s.
 	t.Parallel()
 	var full atomic.Bool
 	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if full.Load() && op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") { // of compactions alone
+		if full.Load() && op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") { // Fails only compactions.
 			return syscall.ENOSPC
 		}
 		return nil

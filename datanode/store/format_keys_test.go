@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// FuzzKeys: keys parse back, order as their parts do, and their Split agrees with Compare, as Pebble
-// demands: two keys of different prefixes compare as their prefixes do.
+// FuzzKeys checks that encoded keys parse back, and sort in the order of their parts. It also checks Pebble's requirement
+// that Split agrees with Compare: two keys with different prefixes compare as their prefixes do.
 func FuzzKeys(f *testing.F) {
 	f.Add(uint64(1), uint64(0), []byte("a"), uint64(1), []byte("f"), uint64(2), uint64(3), []byte("ab"), uint64(7), []byte(""))
 	f.Add(uint64(240), uint64(241), []byte(""), uint64(0), []byte("\xff"), uint64(2287), uint64(2288), []byte("\xff\xff"), uint64(1)<<63, []byte("x"))
@@ -48,7 +48,7 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-// FuzzSplit: no bytes make the codec panic, and a prefix is its own prefix.
+// FuzzSplit checks that no input makes the codec panic, and that splitting a prefix returns the whole prefix.
 func FuzzSplit(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte{7, 1, 2, 0xff, 0xff, 0xff})

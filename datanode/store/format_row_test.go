@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// rows are key rows as they lie on disks: their bytes must read as this for ever.
+// rows maps stored encodings of key rows to their meaning. These bytes exist on users' disks, so they must always decode this way.
 var rows = map[string]store.Row{
 	"\x01value":                                        {Type: store.TypeString, Data: []byte("value")},
 	"\x21\x00\x00\x00\x00\x00\x00\x01\x00v":            {Type: store.TypeString, ExpireMS: 256, Data: []byte("v")},
@@ -37,7 +37,7 @@ func TestRows(t *testing.T) {
 		if !want.Spread {
 			continue
 		}
-		head := len(v) - len(want.Data) // behind which it reads what there is
+		head := len(v) - len(want.Data) // Data takes all bytes after the header, so a cut there is undetectable.
 		if r, err := c.DecodeRow([]byte(v + "\x00")); err == nil && want.Data == nil {
 			t.Errorf("%q and a byte more read %+v", v, r)
 		}
@@ -49,7 +49,7 @@ func TestRows(t *testing.T) {
 	}
 }
 
-// FuzzRow: what is taken for a row reads the same once written again.
+// FuzzRow checks that any input that decodes as a row survives another round of encoding and decoding.
 func FuzzRow(f *testing.F) {
 	for v := range rows {
 		f.Add([]byte(v))

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestOtherFormatsAreRefused: a store of another version of the position row, of another comparer or of a
-// later Pebble is refused with both versions named.
+// Open refuses a store with another format version in its position row, another comparer, or a newer Pebble format. The
+// error names both the stored and the supported version.
 func TestOtherFormatsAreRefused(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -28,7 +28,8 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 			})
 		}, store.ErrFormat, []string{"version 4", "versions 2 to 3"}},
 		{"comparer", func(fs *vfs.MemFS) error {
-			if err := errors.Join(fs.RemoveAll("data/pebble"), fs.Remove(manifestSyncPath)); err != nil { // the note is of the MANIFEST that goes
+			// The sync record describes the MANIFEST that is being removed.
+			if err := errors.Join(fs.RemoveAll("data/pebble"), fs.Remove(manifestSyncPath)); err != nil {
 				return err
 			}
 			other := *pebble.DefaultComparer
@@ -75,7 +76,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 	}
 }
 
-// What the version before has written is read.
+// A store in the oldest supported format version can be opened.
 func TestOldestFormat(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s, err := store.Create(o, replog.Start{})

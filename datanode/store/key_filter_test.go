@@ -15,11 +15,11 @@ import (
 
 func filterOptions(t *testing.T) store.Options {
 	o := storetest.Options(t, vfs.NewMem(), "data")
-	o.RowCacheBytes = 64 << 20 // room for a filter of a million keys
+	o.RowCacheBytes = 64 << 20 // Allows a key filter for a million keys.
 	return o
 }
 
-// TestFilterKnowsEveryKey builds filters while keys come and go: none of them ever denies a key that is there.
+// TestFilterKnowsEveryKey rebuilds the key filter while keys are written and deleted. It must never have a false negative.
 func TestFilterKnowsEveryKey(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
 	stop := make(chan struct{})
@@ -71,7 +71,8 @@ func TestFilterKnowsEveryKey(t *testing.T) {
 	}
 }
 
-// fillSpread writes keys, and one collection of so many members into each of three namespaces.
+// fillSpread writes the given number of keys, and one hash with the given number of members, into each of three namespaces.
+// It returns each namespace's hash version.
 func fillSpread(t *testing.T, s *store.Store, keys, members int) (versions map[uint64]uint64) {
 	versions = map[uint64]uint64{}
 	for ns := uint64(7); ns < 10; ns++ {
@@ -93,8 +94,7 @@ func fillSpread(t *testing.T, s *store.Store, keys, members int) (versions map[u
 	return versions
 }
 
-// TestFilterOfStoredRows: the filter that is built at open knows what earlier lives have written, members of
-// spread collections among it, and few others.
+// The key filter that is built at Open covers the stored keys and the members of large collections, and has few false positives.
 func TestFilterOfStoredRows(t *testing.T) {
 	o := filterOptions(t)
 	s := storetest.OpenWith(t, o)
@@ -139,11 +139,11 @@ func TestFilterOfStoredRows(t *testing.T) {
 	}
 }
 
-// TestFilterWithoutMembers: more members than there is room for leave a filter of the keys alone.
+// If the members don't fit in the key filter, the filter covers only the keys.
 func TestFilterWithoutMembers(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
 	s.BoundFilter(10_000)
-	versions := fillSpread(t, s, 100, 4000) // in each of three namespaces
+	versions := fillSpread(t, s, 100, 4000) // Per namespace, so 12,000 members in all.
 	if err := s.BuildFilter(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestFilterWithoutMembers(t *testing.T) {
 	}
 }
 
-// TestFilterGivenUp: what an attempt has left goes when there is no room for a filter any more.
+// If there is no longer any memory for a key filter, the unfinished filter of an earlier build is freed.
 func TestFilterGivenUp(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
 	if left, err := s.GiveUpFilter(t.Context()); err != nil || left {
@@ -163,11 +163,11 @@ func TestFilterGivenUp(t *testing.T) {
 	}
 }
 
-// TestElementsAreFound: the filter doesn't know what looks like a list's element, and the row cache may not. It is found all the same,
-// as it was last written, and so are its neighbours on both sides of each bound.
+// The key filter doesn't cover rows that are named like list elements, and the row cache may lack them. Reads must still
+// find their latest values. The test uses names on both sides of each bound of the elements' index range.
 func TestElementsAreFound(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
-	long := strings.Repeat("v", 2<<10) // the row cache keeps no such value when it is written
+	long := strings.Repeat("v", 2<<10) // Too long for the row cache to store on a write.
 	indexes := []uint64{0, store.ListHead - 1<<32 - 1, store.ListHead - 1<<32, store.ListHead - 1, store.ListHead, store.ListHead + 1<<32 - 1, store.ListHead + 1<<32}
 	name := func(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
 	for round, value := range []string{long, "second", "third"} {

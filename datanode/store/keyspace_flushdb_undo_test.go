@@ -16,7 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// openGrace opens a store that keeps what is flushed for an hour, with a clock of its own.
+// openGrace opens a store that retains the data of FLUSHDB and FLUSHALL for an hour. It also returns the store's fake clock,
+// in Unix milliseconds.
 func openGrace(t *testing.T, fs vfs.FS) (*store.Store, *atomic.Int64) {
 	now := new(atomic.Int64)
 	now.Store(time.Now().UnixMilli())
@@ -59,7 +60,7 @@ func namesIn(s *store.Store, ns uint64, db int) (list []string) {
 	return list
 }
 
-// What FLUSHALL has taken comes back whole, and what was written since is set aside in its place. When its grace is over it is gone.
+// Undoing a FLUSHALL restores all data, and detaches the keys written since then. These are deleted after their grace period.
 func TestAdoptFlushedDatabases(t *testing.T) {
 	s, now := openGrace(t, vfs.NewMem())
 	exclusive(t, s, tenant, puts(0, "a", "b"))
@@ -106,7 +107,7 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	}
 }
 
-// A run that no session has tells those who keep copies of keys.
+// With ListenForAll, a transaction that belongs to no session notifies the listeners, which serve client-side caching.
 func TestListenForAll(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	told, done := 0, 0
@@ -130,7 +131,7 @@ func TestListenForAll(t *testing.T) {
 	}
 }
 
-// Programs empty databases all the time: no more than the last ones are kept.
+// Some programs empty their databases constantly, so only the most recently detached keyspaces are retained.
 func TestFlushesInALoop(t *testing.T) {
 	s, _ := openGrace(t, vfs.NewMem())
 	for i := range 100 {
@@ -147,7 +148,7 @@ func TestFlushesInALoop(t *testing.T) {
 	}
 }
 
-// scarceDisk has as much free as a test says.
+// scarceDisk reports the free space that the test sets.
 type scarceDisk struct {
 	vfs.FS
 	free atomic.Uint64
@@ -157,7 +158,7 @@ func (d *scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: 1 << 40}, nil
 }
 
-// A disk that is short of room takes what was flushed, the oldest first and no more than it lacks, while it still takes writes.
+// When disk space is low, the store drops detached keyspaces, oldest first and no more than necessary. It accepts writes meanwhile.
 func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
 	disk := &scarceDisk{FS: vfs.NewMem()}
 	disk.free.Store(1 << 30)
@@ -167,7 +168,7 @@ func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
 		exclusive(t, s, tenant, flushAll)
 		now.Add(1)
 	}
-	disk.free.Store(2<<20 - 100<<10) // each takes 80 KiB
+	disk.free.Store(2<<20 - 100<<10) // 100 KiB are lacking, and each detached keyspace occupies 80 KiB.
 	s.CheckSpace()
 	s.CheckSpace()
 	for len(s.Namespace(tenant).Aside()) > 3 {
@@ -181,12 +182,12 @@ func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
 	}
 }
 
-// onLine is a log that hands each line to a function.
+// onLine is an io.Writer that passes each log line to a function.
 type onLine func(line string)
 
 func (f onLine) Write(b []byte) (int, error) { f(string(b)); return len(b), nil }
 
-// brieflyShortDisk is short of room for one look of the store, which also looks by itself now and then.
+// brieflyShortDisk reports low space to a single free-space check, which may be the test's or the store's periodic one.
 type brieflyShortDisk struct {
 	vfs.FS
 	short atomic.Bool
@@ -199,7 +200,7 @@ func (d *brieflyShortDisk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: 1 << 30, TotalBytes: 1 << 40}, nil
 }
 
-// What is adopted while a short disk takes older flushes stays.
+// A keyspace that is reattached while low disk space drops older detached keyspaces must not be dropped too.
 func TestAdoptedWhileDiskIsShort(t *testing.T) {
 	disk, adopted := &brieflyShortDisk{FS: vfs.NewMem()}, make(chan struct{})
 	var s *store.Store
@@ -209,7 +210,8 @@ func TestAdoptedWhileDiskIsShort(t *testing.T) {
 	o.FlushGrace = func() time.Duration { return time.Hour }
 	o.ReserveBytes = 1 << 20
 	o.Logger = slog.New(slog.NewTextHandler(onLine(func(line string) {
-		if strings.Contains(line, "before its grace period ends") { // of the older flush, when both are listed
+		// Logged for the older keyspace, after both were selected to be dropped.
+		if strings.Contains(line, "before its grace period ends") {
 			defer close(adopted)
 			exclusive(t, s, tenant, func(tx *store.Tx) error { return tx.Adopt(tx.Aside()[0].Databases) })
 		}
@@ -228,7 +230,8 @@ func TestAdoptedWhileDiskIsShort(t *testing.T) {
 	}
 }
 
-// A stage copies a namespace into another one, whose clients see nothing of it before it is whole. One that was abandoned is swept.
+// A Stage copies a namespace into another one, whose clients see none of the rows until the stage is adopted. The sweeper
+// deletes an abandoned stage.
 func TestStage(t *testing.T) {
 	from := storetest.Open(t)
 	w := newWorkloadOn(t, from)

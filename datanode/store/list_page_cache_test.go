@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// pagedList is the model of a list whose rows a test writes itself.
+// pagedList is the model of a list whose element rows the test writes directly.
 type pagedList struct {
 	head     uint64
 	elements []string
@@ -63,7 +63,7 @@ func newPagedList(t *testing.T, s *store.Store, n int) *pagedList {
 	return l
 }
 
-// paged returns what pages have of a range, in a run of that kind.
+// paged returns those of the n elements starting at from that cached pages can serve, in a transaction with the options r.
 func (l *pagedList) paged(s *store.Store, r store.TxOptions, from, n int) (got []string) {
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, r)
@@ -79,7 +79,7 @@ func listReader() store.TxOptions {
 	return store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte("list"))}}
 }
 
-// TestPages: pages show a list as it is, on a primary and on its replica, whatever was pushed, popped or set since they were made.
+// Cached pages match the list, on the primary and on a replica, whatever was pushed, popped or set since they were built.
 func TestPages(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
 	s := storetest.Open(t)
@@ -115,8 +115,8 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestPagesAreBuiltOnSecondMiss: one read makes no page, and after a few the row cache has the range. A run that writes, or that doesn't hold the list's
-// stripe, gets nothing from pages.
+// The first read builds no page, but after a few reads the whole range is cached. Pages serve only read transactions that
+// hold the list's stripe.
 func TestPagesAreBuiltOnSecondMiss(t *testing.T) {
 	s := storetest.Open(t)
 	l := newPagedList(t, s, 100)
@@ -141,7 +141,7 @@ func TestPagesAreBuiltOnSecondMiss(t *testing.T) {
 	}
 }
 
-// TestNoPageOfWhatChangesBetweenReads: a page that each write spoils isn't made anew by each read.
+// If a write invalidates a page between any two reads, the reads don't rebuild it.
 func TestNoPageOfWhatChangesBetweenReads(t *testing.T) {
 	s := storetest.Open(t)
 	l := newPagedList(t, s, 10)
@@ -153,7 +153,7 @@ func TestNoPageOfWhatChangesBetweenReads(t *testing.T) {
 	}
 }
 
-// TestPageWithAHole: where damage has taken an element, the next one doesn't take its place.
+// If corruption has removed an element, a page must not shift the next element into its position.
 func TestPageWithAHole(t *testing.T) {
 	s := storetest.Open(t)
 	l := newPagedList(t, s, 10)
@@ -165,7 +165,7 @@ func TestPageWithAHole(t *testing.T) {
 	}
 }
 
-// TestPiecesTakeNoSlots: the row cache doesn't grow by long strings that are written. A piece that was read is kept, and as it was last written.
+// Writing long strings doesn't grow the row cache. A piece of a string is cached once it is read, and later writes update it.
 func TestPiecesTakeNoSlots(t *testing.T) {
 	s := storetest.Open(t)
 	name := func(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)) }
@@ -178,7 +178,7 @@ func TestPiecesTakeNoSlots(t *testing.T) {
 		})
 		return value
 	}
-	set(100, 'a') // each shard has its first slots
+	set(100, 'a') // Makes each shard allocate its initial slots.
 	before, _ := s.Read()
 	for _, letter := range []byte("bc") {
 		want := set(2000, letter)

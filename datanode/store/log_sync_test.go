@@ -12,14 +12,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// heldSyncFS lets fsyncs of log segments through one by one once hold is set, and counts them.
+// heldSyncFS counts the fsyncs of log segments. While hold is set, each fsync blocks until the test releases it.
 type heldSyncFS struct {
 	vfs.FS
 	mu    sync.Mutex
 	hold  bool
 	syncs int
-	began chan struct{} // an fsync has come
-	let   chan struct{} // it may go on
+	began chan struct{} // Signals that an fsync has begun.
+	let   chan struct{} // Releases one fsync.
 }
 
 func (f *heldSyncFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -62,8 +62,8 @@ func putKey(s *store.Store, ns uint64, key string, d store.Durability) error {
 	return tx.Commit(d)
 }
 
-// TestFsyncWaitBlocksNoOtherWriter: a write that waits for its fsync holds up no write that doesn't, not even of the same
-// key, and all that come while an fsync runs share the next.
+// A write that waits for its fsync blocks no asynchronous write, even to the same key. All writes that arrive during one
+// fsync share the next.
 func TestFsyncWaitBlocksNoOtherWriter(t *testing.T) {
 	const writers = 200
 	fs := &heldSyncFS{FS: vfs.NewMem(), began: make(chan struct{}), let: make(chan struct{})}
@@ -77,7 +77,7 @@ func TestFsyncWaitBlocksNoOtherWriter(t *testing.T) {
 	done := make(chan error, writers+1)
 	go func() { done <- putKey(s, 7, "hot", store.Local) }()
 	<-fs.began
-	for _, ns := range []uint64{7, 8} { // these would hang
+	for _, ns := range []uint64{7, 8} { // These writes hang if the waiting write blocks them.
 		if err := putKey(s, ns, "hot", store.Async); err != nil {
 			t.Fatal(err)
 		}
@@ -107,17 +107,17 @@ func TestFsyncWaitBlocksNoOtherWriter(t *testing.T) {
 	syncs := fs.syncs
 	fs.mu.Unlock()
 	close(fs.began)
-	// The first write's, the one for all that came meanwhile, and one more if some were late.
+	// Expect one fsync for the first write, one for all writes that arrived meanwhile, and a few more for stragglers.
 	if syncs > 5 {
 		t.Errorf("%d fsyncs for %d writes", syncs, writers+1)
 	}
 }
 
-// storeWithBlockedSyncs returns a store whose log's fsyncs wait from now on, and a function that ends that.
+// storeWithBlockedSyncs returns a store whose log fsyncs block from now on, and a function that unblocks them.
 func storeWithBlockedSyncs(t *testing.T) (s *store.Store, fs *heldSyncFS, end func()) {
 	fs = &heldSyncFS{FS: vfs.NewMem(), began: make(chan struct{}), let: make(chan struct{})}
 	o := storetest.Options(t, fs, "data")
-	o.SyncEvery, o.WriteBufferBytes = time.Hour, 4<<20 // Pebble takes nothing while the log isn't fsynced
+	o.SyncEvery, o.WriteBufferBytes = time.Hour, 4<<20 // Large, because no flush can finish while the log's fsync is blocked.
 	s = storetest.OpenWith(t, o)
 	if err := putKey(s, 7, "k", store.Local); err != nil {
 		t.Fatal(err)
@@ -133,8 +133,7 @@ func storeWithBlockedSyncs(t *testing.T) (s *store.Store, fs *heldSyncFS, end fu
 	}
 }
 
-// TestLocalWaitsForWhatItFound: a DEL that finds nothing is acknowledged once the DEL before it can't be lost
-// any more.
+// With Local durability, a DEL that finds no key is acknowledged only after the earlier DEL of that key has been fsynced.
 func TestLocalWaitsForWhatItFound(t *testing.T) {
 	s, fs, end := storeWithBlockedSyncs(t)
 	del := func(done chan<- error) {
@@ -154,7 +153,7 @@ func TestLocalWaitsForWhatItFound(t *testing.T) {
 	case err := <-second:
 		t.Errorf("acknowledged while the log is fsynced up to %d of %d: %v", s.Log().State().SyncedIndex, s.Log().State().Last, err)
 		second <- err
-	case <-time.After(50 * time.Millisecond): // long enough for one that doesn't wait
+	case <-time.After(50 * time.Millisecond): // Long enough for a commit that doesn't wait to return.
 	}
 	end()
 	for _, c := range []chan error{first, second} {
@@ -167,7 +166,7 @@ func TestLocalWaitsForWhatItFound(t *testing.T) {
 	}
 }
 
-// TestFsyncWaitFreesLargeTxSlots: many large writes wait for one fsync, and nobody's large reads with them.
+// Large writes give up their large-transaction slots while they wait for an fsync, so they don't block other large transactions.
 func TestFsyncWaitFreesLargeTxSlots(t *testing.T) {
 	const writers = 50
 	s, fs, end := storeWithBlockedSyncs(t)
@@ -186,7 +185,7 @@ func TestFsyncWaitFreesLargeTxSlots(t *testing.T) {
 	}
 	<-fs.began
 	eventually(t, "every write to be shown", func() bool { return s.Namespace(8).DBCounters(0).Keys == writers })
-	if err := run(9, "theirs", store.Async); err != nil { // would hang
+	if err := run(9, "theirs", store.Async); err != nil { // Hangs if the waiting writes still hold their slots.
 		t.Error(err)
 	}
 	end()

@@ -21,8 +21,8 @@ import (
 
 const manifestSyncPath = "data/manifest.synced"
 
-// TestLastManifestRecord: a bit that flips in the last record, which has no other behind it, is damage, and no table
-// is removed for it. The log may not reach back.
+// A flipped bit in the MANIFEST's last record is reported as damage, although it looks like a torn tail, and no sstable is
+// deleted. The log may no longer have the entries that the record covers.
 func TestLastManifestRecord(t *testing.T) {
 	fs := vfs.NewMem()
 	o := closedStoreWithRows(t, fs, 7)
@@ -45,12 +45,12 @@ func TestLastManifestRecord(t *testing.T) {
 	}
 }
 
-// TestTornManifest: a record beyond the note is a torn tail, also where a key that a tenant chose, and that the
-// record has in it, looks like another record behind. What is lost with it is in the log.
+// A broken record beyond the MANIFEST's recorded fsynced size is a torn tail. That holds even if the record contains a
+// tenant's key that looks like another valid record. The lost rows are replayed from the log.
 func TestTornManifest(t *testing.T) {
 	sum := crc32.Checksum([]byte{1}, crc32.MakeTable(crc32.Castagnoli))
 	chunk := binary.LittleEndian.AppendUint32(nil, (sum>>15|sum<<17)+0xa282ead8)
-	key := "zzz" + string(append(chunk, 0, 0, 1)) + "zzzzzzzzz" // a whole chunk of no bytes
+	key := "zzz" + string(append(chunk, 0, 0, 1)) + "zzzzzzzzz" // Embeds a valid, empty MANIFEST chunk.
 	fs := vfs.NewMem()
 	o := closedStoreWithRows(t, fs, 7)
 	s, err := store.Open(o)
@@ -58,7 +58,7 @@ func TestTornManifest(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Resume()
-	if _, err := s.Flush(t.Context()); err != nil { // the one that Open begins behind
+	if _, err := s.Flush(t.Context()); err != nil { // Waits for the flush that Open starts in the background.
 		t.Fatal(err)
 	}
 	if err := put(s, 7, key, []byte("v")); err != nil {
@@ -81,14 +81,14 @@ func TestTornManifest(t *testing.T) {
 	if s, err := store.Open(o); !errors.Is(err, store.ErrDamage) {
 		t.Fatalf("torn below its note it opens: %v, %v", s != nil, err)
 	}
-	writeFile(t, fs, manifestSyncPath, noted) // the power went before the record was noted
+	writeFile(t, fs, manifestSyncPath, noted) // As if the power had failed before the new size was recorded.
 	s = reopenStore(t, o)
 	if v, err := readKey(s, 7, 0, key); err != nil || v.data != "v" {
 		t.Errorf("the row reads as %q, %v", v.data, err)
 	}
 }
 
-// manifestSyncFS fails what is done to the MANIFEST's notes: the making or the fsync.
+// manifestSyncFS injects errors into the file that records the MANIFEST's fsynced size, when it is created, written or fsynced.
 type manifestSyncFS struct {
 	vfs.FS
 	noRoom, noSync atomic.Bool
@@ -131,7 +131,7 @@ func (f manifestSyncFile) sync(sync func() error) error {
 func (f manifestSyncFile) Sync() error     { return f.sync(f.File.Sync) }
 func (f manifestSyncFile) SyncData() error { return f.sync(f.File.SyncData) }
 
-// TestManifestSyncRecordOnAFullDisk: a MANIFEST that can't be noted holds up nothing but the log's retirement.
+// If a full disk prevents recording the MANIFEST's fsynced size, only the deletion of old log segments is delayed.
 func TestManifestSyncRecordOnAFullDisk(t *testing.T) {
 	for _, made := range []bool{false, true} {
 		fs := &manifestSyncFS{FS: vfs.NewMem()}
@@ -164,7 +164,7 @@ func TestManifestSyncRecordOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestManifestSyncRecordFsyncFails: a failed fsync of the note ends the process.
+// A failed fsync of the file that records the MANIFEST's fsynced size is fatal.
 func TestManifestSyncRecordFsyncFails(t *testing.T) {
 	fs := &manifestSyncFS{FS: vfs.NewMem()}
 	o := storetest.Options(t, fs, "data")
@@ -193,7 +193,7 @@ func TestManifestSyncRecordFsyncFails(t *testing.T) {
 		t.Errorf("the process ends with %v", err)
 	}
 	cancel()
-	flushing.Wait() // a closed store takes no flush
+	flushing.Wait() // Flush must not run concurrently with Close.
 	fs.noSync.Store(false)
 	_ = s.Close()
 }

@@ -24,13 +24,13 @@ func manifest(t *testing.T, fs *vfs.MemFS) string {
 	return name
 }
 
-// TestBrokenManifest: what Pebble would take for an older state, or for no store at all, is refused with the place
-// named, before it removes a single table. A torn end is not.
+// Open refuses a MANIFEST that Pebble would mistake for an older state, or for no store at all, before any sstable is
+// deleted. The error names the file and offset. A torn tail is accepted.
 func TestBrokenManifest(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(t *testing.T, fs *vfs.MemFS)
-		want error // nil: it opens
+		want error // nil if Open must succeed.
 	}{
 		{"nothing", func(*testing.T, *vfs.MemFS) {}, nil},
 		{"a flip in the first record", func(t *testing.T, fs *vfs.MemFS) {
@@ -58,7 +58,7 @@ func TestBrokenManifest(t *testing.T) {
 					}
 				}
 			}
-		}, errors.ErrUnsupported}, // any
+		}, errors.ErrUnsupported}, // Stands for any error.
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()

@@ -14,8 +14,8 @@ func derived(s *store.Store) (v any) {
 	return v
 }
 
-// TestDerived: what was made of functions is there until one of them changes, on the primary and on a replica, and a run that changes them
-// has its own.
+// The value cached by Tx.Derive stays until one of the namespace's functions changes, on the primary and on a replica. A
+// transaction that changes a function has a private value until it commits.
 func TestDerived(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
@@ -54,7 +54,7 @@ func TestDerived(t *testing.T) {
 	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.Functions(), []byte("f"), str("w")) })
 	expect("after a change", nil)
 	both(3)
-	func() { // which isn't committed
+	func() { // A transaction that isn't committed.
 		var tx store.Tx
 		primary.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 		defer tx.End()
@@ -71,7 +71,7 @@ func TestDerived(t *testing.T) {
 	expect("after a purge", nil)
 }
 
-// TestFunctionsCount: functions count in the namespace's bytes, are no keys, survive FLUSHALL, and are whole after a crash.
+// Functions count towards the namespace's bytes but not its keys, and survive both FLUSHALL and a crash.
 func TestFunctionsCount(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestImportRows: what an import has written and its position are there together, on a replica and after a crash, and go with the namespace.
+// An import's position is committed together with its data, reaches replicas, survives a crash, and is purged with the namespace.
 func TestImportRows(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)
@@ -75,7 +75,7 @@ func TestImportRows(t *testing.T) {
 	}
 }
 
-// TestImportTime: nothing has run out for an import, and yet its entries have the time at which they were made. A restore to a moment goes by that.
+// An import's transactions treat no key as expired, but their log entries still carry the real time. Point-in-time restore relies on it.
 func TestImportTime(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)

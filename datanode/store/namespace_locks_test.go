@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
-// TestStripesGrowDuringLongTx: nobody waits for a run that takes long and has other keys, however many runs its namespace has had.
+// A long transaction doesn't block transactions on other keys, even when the namespace becomes busy enough to need more stripes.
 func TestStripesGrowDuringLongTx(t *testing.T) {
 	s := storetest.Open(t)
 	ns := s.Namespace(1)

@@ -17,9 +17,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestPurgeSparesItsNeighbours fails each read of an sstable in turn while the space of a namespace is given
-// back. Pebble's Excise takes such an error, at the edge of what it removes, for the end of the table's rows: with it,
-// the rows of the namespace before were lost.
+// TestPurgeSparesItsNeighbours fails each sstable read in turn while a purged namespace's space is reclaimed. It guards
+// against using Pebble's Excise, which mistakes a read error at the edge of the range for the end of the sstable, and so
+// loses the preceding namespace's rows.
 func TestPurgeSparesItsNeighbours(t *testing.T) {
 	rng, step := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), sizetest.Pick[int32](t, 16, 1)
 	for k := rng.Int32N(step); purgeWithFailingRead(t, rng, k); k += step {
@@ -37,7 +37,7 @@ func purgeWithFailingRead(t *testing.T, rng *rand.Rand, k int32) (failed bool) {
 		hits.Add(1)
 		return syscall.EIO
 	}))
-	options := func() store.Options { // each with a cold cache
+	options := func() store.Options { // Each call returns a cold block cache.
 		o := storetest.Options(t, disk, "data")
 		o.WriteBufferBytes = 64 << 10
 		return o
@@ -52,9 +52,9 @@ func purgeWithFailingRead(t *testing.T, rng *rand.Rand, k int32) (failed bool) {
 		}
 	}
 	begin(1)
-	for i := range 100 { // every table has rows of all three
+	for i := range 100 { // Every sstable gets rows of all three namespaces.
 		for ns := uint64(before); ns <= after; ns++ {
-			v := noise(rng, 1000) // in all more than a write buffer, so that the purge is worth a compaction
+			v := noise(rng, 1000) // More than a write buffer in total, so that the purge triggers a compaction.
 			write(t, s, ns, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i), str(v)) })
 		}
 	}
@@ -86,7 +86,7 @@ func purgeWithFailingRead(t *testing.T, rng *rand.Rand, k int32) (failed bool) {
 	return hits.Load() > 0 && !t.Failed()
 }
 
-// TestPurgeGivesSpaceBack: what a namespace had on the disk is free soon after its purge.
+// A namespace's disk space is freed soon after its purge.
 func TestPurgeGivesSpaceBack(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.WriteBufferBytes = 256 << 10

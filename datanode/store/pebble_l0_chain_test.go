@@ -12,13 +12,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// writeL0Chain hands write buffers over whose keys grow with the time: each overlaps only the one before it.
+// writeL0Chain flushes write buffers with ascending keys, so that each sstable overlaps only the previous one.
 func writeL0Chain(t *testing.T, s *store.Store) {
 	t.Helper()
 	const steps, rowsEach = 3 * store.SublevelsMax, 10
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	value := str(strings.Repeat("v", 10<<10)) // so that a buffer is cut behind the position's row
+	value := str(strings.Repeat("v", 10<<10)) // Large enough that a flush splits its output after the flushed position's row.
 	for step := range steps {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range rowsEach + 1 {
@@ -31,7 +31,7 @@ func writeL0Chain(t *testing.T, s *store.Store) {
 	}
 }
 
-// TestL0ChainDoesNotStallFlushes: Pebble doesn't compact them, so the wait would never end.
+// Flushes must not wait for an overlapping L0 chain to shrink. Pebble doesn't compact such a chain, so they would wait forever.
 func TestL0ChainDoesNotStallFlushes(t *testing.T) {
 	s := storetest.Open(t)
 	s.EndWorkers()
@@ -41,7 +41,7 @@ func TestL0ChainDoesNotStallFlushes(t *testing.T) {
 	}
 }
 
-// TestL0ChainIsCompacted: reads don't pass their sublevels for long.
+// The store compacts an overlapping L0 chain soon, so that reads don't have to search its many sublevels.
 func TestL0ChainIsCompacted(t *testing.T) {
 	s := storetest.Open(t)
 	writeL0Chain(t, s)
@@ -51,7 +51,7 @@ func TestL0ChainIsCompacted(t *testing.T) {
 	}
 }
 
-// TestL0ChainStaysOnAFullDisk: their compaction would take the room that writes need.
+// On a nearly full disk the store doesn't compact an L0 chain, because that would use the space that writes need.
 func TestL0ChainStaysOnAFullDisk(t *testing.T) {
 	s := storetest.Open(t)
 	s.EndWorkers()
@@ -65,7 +65,8 @@ func TestL0ChainStaysOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestL0Full: write buffers wait while a compaction runs or is sure to come. Beside a full level below, a fill of 1 makes none.
+// Flushes wait only while a compaction is running or is certain to start. An L0 fill factor of 1 starts none if the level
+// below is full too.
 func TestL0Full(t *testing.T) {
 	const most = store.SublevelsMax
 	for _, tt := range []struct {

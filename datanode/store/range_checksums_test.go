@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// digests reads all of a store in ranges of at most so many rows, and returns how many there were.
+// digests checksums the whole store in ranges of up to most rows. It returns the digests and the total number of rows.
 func digests(t *testing.T, s *store.Store, most uint64) (list []store.Digest, rows uint64) {
 	t.Helper()
 	for from := []byte(nil); ; {
@@ -32,7 +32,7 @@ func digests(t *testing.T, s *store.Store, most uint64) (list []store.Digest, ro
 	}
 }
 
-// sameDigests: two stores that have the same rows have the same digests, wherever their rows lie.
+// sameDigests checks that two stores with the same rows have the same digests, whether the rows are in write buffers or in Pebble.
 func sameDigests(t *testing.T, a, b *store.Store, rng *rand.Rand) {
 	t.Helper()
 	most := 1 + rng.Uint64N(200)
@@ -78,7 +78,7 @@ func TestDigest(t *testing.T) {
 			t.Errorf("range %d of %d changed: %v", i, len(after), changed)
 		}
 	}
-	long := strings.Repeat("x", 10_000) // a heartbeat carries where a range ends
+	long := strings.Repeat("x", 10_000) // Overlong keys can't be range bounds, which are sent in heartbeats.
 	for i := range 5 {
 		put(long+fmt.Sprint(i), "1")
 	}
@@ -97,7 +97,7 @@ func TestDigest(t *testing.T) {
 	}
 }
 
-// BenchmarkDigest is what a node does in a second with compare-rate 1MiB, where rows are small.
+// BenchmarkDigest measures one second's checksum work of a node with small rows and a compare-rate of 1MiB.
 func BenchmarkDigest(b *testing.B) {
 	s := storetest.OpenWith(b, storetest.Options(b, vfs.NewMem(), "data"))
 	var tx store.Tx

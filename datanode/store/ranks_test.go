@@ -16,7 +16,7 @@ import (
 
 var rankedKey = []byte("zset")
 
-// ranked is the score rows of a sorted set, and what they should be.
+// ranked is the model of a sorted set's score rows.
 type ranked struct {
 	rng   *rand.Rand
 	names []string
@@ -25,7 +25,7 @@ type ranked struct {
 
 const rankedVersion = 3
 
-// flip has a row come if it isn't there, and go if it is.
+// flip adds the named row if it is missing, and deletes it otherwise.
 func (m *ranked) flip(tx *store.Tx, name string) {
 	i, exists := slices.BinarySearch(m.names, name)
 	if exists {
@@ -39,7 +39,7 @@ func (m *ranked) flip(tx *store.Tx, name string) {
 
 func (m *ranked) name() string { return fmt.Sprintf("%06d", m.rng.IntN(10_000)) }
 
-// save writes the key row, which owns the others.
+// save writes the sorted set's key row.
 func (m *ranked) save(tx *store.Tx) {
 	tx.Put(tx.DB(0), rankedKey, store.Row{Type: store.TypeZSet, Spread: true, Version: rankedVersion, Count: uint64(len(m.names)), Bytes: m.bytes})
 }
@@ -91,7 +91,7 @@ func (m *ranked) ask(t *testing.T, tx *store.Tx) {
 	}
 }
 
-// TestRanks: ranks are right within a run that changes rows, after it, and on a replica, which applies it.
+// Ranks are correct inside a transaction that changes rows, after its commit, and on a replica that applies it.
 func TestRanks(t *testing.T) {
 	m := &ranked{rng: rand.New(rand.NewPCG(4, 2))}
 	primary := storetest.Open(t)
@@ -108,7 +108,7 @@ func TestRanks(t *testing.T) {
 			for range changes {
 				m.flip(tx, m.name())
 			}
-			for range 10 { // gone and back, or come and gone: no change
+			for range 10 { // Flipping a row twice must leave the ranks unchanged.
 				name := m.name()
 				m.flip(tx, name)
 				m.flip(tx, name)
@@ -127,7 +127,7 @@ func TestRanks(t *testing.T) {
 	}
 }
 
-// TestConcurrentRanks: many ask while one moves rows, and each sees one state.
+// Concurrent readers each see consistent ranks while a writer moves rows.
 func TestConcurrentRanks(t *testing.T) {
 	s := storetest.Open(t)
 	m := &ranked{rng: rand.New(rand.NewPCG(1, 2))}
@@ -181,7 +181,7 @@ func TestConcurrentRanks(t *testing.T) {
 	readers.Wait()
 }
 
-// TestRankCacheEvicts: fences take no more memory than they may. The sets that were asked last keep theirs.
+// The rank cache stays within its memory limit by evicting some sets, but not all of them.
 func TestRankCacheEvicts(t *testing.T) {
 	const rows = 1500
 	sets := sizetest.Pick(t, 25, 200)

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// Whoever passes the gate finds that all have left who came before what it had changed; who closes it is alone.
+// awaitReaders returns only after all readers that entered before the call have left, and Lock excludes all readers.
 func TestEpochGate(t *testing.T) {
 	var g epochGate
-	var view, passed atomic.Int64 // the newest, and the oldest that somebody may still have
+	var view, passed atomic.Int64 // The newest view, and the oldest view that a reader may still have.
 	var in atomic.Int64
 	var all sync.WaitGroup
 	for range 4 {

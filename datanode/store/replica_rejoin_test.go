@@ -17,7 +17,7 @@ import (
 
 var failovers = flag.Int("failovers", 0, "failovers in TestRejoin (0: the default of the test tier)")
 
-// member is a store with the options that open it again.
+// member is a store together with the options that reopen it.
 type member struct {
 	*store.Store
 	opts store.Options
@@ -40,8 +40,8 @@ func newMember(t *testing.T, w *workload) *member {
 	return m
 }
 
-// TestRejoin: a primary loses a random tail of its log in a failover, reopens its store, cuts the tail and follows its successor. Then both have the same
-// rows, counters and digests, and the former primary reads what the model has.
+// In each failover, the primary loses a random tail of its log. It reopens its store, truncates the tail and follows its
+// successor. Both must then have the same rows, counters and digests, and the former primary must match the model.
 func TestRejoin(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	w := newWorkload(t, rng)
@@ -66,7 +66,7 @@ func TestRejoin(t *testing.T) {
 		primary.Log().Commit(fork - min(fork, rng.Uint64N(3)))
 		loseTail(t, w, primary)
 		w.rollBackTo(common)
-		if shown := primary.Applied().Index; shown > fork { // a flush has stored some of the tail: it takes a full sync
+		if shown := primary.Applied().Index; shown > fork { // Part of the tail was flushed, so the node needs a full sync.
 			primary = newMember(t, w)
 		} else if err := errors.Join(primary.Log().Cut(shown), primary.Log().Follow()); err != nil {
 			t.Fatal(err)
@@ -78,7 +78,8 @@ func TestRejoin(t *testing.T) {
 	t.Logf("%d of %d former primaries have cut their logs", cuts, epochs)
 }
 
-// loseTail writes entries that no replica gets, and opens the primary's store again without a flush. A snapshot from before the tail doesn't change meanwhile.
+// loseTail writes entries that no replica receives, and reopens the primary's store without a flush. It also checks that
+// these entries don't change an earlier snapshot.
 func loseTail(t *testing.T, w *workload, primary *member) {
 	t.Helper()
 	look, err := primary.Look(0, func(uint64) bool { return true })

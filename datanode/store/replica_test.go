@@ -12,8 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestReplicaEqualsPrimary: a replica that applies the primary's log has the same rows and counters,
-// whenever it has caught up; also after it was stopped and opened again.
+// Whenever a replica has caught up with the primary's log, it has the same rows and counters, even after restarts.
 func TestReplicaEqualsPrimary(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -59,7 +58,7 @@ func TestReplicaEqualsPrimary(t *testing.T) {
 	}
 }
 
-// catchUp copies the primary's log to the replica, and shows it in steps.
+// catchUp copies the primary's log to the replica, and applies it in steps of random size.
 func catchUp(t *testing.T, primary, replica *store.Store, rng *rand.Rand) {
 	t.Helper()
 	from, err := primary.Log().NewReader(replica.Log().State().Last + 1)

@@ -23,7 +23,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const tenant = 7
 
-// write runs f as one committed run that may touch any key.
+// write runs f in an exclusive transaction, which may touch any key, and commits it.
 func write(tb testing.TB, s *store.Store, ns uint64, f func(tx *store.Tx)) {
 	tb.Helper()
 	var tx store.Tx
@@ -173,7 +173,7 @@ func compare(t *testing.T, s *store.Store, model [2]map[string]string) {
 	}
 }
 
-// TestConcurrentTransactions lets many connections count the same keys; nothing may be lost.
+// TestConcurrentTransactions appends to the same keys from many goroutines. No update may be lost.
 func TestConcurrentTransactions(t *testing.T) {
 	s := storetest.Open(t)
 	const writers, rounds, keys = 16, 400, 5
@@ -268,7 +268,8 @@ func TestExpiredKeysAreSwept(t *testing.T) {
 	})
 }
 
-// TestSweptKeysAreReported: once, by the entry that has deleted them, and fewer at a time where that takes long: others wait for it.
+// Options.Swept reports each expired key once, with the entry that deleted it. After a slow callback the sweeper uses
+// smaller batches, because it holds the keys' locks during the call.
 func TestSweptKeysAreReported(t *testing.T) {
 	var mu sync.Mutex
 	told, runs := map[string]int{}, []int{}
@@ -311,8 +312,8 @@ func TestSweptKeysAreReported(t *testing.T) {
 	}
 }
 
-// TestPromiseP7PurgeByEntryOnly: only a purge entry deletes a namespace's rows; it leaves others alone,
-// survives a restart, and a late run writes nothing.
+// Only a purge entry deletes a namespace's rows (P7). The purge leaves other namespaces alone and survives a restart, and a
+// later transaction on the purged namespace can't write.
 func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s, err := store.Create(o, replog.Start{})
@@ -325,7 +326,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 	for _, ns := range []uint64{6, 7, 8} {
 		write(t, s, ns, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
 	}
-	read(s, 7, func(tx *store.Tx) { tx.Get(tx.DB(0), []byte("k")) }) // into the table of rows
+	read(s, 7, func(tx *store.Tx) { tx.Get(tx.DB(0), []byte("k")) }) // Loads the row into the row cache.
 	if err := s.PurgeNamespace(7, 99); err != nil {
 		t.Fatal(err)
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// expiring is a store whose clock, in Unix milliseconds, is the test's.
+// expiring returns a store and its fake clock, in Unix milliseconds.
 func expiring(t *testing.T) (*store.Store, *atomic.Int64) {
 	clock := new(atomic.Int64)
 	clock.Store(1000)
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.Now = func() time.Time { return time.UnixMilli(clock.Load()) }
-	o.WriteBufferBytes = 16 << 20 // what is removed stays in it
+	o.WriteBufferBytes = 16 << 20 // Large, so that tombstones stay in the write buffer.
 	return storetest.OpenWith(t, o), clock
 }
 
@@ -28,8 +28,8 @@ func expireAt(tx *store.Tx, key string, ms int64) {
 	tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, ExpireMS: ms})
 }
 
-// TestSweepMissesNothing: the sweeper goes on where it was, and finds all that runs out, also what is written before that place, while it runs, or while
-// the clock goes back.
+// The sweeper resumes from a cursor, but must find every expired key. That includes keys written before the cursor, during a
+// sweep, or while the clock goes backwards.
 func TestSweepMissesNothing(t *testing.T) {
 	s, clock := expiring(t)
 	var writers sync.WaitGroup
@@ -60,7 +60,7 @@ func TestSweepMissesNothing(t *testing.T) {
 	}
 }
 
-// leaseWaiter is a group whose primary may answer unless its lease has lapsed.
+// leaseWaiter is a fake store.CommitWaiter that lets the primary answer unless lapsed is set.
 type leaseWaiter struct{ lapsed atomic.Bool }
 
 func (l *leaseWaiter) Kept(uint64, store.Durability) bool { return !l.lapsed.Load() }
@@ -68,7 +68,7 @@ func (*leaseWaiter) Takes() (now, soon bool)              { return true, true }
 func (*leaseWaiter) Appending(uint64)                     {}
 func (*leaseWaiter) Keep(uint64, store.Durability) error  { return nil }
 
-// TestSweepAfterLeaseExpiry: what was due while the primary had no lease is swept as soon as the lease is back.
+// Keys that expire while the primary has no lease are swept as soon as it has a lease again.
 func TestSweepAfterLeaseExpiry(t *testing.T) {
 	s, clock := expiring(t)
 	write(t, s, tenant, func(tx *store.Tx) { expireAt(tx, "k", tx.Now()+1) })
@@ -84,7 +84,7 @@ func TestSweepAfterLeaseExpiry(t *testing.T) {
 	}
 }
 
-// TestSweepPassesOnce: the sweeper doesn't pass again over what it has removed.
+// The sweeper doesn't rescan the tombstones of the keys that it has deleted.
 func TestSweepPassesOnce(t *testing.T) {
 	s, clock := expiring(t)
 	const keys, later = 10_000, 30
@@ -112,7 +112,7 @@ func TestSweepPassesOnce(t *testing.T) {
 	for range later {
 		blocks += sweep()
 	}
-	if blocks > 4*later { // 2 for each, and 8 if all that is gone is passed again
+	if blocks > 4*later { // Expect 2 blocks per sweep. Rescanning the tombstones takes 8.
 		t.Errorf("%d blocks are looked at to remove %d keys", blocks, later)
 	}
 	if n := s.Total().Keys; n != 0 {
@@ -120,7 +120,8 @@ func TestSweepPassesOnce(t *testing.T) {
 	}
 }
 
-// TestSweepPassesGarbageOnce: nor over the notes of collections whose rows it has removed; those that come later lie behind or before, and are found.
+// The sweeper doesn't rescan the garbage markers that it has processed. It still finds new markers, whether they sort before
+// or after its cursor.
 func TestSweepPassesGarbageOnce(t *testing.T) {
 	s, _ := expiring(t)
 	const many = 1000
@@ -150,7 +151,7 @@ func TestSweepPassesGarbageOnce(t *testing.T) {
 	}
 }
 
-// TestSweepSkipsLockedNamespace: while a run waits for all of a namespace, behind a long read there, the others' keys are swept.
+// While an exclusive transaction waits for a long read in one namespace, the sweeper still deletes expired keys in the others.
 func TestSweepSkipsLockedNamespace(t *testing.T) {
 	s, clock := expiring(t)
 	const other = tenant + 1
@@ -165,7 +166,7 @@ func TestSweepSkipsLockedNamespace(t *testing.T) {
 			s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true})
 			tx.End()
 		}()
-		eventually(t, "the wait to begin", func() bool { return !s.Namespace(tenant).GateFree() }) // nothing is due before
+		eventually(t, "the wait to begin", func() bool { return !s.Namespace(tenant).GateFree() }) // No key has expired up to this point.
 		eventually(t, "the other's key to be swept", func() bool {
 			clock.Add(10)
 			s.Sweep(t.Context(), new(store.Tx))

@@ -17,7 +17,7 @@ import (
 
 func numberedKey(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 
-// keysOf returns the first keys of a walk, and how many removed rows it has met.
+// keysOf scans up to most keys, starting at from. It also returns how many deleted rows the scan stepped over.
 func keysOf(s *store.Store, from []byte, most int) (keys []string, passed int) {
 	read(s, tenant, func(tx *store.Tx) {
 		before := tx.Skipped()
@@ -31,7 +31,7 @@ func keysOf(s *store.Store, from []byte, most int) (keys []string, passed int) {
 	return keys, passed
 }
 
-// TestKeyTombstoneSpans: walks over keys that pass over what is known to be gone miss nothing, within a run that writes keys, and after it.
+// Key scans that skip tombstone spans miss no live key, either inside a transaction that writes keys or after it.
 func TestKeyTombstoneSpans(t *testing.T) {
 	const names = 2000
 	s := storetest.Open(t)
@@ -69,7 +69,7 @@ func TestKeyTombstoneSpans(t *testing.T) {
 				switch {
 				case round%20 == 0:
 					set(i, true)
-				case round%10 == 1 && rng.IntN(300) > 0: // most of them go
+				case round%10 == 1 && rng.IntN(300) > 0: // Delete most of the keys.
 					set(i, false)
 				}
 			}
@@ -96,14 +96,14 @@ func TestKeyTombstoneSpans(t *testing.T) {
 	}
 }
 
-// TestScansAfterDeletion: after many keys are gone, the first walk meets them, and the next ones don't: in memory, in Pebble, at the beginning and between
-// others, and when some have come back.
+// After a mass deletion, only the first scan steps over the tombstones. This holds in the write buffer and in Pebble, at the
+// start of the keyspace and between live keys, and after a key is written into the deleted range.
 func TestScansAfterDeletion(t *testing.T) {
 	many := sizetest.Pick(t, 4000, 20_000)
 	for _, flushed := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		if !flushed {
-			o.WriteBufferBytes = 64 << 20 // the removed rows stay in memory, where no compaction takes them before the first walk
+			o.WriteBufferBytes = 64 << 20 // Keeps the tombstones in memory, where no compaction drops them before the first scan.
 		}
 		s := storetest.OpenWith(t, o)
 		write(t, s, tenant, func(tx *store.Tx) {
@@ -119,7 +119,7 @@ func TestScansAfterDeletion(t *testing.T) {
 			}
 		})
 		if flushed {
-			if err := s.FlushBuffers(t.Context()); err != nil { // and no compaction has come by
+			if err := s.FlushBuffers(t.Context()); err != nil { // A compaction may or may not drop the tombstones.
 				t.Fatal(err)
 			}
 		}
@@ -140,14 +140,14 @@ func TestScansAfterDeletion(t *testing.T) {
 	}
 }
 
-// TestKeyTombstoneSpansWithWriters: a key that is acknowledged is met by the walks that begin after that, whatever others are learning meanwhile.
+// A scan that begins after a write was acknowledged sees the key, even while concurrent scans record tombstone spans.
 func TestKeyTombstoneSpansWithWriters(t *testing.T) {
 	const names = 5000
 	s := storetest.Open(t)
 	var done atomic.Bool
 	var work sync.WaitGroup
 	for w := range 2 {
-		work.Go(func() { // they learn
+		work.Go(func() { // These scans record tombstone spans.
 			for !done.Load() {
 				keysOf(s, numberedKey(w*100), 5)
 			}

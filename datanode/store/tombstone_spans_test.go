@@ -14,7 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// writeAndAbort has a run write, and not commit.
+// writeAndAbort runs f in an exclusive transaction, and ends it without a commit.
 func writeAndAbort(s *store.Store, f func(tx *store.Tx)) {
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
@@ -22,7 +22,7 @@ func writeAndAbort(s *store.Store, f func(tx *store.Tx)) {
 	f(&tx)
 }
 
-// sparseSet is the members of a set of which most come and go, and what they should be.
+// sparseSet is the model of a set in which most members get deleted.
 type sparseSet struct {
 	rng  *rand.Rand
 	here map[int]bool
@@ -41,7 +41,7 @@ func (m *sparseSet) change(tx *store.Tx, i int, exists bool) {
 	m.here[i] = exists
 }
 
-// ask walks from some member on to another, one way or the other, to the end or not.
+// ask scans a random range, in a random direction and with a random limit, and compares the result with the model.
 func (m *sparseSet) ask(t *testing.T, tx *store.Tx) {
 	t.Helper()
 	from, to, most := m.rng.IntN(sparseSetSize), m.rng.IntN(sparseSetSize), 1+m.rng.IntN(50)
@@ -69,8 +69,7 @@ func (m *sparseSet) ask(t *testing.T, tx *store.Tx) {
 	}
 }
 
-// TestTombstoneSpans: walks that pass over what is known to be gone miss nothing, within a run that changes rows, after it or after it
-// was given up, and on a replica.
+// Scans that skip tombstone spans miss no member: inside a transaction that changes rows, after a commit or an abort, and on a replica.
 func TestTombstoneSpans(t *testing.T) {
 	m := &sparseSet{rng: rand.New(rand.NewPCG(8, 5)), here: make(map[int]bool)}
 	primary := storetest.Open(t)
@@ -91,7 +90,7 @@ func TestTombstoneSpans(t *testing.T) {
 					m.change(tx, i, true)
 				}
 			}
-			if round%10 == 0 { // most of them go
+			if round%10 == 0 { // Delete most of the members.
 				for i := range sparseSetSize {
 					if m.rng.IntN(100) > 0 {
 						m.change(tx, i, false)
@@ -132,16 +131,16 @@ func TestTombstoneSpans(t *testing.T) {
 	}
 }
 
-// TestScansSkipTombstonesOnce: a walk from an end doesn't pass again over what was removed there, and misses nothing that comes there, or that stays since a run is
-// given up. So it is also where few rows are left.
+// A scan from one end of a collection doesn't step over the same tombstones again, even when few rows remain. It still finds
+// rows that are later inserted at that end, and rows whose deletion was aborted.
 func TestScansSkipTombstonesOnce(t *testing.T) {
 	for _, reverse := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")
-		o.WriteBufferBytes = 16 << 20 // what is removed stays in it
+		o.WriteBufferBytes = 16 << 20 // Large, so that tombstones stay in the write buffer.
 		s := storetest.OpenWith(t, o)
 		m := &ranked{}
 		const rows, part = 20_000, 500
-		name := func(i int) string { // the first one is at the end where rows are taken
+		name := func(i int) string { // Row 0 is at the end from which rows are deleted.
 			if reverse {
 				i = rows - 1 - i
 			}
@@ -200,8 +199,8 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 	}
 }
 
-// TestTombstoneSpansCostLittle: a run that removes what is left between gaps doesn't look for each of them at all that it has removed, and
-// a long key that comes into a gap isn't kept for it.
+// A transaction that deletes the rows between tombstone spans doesn't rescan all its own deletions for each span. A long key
+// that is inserted into a span isn't retained as the span's bound.
 func TestTombstoneSpansCostLittle(t *testing.T) {
 	s := storetest.Open(t)
 	m := &sparseSet{here: make(map[int]bool)}

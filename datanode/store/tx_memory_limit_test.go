@@ -13,7 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestLoweredMemoryLimit: what a node has taken while it had more memory can be deleted and replaced, and runs out. So do many values at once.
+// After the transaction memory limit is lowered, values that exceed it can still be deleted, replaced and expired. Many
+// values that exceed it together can expire at once, too.
 func TestLoweredMemoryLimit(t *testing.T) {
 	var clock atomic.Int64
 	clock.Store(1000)

@@ -15,7 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Only so many runs hold large rows at once; the others wait for one of them to end, and small runs don't.
+// The number of concurrent transactions that hold large rows is limited. Further ones wait for a slot, but small transactions don't.
 func TestLargeTxLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)
@@ -41,7 +41,7 @@ func TestLargeTxLimit(t *testing.T) {
 		for i := range n {
 			key := fmt.Sprint("large", i)
 			tx := begin(key)
-			for range 3 { // takes one place, however much it holds
+			for range 3 { // A transaction takes one slot, however much it holds.
 				put(tx, key, 64<<10)
 			}
 			open = append(open, tx)
@@ -70,7 +70,7 @@ func TestLargeTxLimit(t *testing.T) {
 	})
 }
 
-// TestWaitsCallback: a run says that it waits before it does, for a lock of the same or of the whole namespace.
+// A transaction calls TxOptions.Waits before it blocks, on either a stripe or the namespace's exclusive lock.
 func TestWaitsCallback(t *testing.T) {
 	s := storetest.Open(t)
 	in := s.Enter()
@@ -100,8 +100,8 @@ func TestWaitsCallback(t *testing.T) {
 	}
 }
 
-// TestLargeLeader: a large run that takes the lead of the group commit before small ones that came first, and don't fit into
-// its group, is committed all the same.
+// A large transaction is committed even if it becomes the commit leader while small ones, which don't fit in the same group,
+// are ahead of it in the queue.
 func TestLargeLeader(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	s := storetest.Open(t)
@@ -137,7 +137,7 @@ func TestLargeLeader(t *testing.T) {
 	}
 }
 
-// TestStateKeepsNoValue: a run may ask for thousands of keys whether they are there, whatever lies there.
+// Tx.State retains no values, so a transaction can check thousands of keys for existence, however large their values are.
 func TestStateKeepsNoValue(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)
@@ -148,7 +148,7 @@ func TestStateKeepsNoValue(t *testing.T) {
 			tx.Put(tx.DB(0), fmt.Append(nil, i), store.Row{Type: store.TypeString, Data: make([]byte, size)})
 		}
 	})
-	if err := s.Close(); err != nil { // what it has in memory goes with it
+	if err := s.Close(); err != nil { // Reopening empties the write buffers and caches.
 		t.Fatal(err)
 	}
 	s, err := store.Open(o)
@@ -171,7 +171,7 @@ func TestStateKeepsNoValue(t *testing.T) {
 	})
 }
 
-// TestRunsBytes: a run that would hold more than three quarters of what all may is refused, reads included, and leaves nothing behind.
+// A transaction, even a read, is refused if it would hold more than three quarters of Options.RunsBytes. It then has no effect.
 func TestRunsBytes(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.RunsBytes = 4 << 20
@@ -226,7 +226,7 @@ func TestRunsBytes(t *testing.T) {
 	}
 }
 
-// Runs that hold the places of one namespace keep no other namespace waiting.
+// Large transactions in one namespace don't take the slots of other namespaces.
 func TestLargeTxLimitIsPerNamespace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)

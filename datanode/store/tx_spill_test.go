@@ -22,14 +22,14 @@ const (
 	largeValueRowBytes = 4 << 10
 )
 
-// spillStore has steps of 120 KiB.
+// spillStore returns a store whose transactions spill in steps of 120 KiB.
 func spillStore(t *testing.T, fs vfs.FS) *store.Store {
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = 64 << 20
 	return storetest.OpenWith(t, o)
 }
 
-// putLarge writes a value of many rows, and calls waits before each step.
+// putLarge writes a hash with the given number of rows to namespace 7, and calls waits before each spill.
 func putLarge(s *store.Store, key string, rows int, waits func()) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -67,13 +67,14 @@ func countRows(t *testing.T, s *store.Store, key string) (n int) {
 	return n
 }
 
-// A large new value is written in steps that are in nobody's way, and appears all at once. The sweeper runs in between.
+// A large new value is spilled in small entries that block no other writer, and becomes visible atomically. The sweeper runs
+// between the spills, and must not delete the rows.
 func TestLargeValuesSpill(t *testing.T) {
 	s := spillStore(t, vfs.NewMem())
 	steps := 0
 	before := s.Log().State()
 	err := putLarge(s, "large", largeValueRows, func() {
-		if steps++; s.Namespace(7).DBCounters(0).Keys != 0 { // without the lock that the run holds
+		if steps++; s.Namespace(7).DBCounters(0).Keys != 0 { // Reads the counter, because the transaction holds the key's lock.
 			t.Error("a part is to be seen")
 		}
 		s.Sweep(t.Context(), new(store.Tx))
@@ -93,7 +94,7 @@ func TestLargeValuesSpill(t *testing.T) {
 	}
 }
 
-// What a run leaves that ends between two steps is swept, and the value isn't there.
+// If a transaction fails between two spills, the value never appears, and the sweeper deletes the spilled rows.
 func TestHalfOfALargeValueIsSwept(t *testing.T) {
 	disk := newFullDiskFS(false)
 	s := spillStore(t, disk)
@@ -123,7 +124,7 @@ func TestHalfOfALargeValueIsSwept(t *testing.T) {
 	}
 }
 
-// What is written under a version that no key row will have leaves nothing, whether it went ahead or not.
+// Rows under a version that the transaction drops leave nothing behind, whether or not they were spilled.
 func TestDroppedVersionIsSwept(t *testing.T) {
 	for _, rows := range []int{1, 100, largeValueRows} {
 		s := spillStore(t, vfs.NewMem())
@@ -148,7 +149,8 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 	}
 }
 
-// A run sees what it has committed ahead: by name, in a walk that goes on over it, and by its rank. What it holds doesn't grow with that.
+// A transaction sees its own spilled rows in lookups, in rank queries, and in scans during which it spills. Its memory
+// doesn't grow with the spilled rows.
 func TestTxSeesSpilledRows(t *testing.T) {
 	s := spillStore(t, vfs.NewMem())
 	rows := sizetest.Pick(t, 20_000, 50_000) // with their scores, more than a transaction holds before it spills
@@ -162,7 +164,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 			r.Bytes += store.SubSize(name(i), []byte("12345678")) + store.SubSize(name(i), nil)
 		}
 		tx.Put(db, key, r)
-		for _, reverse := range []bool{false, true} { // to another key, while it walks
+		for _, reverse := range []bool{false, true} { // Copy the rows to another key during the scan.
 			to, n := fmt.Append(nil, "to", reverse), 0
 			copied := r
 			copied.Version = tx.NewVersion()
@@ -231,7 +233,7 @@ const largeRows = 20_000
 
 func neighbourRows(t *testing.T) int { return sizetest.Pick(t, 1000, largeRows) }
 
-// removals take away what fillLarge has put into namespace 7.
+// removals are the ways to delete what fillLarge has written to namespace 7.
 var removals = map[string]func(s *store.Store) error{
 	"flush": func(s *store.Store) error { return changeLarge(s, func(tx *store.Tx) { tx.FlushDB(tx.DB(0)) }) },
 	"collection": func(s *store.Store) error {
@@ -263,7 +265,7 @@ func fillLarge(t *testing.T, s *store.Store) {
 	}
 }
 
-// awaitRemoval waits until the rows of namespace 7 are gone, and looks that those of its two neighbours aren't.
+// awaitRemoval waits until the rows of namespace 7 are deleted, and checks that its two neighbours still have theirs.
 func awaitRemoval(t *testing.T, s *store.Store) {
 	t.Helper()
 	left, want := 0, 2*neighbourRows(t)
@@ -283,8 +285,8 @@ func awaitRemoval(t *testing.T, s *store.Store) {
 	}
 }
 
-// What a flush or the end of a collection leaves in the write buffer is removed in steps: of an entry that removes all of
-// it everybody would wait for the end.
+// After FLUSHDB or the deletion of a large collection, the rows in the write buffer are deleted in several entries. A single
+// entry would block all other writers until it is applied.
 func TestLargeRangesAreRemovedInSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
-// TestDeleteSubs: what a run has removed as a range is gone for it, but for what it has written since, and for everybody
-// once it is committed; and what lies beside it isn't.
+// A range deletion hides the rows from its own transaction at once, and from all others after the commit. It affects neither
+// rows that are written later nor rows outside the range.
 func TestDeleteSubs(t *testing.T) {
 	s := storetest.Open(t)
 	var tx store.Tx

@@ -9,15 +9,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestWatched holds which writes whoever watches a key sees. Each is made on a store with the keys a and spread, and b in
-// database 1.
+// TestWatched checks which writes WATCH detects. Each case starts with the keys "a" and "spread" in database 0, and "b" in database 1.
 func TestWatched(t *testing.T) {
 	sub := func(tx *store.Tx, value string) {
 		tx.PutSub(tx.DB(0), []byte("spread"), 7, store.SubMember, []byte("m"), []byte(value))
 	}
 	for name, tt := range map[string]struct {
 		write   func(tx *store.Tx)
-		changed []string // of a, b, none, spread
+		changed []string // A subset of the watched keys: a, b, none and spread.
 	}{
 		"nothing":           {func(*store.Tx) {}, nil},
 		"a write":           {func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("a"), str("w")) }, []string{"a"}},
@@ -62,7 +61,7 @@ func TestWatched(t *testing.T) {
 					}
 				}
 			})
-			write(t, s, tenant+1, tt.write) // of another namespace
+			write(t, s, tenant+1, tt.write) // The same write in another namespace must go unnoticed.
 			look := func(want []string) {
 				t.Helper()
 				read(s, tenant, func(tx *store.Tx) {
@@ -91,7 +90,7 @@ func TestWatched(t *testing.T) {
 	}
 }
 
-// TestWatchedMany holds that a key which is watched twice counts once, however many there are.
+// A key that is watched twice counts once, even among many watched keys.
 func TestWatchedMany(t *testing.T) {
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
 	var w store.Watched

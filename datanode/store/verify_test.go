@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// verify checks the store in data.
+// verify runs the offline check on the store that o describes, and returns its summary and findings.
 func verify(t *testing.T, o store.Options, known ...uint64) (store.Verified, []replog.Finding) {
 	t.Helper()
 	var found []replog.Finding
@@ -31,8 +31,8 @@ func verify(t *testing.T, o store.Options, known ...uint64) (store.Verified, []r
 	return sum, found
 }
 
-// crashedWorkload returns a disk on which a workload has run and a process was killed, with the model of it. With every
-// other seed the log is fsynced, and has noted that.
+// crashedWorkload runs a workload, and returns the disk as a killed process would leave it, together with the model. For
+// even seeds the log is fsynced and has recorded that fsync, which the result noted reports.
 func crashedWorkload(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ store.Options, _ *workload, noted bool) {
 	t.Helper()
 	fs := vfs.NewCrashableMem()
@@ -61,7 +61,7 @@ func crashedWorkload(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ stor
 			t.Fatal(err)
 		}
 	}
-	disk := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(seed, 2))}) // all of it at one moment
+	disk := fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rand.New(rand.NewPCG(seed, 2))}) // An atomic copy of the disk.
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +79,7 @@ func clone(t *testing.T, from vfs.FS) *vfs.MemFS {
 	return to
 }
 
-// content is every file of a disk.
+// content returns the contents of all the store's files, by path.
 func content(t *testing.T, fs *vfs.MemFS) map[string]string {
 	t.Helper()
 	all := make(map[string]string)
@@ -93,7 +93,7 @@ func content(t *testing.T, fs *vfs.MemFS) map[string]string {
 			path := fs.PathJoin(dir, n)
 			info, err := fs.Stat(path)
 			if oserror.IsNotExist(err) {
-				continue // a store at work has removed it
+				continue // A running store has just removed the file.
 			}
 			if err != nil {
 				t.Fatal(err)
@@ -127,7 +127,7 @@ func readFile(t *testing.T, fs vfs.FS, path string) []byte {
 	return b
 }
 
-// TestVerifyClean: what a killed process leaves is clean, its rows are all read, and no byte changes.
+// Verify finds no problem in the files of a killed process. It reads all rows, and modifies no file.
 func TestVerifyClean(t *testing.T) {
 	for seed := range sizetest.Pick[uint64](t, 1, 6) {
 		disk, o, _, _ := crashedWorkload(t, seed, 400)
@@ -145,7 +145,7 @@ func TestVerifyClean(t *testing.T) {
 	}
 }
 
-// TestVerifyFindsWrongRows changes rows behind the store's back, each in a way that only one check finds.
+// TestVerifyFindsWrongRows modifies rows directly in Pebble. Each modification can be detected by only one of Verify's checks.
 func TestVerifyFindsWrongRows(t *testing.T) {
 	const ns = 7
 	c := store.Codec{}
@@ -285,20 +285,20 @@ func TestVerifyFindsWrongRows(t *testing.T) {
 
 const listHead = 1 << 63
 
-// index is the name of a list's element.
+// index returns the sub row name of a list's element i.
 func index(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, listHead+i) }
 
-// piece is the name of a string's piece.
+// piece returns the sub row name of a long string's piece i.
 func piece(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, i) }
 
-// timeOf and timeAt are the names of the rows that have a field's time.
+// timeOf and timeAt return the names of the two sub rows that store a hash field's expiry time.
 func timeOf(field string) []byte { return append([]byte{store.TimeOf}, field...) }
 
 func timeAt(ms int64, field string) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{store.TimeAt}, uint64(ms)), field...)
 }
 
-// setHead changes where the list of a key row starts.
+// setHead changes the head index in a list's key row.
 func setHead(db *pebble.DB, key []byte, head uint64) error {
 	v, closer, err := db.Get(key)
 	if err != nil {
@@ -308,7 +308,8 @@ func setHead(db *pebble.DB, key []byte, head uint64) error {
 	return errors.Join(closer.Close(), db.Set(key, v, pebble.NoSync))
 }
 
-// fill writes a string, one that expires, a spread hash, a spread list, a stream with groups, a hash with fields that run out, and a string in pieces.
+// fill writes a plain string, an expiring string, and these values with sub rows: a hash, a list, a stream with consumer
+// groups, a hash with expiring fields, and a long string.
 func fill(s *store.Store, ns uint64) error {
 	in := s.Enter()
 	if in == nil {
@@ -367,7 +368,7 @@ func fill(s *store.Store, ns uint64) error {
 	return tx.Commit(store.Async)
 }
 
-// TestVerifyEnds: a check that is given up leaves nothing behind.
+// A canceled Verify returns the context's error and leaks no goroutine.
 func TestVerifyEnds(t *testing.T) {
 	_, o, _, _ := crashedWorkload(t, 1, 50)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -377,8 +378,7 @@ func TestVerifyEnds(t *testing.T) {
 	}
 }
 
-// TestVerifyManyBuffers: the check replays a log into more tables of level 0 than a store at work would let come
-// together, since nothing compacts them.
+// Verify runs no compactions, so its log replay must be able to create more L0 sstables than a running store would allow.
 func TestVerifyManyBuffers(t *testing.T) {
 	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
@@ -386,12 +386,12 @@ func TestVerifyManyBuffers(t *testing.T) {
 	s := storetest.OpenWith(t, o)
 	fs.on.Store(true)
 	scale := sizetest.Pick(t, 1, 4)
-	for i := range 1000 { // the same keys again and again: each buffer overlaps the one before
+	for i := range 1000 { // Repeats the same keys, so that each flush overlaps the previous one.
 		if err := put(s, tenant, fmt.Sprint("k", i*37%10), make([]byte, scale*4<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	checked := o // the process was killed, and what it has written stays
+	checked := o // Verify the files as if the process had been killed.
 	checked.FS, checked.WriteBufferBytes = fs.FS, scale*64<<10
 	sum, found := verify(t, checked, tenant)
 	if sum.Rows == 0 || len(found) > 0 {

@@ -17,8 +17,8 @@ import (
 // value is what the model knows of one key.
 type value struct {
 	data    string
-	expire  int64  // when it is gone by itself
-	version uint64 // of a spread hash
+	expire  int64  // Expiry time in Unix milliseconds, or 0.
+	version uint64 // Nonzero for a hash with sub rows.
 	fields  map[string]string
 }
 
@@ -27,13 +27,13 @@ type modelDB struct {
 	db int
 }
 
-// flushed is a database that a flush has emptied.
+// flushed identifies a database that a particular FLUSHDB or FLUSHALL has emptied.
 type flushed struct {
 	modelDB
 	flush uint64
 }
 
-// model is the model: every database of every namespace, what flushes have left of them, and the last operation that it holds.
+// model is the expected state of a store: every database of every namespace, the detached keyspaces, and the purged namespaces.
 type model struct {
 	dbs      map[modelDB]map[string]value
 	detached map[flushed]map[string]value
@@ -51,39 +51,40 @@ func (w *model) db(p modelDB) map[string]value {
 	return w.dbs[p]
 }
 
-// operation is one acknowledged run: its effect on the model, and whether it was fsynced.
+// operation is one transaction or purge. It records the effect on the model, and whether the commit waited for an fsync.
 type operation struct {
 	effect func(w *model)
 	local  bool
 	purge  uint64
 }
 
-// workload writes at random: strings, spread hashes, expiries, FLUSHDB, FLUSHALL and purges, one run at
-// a time. Each run leaves its number behind, so that a store tells how many of them it holds.
+// workload makes random writes, one transaction at a time: strings, hashes with sub rows, expiries, FLUSHDB, FLUSHALL and
+// purges. Each transaction also stores its sequence number, from which a test can tell how many transactions a store
+// contains.
 type workload struct {
 	t      *testing.T
 	rng    *rand.Rand
 	s      *store.Store
 	now    *atomic.Int64
-	mu     sync.Mutex // ns, ops and begins: a cut of the power may come from any goroutine
-	begins *operation // under way
+	mu     sync.Mutex // Guards ns, ops and begins, because any goroutine may simulate a power cut.
+	begins *operation // The operation in flight, or nil.
 	ns     []uint64
 	nextNS uint64
-	base   *model // before ops
-	done   int    // operations that it holds
+	base   *model // The state before ops.
+	done   int    // Number of operations that base includes.
 	ops    []operation
 	live   *model
 	top    uint64                            // highest version in the model
-	held   [store.Databases]map[string]value // what the keyspaces of a run's databases have without that run
+	held   [store.Databases]map[string]value // Contents of each database's keyspace, without the current transaction's writes.
 	tx     store.Tx
 }
 
 const (
 	markDB      = 15
-	functionsAt = store.Databases // where the model has a namespace's functions
+	functionsAt = store.Databases // The model's database number for a namespace's functions.
 )
 
-// database returns a database as the model numbers them.
+// database maps the model's database number to a store.DB.
 func database(tx *store.Tx, db int) store.DB {
 	if db == functionsAt {
 		return tx.Functions()
@@ -99,7 +100,7 @@ func newWorkload(t *testing.T, rng *rand.Rand) *workload {
 
 func (w *workload) clock() time.Time { return time.UnixMilli(w.now.Load()) }
 
-// begin notes a run before it may have an effect, and do that it was acknowledged.
+// begin records an operation before it can take effect. The method do later records that it was acknowledged.
 func (w *workload) begin(op operation) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -113,7 +114,7 @@ func (w *workload) do() {
 	w.ops, w.begins = append(w.ops, *w.begins), nil
 }
 
-// refused notes that the run which was begun has had no effect.
+// refused records that the operation in flight had no effect.
 func (w *workload) refused() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -126,7 +127,7 @@ func (w *workload) step() {
 	}
 }
 
-// try makes a run. After an error but ErrMaybe the model is without it.
+// try runs one random operation. If it fails with any error other than ErrMaybe, the model excludes it.
 func (w *workload) try() error {
 	w.now.Add(int64(w.rng.IntN(20)))
 	if w.rng.IntN(150) == 0 {
@@ -135,7 +136,7 @@ func (w *workload) try() error {
 	return w.guard(w.write)
 }
 
-// guard answers a read that failed, or rows that were refused, with the error, as the executor does.
+// guard calls f and, like the command executor, converts a store.Damage or store.Refusal panic into an error.
 func (w *workload) guard(f func() error) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -168,7 +169,7 @@ func (w *workload) write() error {
 	defer in.Leave()
 	w.s.Namespace(ns).Begin(&w.tx, store.TxOptions{Exclusive: true})
 	defer w.tx.End()
-	seen := newModel() // the run's own view
+	seen := newModel() // The state as this transaction sees it.
 	for db := range w.held {
 		w.held[db] = maps.Clone(w.live.dbs[modelDB{ns, db}])
 	}
@@ -183,7 +184,7 @@ func (w *workload) write() error {
 		effects = append(effects, e)
 	}
 	mark := value{data: fmt.Sprint(number)}
-	w.tx.Put(w.tx.DB(markDB), []byte("mark"), str(mark.data)) // last: FLUSHALL takes the old one
+	w.tx.Put(w.tx.DB(markDB), []byte("mark"), str(mark.data)) // Written last, because FLUSHALL would delete it.
 	w.begin(operation{local: d == store.Local, effect: func(x *model) {
 		for _, e := range effects {
 			e(x)
@@ -193,7 +194,7 @@ func (w *workload) write() error {
 	return w.end(w.tx.Commit(d))
 }
 
-// end takes what a commit has returned.
+// end updates the model according to a commit's result.
 func (w *workload) end(err error) error {
 	switch {
 	case err == nil:
@@ -221,7 +222,7 @@ func (w *workload) purge() error {
 	return nil
 }
 
-// command does one thing in the transaction, and returns what it does to the model.
+// command executes one random command in the transaction, and returns its effect on the model.
 func (w *workload) command(ns uint64, seen *model) func(*model) {
 	at := modelDB{ns, w.rng.IntN(3)}
 	if w.rng.IntN(20) == 0 {
@@ -264,7 +265,7 @@ func (w *workload) command(ns uint64, seen *model) func(*model) {
 	return func(x *model) { x.db(at)[key] = v }
 }
 
-// replaceDatabases has databases lose what they had, and get something else instead.
+// replaceDatabases returns the effect of detaching the databases dbs and replacing their contents with has.
 func (w *workload) replaceDatabases(ns uint64, dbs []int, has map[string]value) func(*model) {
 	flush := w.tx.Flush()
 	had := make([]map[string]value, len(dbs))
@@ -282,7 +283,7 @@ func (w *workload) replaceDatabases(ns uint64, dbs []int, has map[string]value) 
 	}
 }
 
-// adopt brings back what a flush has taken from one database.
+// adopt undoes a FLUSHDB or FLUSHALL for one database.
 func (w *workload) adopt(ns uint64) func(*model) {
 	for _, a := range w.s.Namespace(ns).Aside() {
 		for i, d := range a.Databases {
@@ -294,7 +295,7 @@ func (w *workload) adopt(ns uint64) func(*model) {
 				w.t.Fatalf("namespace %d keeps database %d of flush %d, which the model doesn't know", ns, d.DB, a.Flush)
 			}
 			switch err := w.tx.Adopt(a.Databases[i : i+1]); {
-			case errors.Is(err, store.ErrNotDetached): // this run has it already
+			case errors.Is(err, store.ErrNotDetached): // This transaction has already reattached it.
 			case err != nil:
 				w.t.Fatal(err)
 			default:
@@ -305,7 +306,7 @@ func (w *workload) adopt(ns uint64) func(*model) {
 	return func(*model) {}
 }
 
-// function puts a function there, or deletes one.
+// function writes or deletes a random function.
 func (w *workload) function(at modelDB) func(*model) {
 	name := fmt.Sprintf("f%d", w.rng.IntN(4))
 	if w.rng.IntN(3) == 0 {
@@ -317,13 +318,14 @@ func (w *workload) function(at modelDB) func(*model) {
 	return func(x *model) { x.db(at)[name] = v }
 }
 
-// ends says when a row is gone by itself: the workload has no hashes with an expiry and fields that run out.
+// ends returns the time at which a row expires. The workload never gives a hash both a key expiry and expiring fields.
 func ends(r *store.Row) int64 { return max(r.ExpireMS, r.LastMS) }
 
-// flushGrace is short enough for some of what is flushed to go.
+// flushGrace is short enough for some detached keyspaces to be dropped during a test.
 func flushGrace() time.Duration { return 2 * time.Second }
 
-// dropFirst drops, in datatype's modelDB, the first of two fields of a hash that the workload has made.
+// dropFirst is a fake Options.DropFields, which stands in for package datatype. It acts as if the first of a hash's two
+// expiring fields had been deleted.
 func dropFirst(tx *store.Tx, db store.DB, key []byte) bool {
 	r, _ := tx.Get(db, key)
 	r.NextMS = r.LastMS
@@ -331,7 +333,7 @@ func dropFirst(tx *store.Tx, db store.DB, key []byte) bool {
 	return true
 }
 
-// hash adds fields to a spread hash, or makes one.
+// hash adds fields to a hash with sub rows, and creates the hash if necessary.
 func (w *workload) hash(at modelDB, db store.DB, key string, seen *model) func(*model) {
 	old, ok := seen.db(at)[key]
 	v := value{fields: make(map[string]string)}
@@ -348,7 +350,7 @@ func (w *workload) hash(at modelDB, db store.DB, key string, seen *model) func(*
 		v.expire = w.now.Load() + 1 + int64(w.rng.IntN(3000))
 	}
 	long := ""
-	if w.rng.IntN(4) == 0 { // enough for some rows to be committed ahead
+	if w.rng.IntN(4) == 0 { // Long enough for some rows to be spilled.
 		long = strings.Repeat("f", w.rng.IntN(300))
 	}
 	for range w.rng.IntN(30) {
@@ -388,15 +390,15 @@ func (w *workload) countApplied() (n int) {
 	return n
 }
 
-// compare holds the live rows against the model.
+// compare fails the test if the live rows differ from the model.
 func (w *workload) compare() {
 	w.t.Helper()
-	if err := w.s.WithoutSweeper(w.differs); err != nil { // a sweep in between would be taken for a difference
+	if err := w.s.WithoutSweeper(w.differs); err != nil { // A concurrent sweep would look like a difference.
 		w.t.Fatal(err)
 	}
 }
 
-// differs says how the live rows and the model differ, or what couldn't be read.
+// differs returns an error if the live rows differ from the model or can't be read.
 func (w *workload) differs() error {
 	if last, applied := w.s.Log().State().Last, w.s.Applied().Index; last != applied {
 		return fmt.Errorf("the log ends at entry %d, the store shows %d", last, applied)
@@ -446,7 +448,7 @@ func (w *workload) differsAt(tx *store.Tx, at modelDB) error {
 	return nil
 }
 
-// rollBackTo goes back to the first n operations, which become the base of what follows.
+// rollBackTo discards all but the first n operations, and makes their result the new base state.
 func (w *workload) rollBackTo(n int) {
 	for _, op := range w.ops[:n] {
 		op.effect(w.base)
@@ -471,7 +473,7 @@ func (w *workload) rollBackTo(n int) {
 	w.ops = nil
 }
 
-// newWorkloadOn is a workload on an open store, from a fixed seed.
+// newWorkloadOn returns a workload with a fixed seed on an open store.
 func newWorkloadOn(t *testing.T, s *store.Store) *workload {
 	w := newWorkload(t, rand.New(rand.NewPCG(1, 1)))
 	w.s = s

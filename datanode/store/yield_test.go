@@ -14,9 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestCompactionOfRemovedRowsYields: a compaction that writes nothing lets others go first as it reads.
+// A compaction yields the CPU while it reads, even if all its rows are deleted and it writes nothing.
 func TestCompactionOfRemovedRowsYields(t *testing.T) {
-	rows := sizetest.Pick(t, 200, 1000) // of a block each
+	rows := sizetest.Pick(t, 200, 1000) // Each row fills one block.
 	var yields atomic.Int64
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.WriteBufferBytes, o.Yield = 64<<20, func() { yields.Add(1) }
@@ -44,9 +44,9 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 	}
 }
 
-// TestScansOfLargeRowsYield: few rows may be much work.
+// Background scans yield by bytes as well as by rows, because a few large rows can be much work.
 func TestScansOfLargeRowsYield(t *testing.T) {
-	const rows, rowsEach = 60, 16 // between two yields
+	const rows, rowsEach = 60, 16 // rowsEach is the most rows allowed between two yields.
 	var mu sync.Mutex
 	var stacks []string
 	o := filterOptions(t)
