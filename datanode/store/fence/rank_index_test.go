@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// An index counts as a sorted slice does, while rows come and go and fences are left anywhere.
+// An Index must count rows like a sorted slice, while rows are added and removed and blocks are split at random keys.
 func TestIndexModel(t *testing.T) {
 	for seed := range sizetest.Pick[uint64](t, 1, 2) {
 		draw := rand.New(rand.NewPCG(seed, 0))
@@ -30,12 +30,12 @@ func TestIndexModel(t *testing.T) {
 				from, to = to, from
 			}
 			switch to = min(to, from+len(rows)/8); round % 3 {
-			case 0: // a range goes
+			case 0: // Remove a range.
 				for _, name := range rows[from:to] {
 					x.Add([]byte(name), false)
 				}
 				rows = slices.Delete(rows, from, to)
-			default: // some come and go everywhere
+			default: // Add and remove rows at random positions.
 				for range 500 {
 					name := fmt.Sprintf("%08d", draw.IntN(200_000))
 					i, here := slices.BinarySearch(rows, name)
@@ -66,7 +66,7 @@ func TestIndexModel(t *testing.T) {
 
 func split(x *fence.Index, rows []string, i int) { x.Split(rows[i], int64(i)) }
 
-// check walks over all blocks and returns how many there are.
+// check compares every block of x with rows, and returns the number of blocks.
 func check(t *testing.T, x *fence.Index, rows []string) (blocks int) {
 	t.Helper()
 	if x.Rows() != int64(len(rows)) {
