@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// noteDisk returns a filesystem with an empty store's directory.
+// noteDisk returns a filesystem with an empty store directory.
 func noteDisk(t *testing.T) *vfs.MemFS {
 	t.Helper()
 	fs := vfs.NewMem()
@@ -27,7 +27,7 @@ func notesOf(t *testing.T, fs vfs.FS) *ManifestSyncs {
 	return n
 }
 
-// changeNotes changes the bytes of the file.
+// changeNotes lets change modify the raw bytes of the file that records the MANIFEST's fsynced size.
 func changeNotes(t *testing.T, fs vfs.FS, change func([]byte)) {
 	t.Helper()
 	f, err := fs.OpenReadWrite("data/"+manifestSlots.Name, vfs.WriteCategoryUnspecified)
@@ -45,8 +45,7 @@ func changeNotes(t *testing.T, fs vfs.FS, change func([]byte)) {
 	}
 }
 
-// TestManifestSyncSlots: the note of the MANIFEST in use outlives those of another that was never named, over
-// restarts, and a torn slot.
+// The recorded size of the current MANIFEST survives restarts, a torn slot, and records for newer MANIFESTs that never became current.
 func TestManifestSyncSlots(t *testing.T) {
 	fs := noteDisk(t)
 	n := notesOf(t, fs)
@@ -68,7 +67,7 @@ func TestManifestSyncSlots(t *testing.T) {
 	add(5, 200)
 	add(5, 300)
 	want(5, 300)
-	for unnamed := uint64(6); unnamed < 9; unnamed++ { // killed before the marker names it
+	for unnamed := uint64(6); unnamed < 9; unnamed++ { // The process is killed before the marker names the new MANIFEST.
 		add(unnamed, 50)
 		want(5, 300)
 	}
@@ -83,14 +82,14 @@ func TestManifestSyncSlots(t *testing.T) {
 		b[torn+20] ^= 1
 	})
 	want(9, 20)
-	add(9, 30) // into the torn one
+	add(9, 30) // Overwrites the torn slot.
 	changeNotes(t, fs, func(b []byte) {
 		if got, _ := manifestSlots.Decode(b[torn:]); got == nil || got[1] != 30 {
 			t.Errorf("the torn slot holds %v", got)
 		}
 	})
 	want(9, 30)
-	var other []uint64 // is all that there is
+	var other []uint64 // The only intact slot, which the next record must not overwrite.
 	changeNotes(t, fs, func(b []byte) {
 		other, _ = manifestSlots.Decode(b)
 		b[diskfile.SlotSector+20] ^= 1
@@ -101,7 +100,7 @@ func TestManifestSyncSlots(t *testing.T) {
 	want(other[0], other[1])
 }
 
-// TestManifestSyncDamage: no whole slot is damage, and another version is refused.
+// A file without any intact slot is reported as damage, and a file of another format version is refused.
 func TestManifestSyncDamage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
