@@ -24,17 +24,17 @@ func (r testCache) Get(hash uint64, key []byte) (value []byte, known bool, seen 
 	return f.Value, f.Hit, f.Seq
 }
 
-// Keep offers what was read, nil if the row was absent.
+// Keep calls Fill with a value that was read from storage. The value is nil if the row was absent.
 func (r testCache) Keep(hash uint64, key, value []byte, kind Kind, write bool, seen uint64) {
 	r.c.Fill(r.c.ID(hash, key), key, Read{value, cachedMeta(value, kind), kind, write, write, seen})
 }
 
-// Update takes a row that was applied, nil if it was deleted.
+// Update passes an applied write to the cache. The value is nil for a deletion.
 func (r testCache) Update(hash uint64, key, value []byte, kind Kind) {
 	r.c.Update(r.c.ID(hash, key), key, value, cachedMeta(value, kind), kind)
 }
 
-// cachedMeta has every other version of a key row expire.
+// cachedMeta returns the metadata for a value. Every other version of a key row gets an expiry time.
 func cachedMeta(value []byte, kind Kind) Meta {
 	m := Meta{Exists: value != nil, Bytes: int64(len(value))}
 	if kind < MemberRow && len(value) >= 8 && value[7]%2 == 0 {
@@ -43,13 +43,14 @@ func cachedMeta(value []byte, kind Kind) Meta {
 	return m
 }
 
-// Meta says whether the cache knows what an overwrite of a row must know, and whether that fits a version of it.
+// Meta reports whether the cache has a row's metadata, which an overwrite needs. The function fits reports whether that
+// metadata matches a given value.
 func (r testCache) Meta(hash uint64, key []byte, kind Kind) (fits func(value []byte) bool, known bool) {
 	m, known := r.c.Meta(r.c.ID(hash, key))
 	return func(value []byte) bool { return m == cachedMeta(value, kind) }, known
 }
 
-// Check holds every slot against its record.
+// Check verifies every slot against its record, and returns the number of records.
 func (r testCache) Check() (values int, err error) {
 	for i := range r.c.shards {
 		s := &r.c.shards[i]

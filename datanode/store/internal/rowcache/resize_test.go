@@ -8,10 +8,11 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// TestRowCacheRoomGoesToWhatMisses: overwrites of more rows than the cache has slots for are soon known. Reads of more values than then fit get their room back.
-// The cache is within its memory all the time.
+// The cache gives memory to the kind of access that misses. Overwrites of more rows than it has slots soon hit, at the
+// expense of values. When reads of values then miss, the values get their memory back. The cache always stays within its
+// limit.
 func TestRowCacheRoomGoesToWhatMisses(t *testing.T) {
-	const slots, slotBytes, valueBytes = 1 << 13, 32 << 13, 7 << 17 // one shard, whose slots take half of its slabs
+	const slots, slotBytes, valueBytes = 1 << 13, 32 << 13, 7 << 17 // One shard, whose slots can take up half of the memory for values.
 	c := newTestCache(valueBytes, slotBytes)
 	value := func(key []byte) []byte { return bytes.Repeat(key, 500/len(key)) }
 	check := func() {
@@ -60,7 +61,7 @@ func TestRowCacheRoomGoesToWhatMisses(t *testing.T) {
 	}
 }
 
-// TestWrittenMembersPushNoValueOut: however many members are written, the values of key rows stay, and overwrites of the members needn't read.
+// Writing many members doesn't evict the values of key rows. The members' metadata is still cached, so overwriting them needs no read.
 func TestWrittenMembersPushNoValueOut(t *testing.T) {
 	const keys, members = 100, 10_000
 	c, value := newTestCache(1, 1<<20), make([]byte, 100)
@@ -82,7 +83,7 @@ func TestWrittenMembersPushNoValueOut(t *testing.T) {
 			sizes++
 		}
 	}
-	if values < keys*9/10 || sizes < members*9/10 { // a group may overflow by chance
+	if values < keys*9/10 || sizes < members*9/10 { // A slot group may overflow by chance.
 		t.Errorf("%d of %d values and %d of %d sizes are known", values, keys, sizes, members)
 	}
 }

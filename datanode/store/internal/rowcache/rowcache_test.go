@@ -14,7 +14,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// TestFillAfterWrite: what was read before a row was written, or deleted, doesn't come into the cache behind that.
+// A value that was read before a write or deletion of its row must not enter the cache afterwards.
 func TestFillAfterWrite(t *testing.T) {
 	for kind := range writtenKinds {
 		for _, now := range [][]byte{[]byte("new"), nil} {
@@ -31,8 +31,8 @@ func TestFillAfterWrite(t *testing.T) {
 	}
 }
 
-// TestRowCacheNeverServesOldRows: readers fill from a "disk" that writers change, without a lock in common.
-// What a reader is served is at least as new as what was applied when it asked.
+// Readers fill the cache from a simulated disk that writers change, with no lock in common. A cache hit must be at least as
+// new as the last write that was applied before the lookup.
 func TestRowCacheNeverServesOldRows(t *testing.T) {
 	for _, room := range []struct {
 		name          string
@@ -59,7 +59,7 @@ func rowCacheNeverServesOldRows(t *testing.T, c testCache, keys int) {
 			defer writing.Add(-1)
 			rng := rand.New(rand.NewPCG(uint64(w), 1))
 			for range rounds {
-				i := rng.IntN(keys/2)*2 + w // each key has one writer, as stripes see to it
+				i := rng.IntN(keys/2)*2 + w // Each key has a single writer, which stripe locks ensure in the store.
 				key, hash, kind := cachedKey(i)
 				n := disk[i].Add(1)
 				c.Update(hash, key, cachedValue(i, n), kind)
@@ -99,7 +99,7 @@ func rowCacheNeverServesOldRows(t *testing.T, c testCache, keys int) {
 					}
 					continue
 				}
-				n := disk[i].Load() // as in Tx.fill: nothing between the two is locked
+				n := disk[i].Load() // As in Tx.fill, no lock is held between the read and the fill.
 				c.Keep(hash, key, cachedValue(i, n), kind, rng.IntN(2) == 0, seen)
 			}
 		})
@@ -114,10 +114,10 @@ func rowCacheNeverServesOldRows(t *testing.T, c testCache, keys int) {
 	}
 }
 
-// oneOf says whether a version that a reader may see is like that.
+// oneOf reports whether like accepts the value of key i in any of the versions from through to.
 func oneOf(i int, from, to uint64, like func(value []byte) bool) bool {
 	for n := from; n <= to; n++ {
-		if n == 0 || like(cachedValue(i, n)) { // nothing was written before version 1
+		if n == 0 || like(cachedValue(i, n)) { // Version 0 means that the key was never written.
 			return true
 		}
 	}
@@ -130,7 +130,7 @@ func cachedKey(i int) (key []byte, hash uint64, kind Kind) {
 	return key, xxhash.Sum64(key), Kind(i % int(writtenKinds))
 }
 
-// cachedValue is a version's value: of many sizes, now and then too large to be kept, and nil every seventh.
+// cachedValue returns version n of key i's value. Sizes vary, some values are too large to cache, and every seventh is nil.
 func cachedValue(i int, n uint64) []byte {
 	switch {
 	case n%7 == 0:
@@ -141,8 +141,7 @@ func cachedValue(i int, n uint64) []byte {
 	return bytes.Repeat(binary.BigEndian.AppendUint64(nil, n), 1+int(n%9)*(1+i%20*8))
 }
 
-// TestRowCacheKeepsWhatIsRead: rows that are read go on being served while many times the cache's size passes
-// through it.
+// Frequently read rows stay cached while writes of many times the cache's size pass through it.
 func TestRowCacheKeepsWhatIsRead(t *testing.T) {
 	c := newTestCache(1<<20, 1<<20)
 	value := make([]byte, 100)
@@ -158,7 +157,7 @@ func TestRowCacheKeepsWhatIsRead(t *testing.T) {
 			served++
 		}
 	}
-	if served < 95_000 { // where rows lie is random, so a few may find their slots crowded and go
+	if served < 95_000 { // Slot placement is random, so a few hot rows may be evicted from crowded groups.
 		t.Errorf("%d of 100000 reads of 100 rows were served", served)
 	}
 	if _, err := c.Check(); err != nil {
@@ -166,7 +165,7 @@ func TestRowCacheKeepsWhatIsRead(t *testing.T) {
 	}
 }
 
-// TestRowCacheUsesItsSlots: a cache that is half full still knows nearly every row.
+// A cache that is half full has evicted almost no rows.
 func TestRowCacheUsesItsSlots(t *testing.T) {
 	const slots = 1 << 14
 	c := newTestCache(1, slots*32)
@@ -186,7 +185,7 @@ func TestRowCacheUsesItsSlots(t *testing.T) {
 	}
 }
 
-// TestElementsPushNoRowOut: however many elements of lists are written, short or long ones, other rows keep their values.
+// Writing many list elements, whether short or long, doesn't evict the values of other rows.
 func TestElementsPushNoRowOut(t *testing.T) {
 	const slots, rows = 1 << 14, 100
 	for _, size := range []int{1, 100} {
@@ -205,14 +204,13 @@ func TestElementsPushNoRowOut(t *testing.T) {
 				known++
 			}
 		}
-		if known < rows*9/10 { // a group may overflow by chance
+		if known < rows*9/10 { // A slot group may overflow by chance.
 			t.Errorf("values of %d bytes: %d of %d rows are left", size, known, rows)
 		}
 	}
 }
 
-// TestRowCacheLearnsOtherRows: a cache whose slots are full of rows that nobody wants any more knows those of another load after a few rounds, whether the
-// old rows were read once or never.
+// A cache that is full of cold rows adapts to a new working set within a few rounds, whether the old rows were read once or never.
 func TestRowCacheLearnsOtherRows(t *testing.T) {
 	const slots, rows, rounds = 1 << 14, 1 << 12, 3
 	for _, read := range []bool{false, true} {
@@ -240,7 +238,7 @@ func TestRowCacheLearnsOtherRows(t *testing.T) {
 	}
 }
 
-// BenchmarkRowCache measures the row cache: overwrites and reads of rows that it knows.
+// BenchmarkRowCache measures overwrites and reads of cached rows.
 func BenchmarkRowCache(b *testing.B) {
 	const keys = 1 << 20
 	c := newTestCache(256<<20, 64<<20)
