@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// batch is a Pebble batch in the making.
+// batch builds the records of a Pebble batch.
 type batch struct {
 	b     []byte
 	count uint32
@@ -31,14 +31,14 @@ func (b *batch) add(kind pebble.InternalKeyKind, fields ...string) {
 	b.count++
 }
 
-// model is the model: what lies in the buffer over what lies below.
+// model is the expected state. below holds the rows of the storage beneath the buffer, and rows the result of merging the buffer over them.
 type model struct {
 	below, rows map[string]string
 }
 
 func (w model) clone() model { return model{w.below, maps.Clone(w.rows)} }
 
-// key draws keys that share beginnings of many lengths.
+// key returns a random key. The keys share prefixes of many lengths.
 func key(rng *rand.Rand) string {
 	switch rng.IntN(5) {
 	case 3:
@@ -53,7 +53,7 @@ func key(rng *rand.Rand) string {
 	return fmt.Sprintf("%d:\x00%d", rng.IntN(3), rng.IntN(2000))
 }
 
-// TestModel adds entries at random, and holds every read and the walks of old views against a map.
+// TestModel adds random entries, and compares lookups and scans of old views with a map.
 func TestModel(t *testing.T) {
 	first := seedtest.Seed(t)
 	for seed := first; seed != first+sizetest.Pick[uint64](t, 3, 30); seed++ {
@@ -64,7 +64,7 @@ func TestModel(t *testing.T) {
 func runModel(t *testing.T, rng *rand.Rand) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	w := model{map[string]string{}, map[string]string{}}
-	for range 200 { // rows that lie below, as far as a range may hide them
+	for range 200 { // Rows beneath the buffer, which range deletions may hide.
 		w.below[key(rng)] = "below"
 	}
 	w.rows = maps.Clone(w.below)
@@ -117,7 +117,7 @@ func runModel(t *testing.T, rng *rand.Rand) {
 	checkAll(t, b, w)
 }
 
-// TestWalksOfOldViews makes many short walks of a view, beside which many rows were written since: it must not pass over those.
+// TestWalksOfOldViews checks that a short scan of an old view doesn't step over the many rows that were later written outside its range.
 func TestWalksOfOldViews(t *testing.T) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	add := func(format string, rows int) {
@@ -127,7 +127,7 @@ func TestWalksOfOldViews(t *testing.T) {
 		}
 		addBatch(t, b, e)
 	}
-	fastest := func(v writebuffer.View, reverse bool) time.Duration { // others may have had the processor during some
+	fastest := func(v writebuffer.View, reverse bool) time.Duration { // Takes the minimum, because some scans may be preempted.
 		took := time.Hour
 		for range 100 {
 			began := time.Now()
@@ -153,7 +153,7 @@ func TestWalksOfOldViews(t *testing.T) {
 
 func addBatch(t *testing.T, b *writebuffer.Buffer, e batch) {
 	t.Helper()
-	const front = 7 // what an entry has before its batch
+	const front = 7 // Size of the entry's header, which precedes the batch.
 	entry := append(b.Room(front+12+len(e.b)), make([]byte, front+12)...)
 	binary.LittleEndian.PutUint32(entry[front+8:], e.count)
 	if err := b.Add(append(entry, e.b...), front); err != nil {
@@ -161,7 +161,7 @@ func addBatch(t *testing.T, b *writebuffer.Buffer, e batch) {
 	}
 }
 
-// checkWalk lays a view's rows over those below.
+// checkWalk merges a scan of the view v over the rows beneath the buffer, and compares the result with the model.
 func checkWalk(t *testing.T, v writebuffer.View, w model, bounds writebuffer.Bounds) {
 	t.Helper()
 	within := func(k string) bool {
@@ -194,7 +194,7 @@ func checkWalk(t *testing.T, v writebuffer.View, w model, bounds writebuffer.Bou
 	}
 }
 
-// checkAll writes everything over what lies below, as the store does with Pebble.
+// checkAll applies the whole buffer to the rows beneath it, as a flush does to Pebble, and compares the result with the model.
 func checkAll(t *testing.T, b *writebuffer.Buffer, w model) {
 	t.Helper()
 	found, keys := maps.Clone(w.below), []string(nil)
@@ -220,7 +220,8 @@ func checkAll(t *testing.T, b *writebuffer.Buffer, w model) {
 	}
 }
 
-// BenchmarkAdd adds entries of 16 rows, and hands full buffers on. One operation is one row: a key, or a field of one of 1,000 hashes.
+// BenchmarkAdd adds entries of 16 rows, and iterates over each full buffer as a flush would. One operation is one row: a
+// key, or a field of one of 1,000 hashes.
 func BenchmarkAdd(b *testing.B) {
 	keys := func(n int) func(*rand.Rand) string {
 		return func(rng *rand.Rand) string { return fmt.Sprintf("\x07\x00\x01key:%012d", rng.IntN(n)) }
@@ -261,7 +262,7 @@ func BenchmarkAdd(b *testing.B) {
 	}
 }
 
-// TestViewsBetweenRows: a view that is taken while a large batch is added shows what was there before.
+// A view that is taken while a large batch is being added sees the state before that batch.
 func TestViewsBetweenRows(t *testing.T) {
 	const rows = 20_000
 	for taken := 0; taken < sizetest.Pick(t, 1, 10); {
@@ -280,7 +281,7 @@ func TestViewsBetweenRows(t *testing.T) {
 			defer close(done)
 			addBatch(t, b, many)
 		}()
-		for b.Len() == 1 { // no view before the first of the batch's rows: it would have the old one kept
+		for b.Len() == 1 { // Wait for the batch's first row. An earlier view would make the buffer retain the old value anyway.
 		}
 		for more := true; more; {
 			select {
@@ -307,7 +308,7 @@ func TestViewsBetweenRows(t *testing.T) {
 	}
 }
 
-// TestCut: pieces of a range have about as many rows as were asked for, and leave none out.
+// Cut splits a range into pieces of about the requested number of rows, and omits no row.
 func TestCut(t *testing.T) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	const rows, piece, spread = 20_000, 1000, 512

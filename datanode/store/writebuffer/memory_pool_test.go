@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// TestMemoryIsUsedAgain: a buffer that follows released ones allocates little, and has nothing of their rows.
+// A buffer that reuses the memory of released buffers allocates little, and contains none of their rows.
 func TestMemoryIsUsedAgain(t *testing.T) {
 	const entries, rowsEach, buffers = 500, 10, 20
 	memory := writebuffer.NewMemory(1 << 20)
@@ -40,12 +40,13 @@ func TestMemoryIsUsedAgain(t *testing.T) {
 		}
 	}
 	runtime.ReadMemStats(&after)
-	if made := int(after.TotalAlloc - before.TotalAlloc); made > filled*2/3 { // with the race detector a pool drops a quarter of what it is given
+	// Generous, because under the race detector sync.Pool drops a quarter of its items.
+	if made := int(after.TotalAlloc - before.TotalAlloc); made > filled*2/3 {
 		t.Errorf("%d bytes were allocated for buffers of %d", made, filled)
 	}
 }
 
-// TestIndexIsUsedAgain: a buffer for as many rows as a released one needs no table of its own.
+// A new buffer reuses the index of a released buffer that was sized for as many rows.
 func TestIndexIsUsedAgain(t *testing.T) {
 	const rows = 100_000
 	memory := writebuffer.NewMemory(64 << 20)
@@ -59,7 +60,7 @@ func TestIndexIsUsedAgain(t *testing.T) {
 	}
 }
 
-// TestOldVersionsAreKeptAgain: where a released buffer has kept rows for a view, the next one needs no memory for that.
+// The memory in which a released buffer retained old row versions for a view is reused by the next buffer.
 func TestOldVersionsAreKeptAgain(t *testing.T) {
 	const rows = 50_000
 	memory := writebuffer.NewMemory(64 << 20)
