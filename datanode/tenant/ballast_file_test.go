@@ -8,7 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// quotaFS has room for so many bytes.
+// quotaFS is a filesystem with a capacity of room bytes.
 type quotaFS struct {
 	vfs.FS
 	t    testing.TB
@@ -40,7 +40,7 @@ func (q *quotaFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.O
 	return quotaFile{f, q}, err
 }
 
-// quotaFile is only written at its end.
+// quotaFile is a file of a quotaFS. It assumes that all writes are appends.
 type quotaFile struct {
 	vfs.File
 	fs *quotaFS
@@ -61,7 +61,7 @@ func (f quotaFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.fit(b, func(b []byte) (int, error) { return f.File.WriteAt(b, at) })
 }
 
-// TestViewsOnAFullDisk: changes are installed, and found again by the next process, where others have left no room.
+// Even if other files have filled the disk, the ballast file lets view changes be installed, and they survive a restart.
 func TestViewsOnAFullDisk(t *testing.T) {
 	disk := &quotaFS{FS: vfs.NewMem(), t: t, room: 1 << 30}
 	s := open(t, disk)

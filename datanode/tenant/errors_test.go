@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// halfFS does the first half of one write, when armed, and then fails.
+// halfFS, when armed, completes only the first half of one write and then fails it.
 type halfFS struct {
 	vfs.FS
 	armed bool
@@ -39,9 +39,8 @@ func (f halfFile) Write(b []byte) (int, error) {
 	return n, errors.Join(err, syscall.ENOSPC)
 }
 
-// TestFailedOperations fails each operation of the filesystem in turn, over installs and an opening, until there is no
-// further one. An install that reports an error leaves the old view current, and what is on disk afterwards, also
-// after a power cut, is the old view or the new one.
+// TestFailedOperations fails each file operation in turn, over a sequence of installs and reopenings. A failed install
+// leaves the old view current. The disk then holds either the old or the new view, even after a power cut.
 func TestFailedOperations(t *testing.T) {
 	for _, half := range []bool{false, true} {
 		k := 0
@@ -94,7 +93,7 @@ func failViews(t *testing.T, k int, half bool) (happened bool) {
 	return happened
 }
 
-// viewAt is the view that installs up to a revision make.
+// viewAt returns the view that results from installing the test's changes up to revision.
 func viewAt(t *testing.T, revision uint64) *View {
 	v := full(t, 10).View()
 	for n := uint64(1); 10+n <= revision; n++ {
@@ -106,8 +105,8 @@ func viewAt(t *testing.T, revision uint64) *View {
 	return v
 }
 
-// livesOfViews installs views, and opens them again, until an error ends that. It returns the last revision that was
-// reported, and the last that was tried.
+// livesOfViews installs changes and reopens the views until an error occurs. It returns the last revision that was installed
+// successfully, and the last that was attempted.
 func livesOfViews(t *testing.T, fs vfs.FS) (reported, tried uint64) {
 	for life := range uint64(3) {
 		s, err := OpenViews(fs, "")
@@ -127,7 +126,7 @@ func livesOfViews(t *testing.T, fs vfs.FS) (reported, tried uint64) {
 				c = nth(t, n)
 			}
 			if i == 2 {
-				s.logBytes = 1 << 40 // a new base
+				s.logBytes = 1 << 40 // Forces a rewrite of the base file.
 			}
 			before := s.Current()
 			tried = 10 + n

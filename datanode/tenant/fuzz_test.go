@@ -8,21 +8,21 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// allocated is what the process has allocated so far, in bytes. Small pieces count late.
+// allocated returns the bytes that the process has allocated so far. Small allocations are counted with a delay.
 func allocated() uint64 {
 	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)
 	return s[0].Value.Uint64()
 }
 
-// A record of a few bytes becomes a struct, an entry in several indexes, and a name in both; what a view weighs
-// when it is empty comes on top.
+// These bound the allocations for a fuzz input. The factor is large because a record of a few bytes becomes a struct,
+// entries in several indexes, and copies of its name. The constant covers the fixed cost of an empty view.
 const (
 	bytesPerByte = 1 << 10
 	bytesAtLeast = 4 << 20
 )
 
-// FuzzLoad reads files of any content: a view, or an error, never a panic.
+// FuzzLoad decodes arbitrary base and log files. The result must be a view or an error, never a panic.
 func FuzzLoad(f *testing.F) {
 	c := change(f, &atollpb.ViewFrame{Full: true, Last: true, Revision: 10, Cluster: info(), Namespaces: []*atollpb.Namespace{ns(1, "x")}})
 	base, err := appendRecord(appendHeader(nil, baseMagic), c.Frames())
@@ -57,8 +57,8 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-// FuzzFrames takes a stream of frames as they come from the network, each behind its length in two bytes: a view never
-// goes back, and can be sent on whole.
+// FuzzFrames applies an arbitrary stream of view frames, each with a two-byte length prefix. The view's revision must never
+// decrease, and the resulting view must survive being sent on as a full view.
 func FuzzFrames(f *testing.F) {
 	start := change(f, &atollpb.ViewFrame{Full: true, Last: true, Revision: 10, Cluster: info(), Namespaces: []*atollpb.Namespace{ns(1, "x")}}).View()
 	stream := func(frames ...*atollpb.ViewFrame) (b []byte) {

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// source plays one script of frames for each Watch that it is asked for.
+// source is a fake metadata service. It answers each Watch call with the next script of frames.
 type source struct {
 	atollpb.UnimplementedMetadataServer
 	mu       sync.Mutex
@@ -57,7 +57,7 @@ func framesOf(changes ...*Change) (list []*atollpb.ViewFrame) {
 	return list
 }
 
-// watch runs a watcher of the source until the test ends, and returns the addresses that it calls.
+// watch runs a Watcher against s until the test ends. It returns a channel of the addresses that the Watcher dials.
 func watch(t *testing.T, s *source, views *Views, seeds ...string) <-chan string {
 	t.Helper()
 	asked := make(chan string, 100)
@@ -95,13 +95,13 @@ func watch(t *testing.T, s *source, views *Views, seeds ...string) <-chan string
 }
 
 func TestWatcherFollows(t *testing.T) {
-	bubbletest.Run(t, testWatcherFollows) // a pause of watchSilenceMax would lose a script
+	bubbletest.Run(t, testWatcherFollows) // On a real clock, a stall of watchSilenceMax would skip a script.
 }
 
 func testWatcherFollows(t *testing.T) {
 	s := &source{scripts: [][]*atollpb.ViewFrame{
 		framesOf(full(t, 10), nth(t, 1)),
-		framesOf(nth(t, 2), nth(t, 3))[:1], // cut off behind the first
+		framesOf(nth(t, 2), nth(t, 3))[:1], // The stream ends after the first frame.
 		framesOf(nth(t, 3), nth(t, 4)),
 	}}
 	views := open(t, vfs.NewMem())
@@ -122,9 +122,10 @@ func testWatcherFollows(t *testing.T) {
 	}
 }
 
-// TestWatcherAsksAnotherNode: a node that has lost the others serves its old state, and ends the stream for that: it isn't asked again first.
+// A metadata node that is cut off from the others serves stale state, and therefore ends the stream. The watcher must then
+// try another node first.
 func TestWatcherAsksAnotherNode(t *testing.T) {
-	bubbletest.Run(t, testWatcherAsksAnotherNode) // a pause of watchSilenceMax would lose a script
+	bubbletest.Run(t, testWatcherAsksAnotherNode) // On a real clock, a stall of watchSilenceMax would skip a script.
 }
 
 func testWatcherAsksAnotherNode(t *testing.T) {
@@ -141,9 +142,10 @@ func testWatcherAsksAnotherNode(t *testing.T) {
 	}
 }
 
-// TestWatcherGetsOverAGap sends a change that doesn't follow, then on the next stream a whole view.
+// TestWatcherGetsOverAGap sends a change that doesn't continue the current revision. The watcher must reconnect, and gets a
+// full view on the next stream.
 func TestWatcherGetsOverAGap(t *testing.T) {
-	bubbletest.Run(t, testWatcherGetsOverAGap) // a pause of watchSilenceMax would lose a script
+	bubbletest.Run(t, testWatcherGetsOverAGap) // On a real clock, a stall of watchSilenceMax would skip a script.
 }
 
 func testWatcherGetsOverAGap(t *testing.T) {
@@ -157,7 +159,7 @@ func testWatcherGetsOverAGap(t *testing.T) {
 	}
 }
 
-// TestWatcherEndsWhenTheDiskFails reports the error instead of going on with a view that isn't stored.
+// If a view can't be stored, the watcher returns the error instead of continuing with it.
 func TestWatcherEndsWhenTheDiskFails(t *testing.T) {
 	views := open(t, vfs.NewMem())
 	frames := make(chan *atollpb.ViewFrame, 10)

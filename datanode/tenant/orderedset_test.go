@@ -13,8 +13,8 @@ type item struct{ key, value int }
 
 func compareItem(a, b *item) int { return cmp.Compare(a.key, b.key) }
 
-// TestIndexEqualsMap changes an index at random, a few items or many at a time, and holds each index, the
-// earlier ones too, against a map.
+// TestIndexEqualsMap applies random updates, small and large, to an index. It compares each version with a map, and checks
+// that earlier versions stay unchanged.
 func TestIndexEqualsMap(t *testing.T) {
 	type version struct {
 		x    index[item]
@@ -34,7 +34,7 @@ func TestIndexEqualsMap(t *testing.T) {
 				changed = append(changed, &item{key, rng.IntN(1000)})
 			}
 		}
-		if step%97 == 96 { // everything goes
+		if step%97 == 96 { // Remove every item.
 			changed = nil
 			for v := range now.x.all() {
 				removed = append(removed, v)
@@ -43,7 +43,7 @@ func TestIndexEqualsMap(t *testing.T) {
 		for _, v := range removed {
 			delete(next.want, v.key)
 		}
-		for _, v := range changed { // wins over removed, the last of equal ones over the first
+		for _, v := range changed { // A change overrides a removal, and the last change of a key wins.
 			next.want[v.key] = v.value
 		}
 		next.x = now.x.update(changed, removed, compareItem)
@@ -85,7 +85,7 @@ func checkIndex(t *testing.T, step int, x index[item], want map[int]int) {
 	}
 }
 
-// BenchmarkIndexUpdate changes a large index by as much as arrives at once while namespaces are created.
+// BenchmarkIndexUpdate updates a large index in batches of the sizes that occur while namespaces are being created.
 func BenchmarkIndexUpdate(b *testing.B) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	var all []*item

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// What a view is told of a namespace and a token, it passes on, from the disk too.
+// A view retains all settings of namespaces and tokens, including after it is reloaded from disk.
 func TestSettingsSurvive(t *testing.T) {
 	limit := func(n uint64) *atollpb.Limit { return &atollpb.Limit{Soft: n, Hard: n + 1} }
 	a, b := ns(5, "a"), ns(6, "b")
@@ -91,7 +91,7 @@ func TestSuspendedNamespaceLetsNobodyIn(t *testing.T) {
 	}
 }
 
-// The default namespace can be closed, to local peers alone or to all but admins.
+// The default namespace can require a token even from local clients. If it is suspended, only admins have access.
 func TestClosedDefaultNamespace(t *testing.T) {
 	v := full(t, 10).View()
 	local, ok := v.OpenGrant()
@@ -246,14 +246,14 @@ func TestTouched(t *testing.T) {
 	install(t, s, delta(t, 10, 11, &atollpb.ViewFrame{RemovedTokens: []string{"t5", "unknown"}}))
 	check(5)
 	install(t, s, nth(t, 2), delta(t, 12, 13, &atollpb.ViewFrame{RemovedTokens: []string{"t102"}, Nodes: []*atollpb.Node{{Id: "n"}}}))
-	check(5, 102) // also the token that has come and gone
+	check(5, 102) // Includes the namespace of a token that was added and removed again.
 	moved := tok("t6", 5, "six")
 	install(t, s, delta(t, 13, 14, &atollpb.ViewFrame{Tokens: []*atollpb.Token{moved}, RemovedNamespaces: []uint64{6}}))
 	check(5, 6, 102)
 	install(t, s, delta(t, 14, 15, &atollpb.ViewFrame{Tokens: []*atollpb.Token{tok("brief", 7, "brief")}}), delta(t, 15, 16, &atollpb.ViewFrame{RemovedTokens: []string{"brief"}}))
 	check(5, 6, 7, 102)
 	install(t, s, delta(t, 16, 17, &atollpb.ViewFrame{Tokens: []*atollpb.Token{tok("t1", 9, "one")}}))
-	check(1, 5, 6, 7, 9, 102) // a token's namespace before and after
+	check(1, 5, 6, 7, 9, 102) // A moved token touches both its old and its new namespace.
 	install(t, s, full(t, 20))
 	if _, _, ok := s.Touched(first); ok {
 		t.Error("since before a whole view")

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// scheduled returns views at revision 10 of a cluster with a backup schedule, as the metadata service has confirmed them.
+// scheduled returns a Views at revision 10, confirmed by the metadata service, of a cluster that has a backup schedule.
 func scheduled(t testing.TB, format uint64) *Views {
 	s, c := open(t, vfs.NewMem()), full(t, 10)
 	c.cluster.FormatVersion, c.cluster.Backups = format, &atollpb.BackupSchedule{Place: "/backups"}
@@ -16,7 +16,7 @@ func scheduled(t testing.TB, format uint64) *Views {
 	return s
 }
 
-// replayed applies a history to a view, by way of its stored form.
+// replayed encodes and decodes the steps of a history, and applies them to v.
 func replayed(t *testing.T, v *View, h History) *View {
 	t.Helper()
 	data, err := EncodeSteps(h.Steps)

@@ -32,7 +32,7 @@ func install(t testing.TB, s *Views, changes ...*Change) {
 	}
 }
 
-// nth is delta number n after a full view at 10: it makes namespace 100+n with a token.
+// nth returns the nth delta after a full view at revision 10. It creates namespace 100+n with a token.
 func nth(t testing.TB, n uint64) *Change {
 	id := 100 + n
 	return delta(t, 10+n-1, 10+n, &atollpb.ViewFrame{
@@ -114,7 +114,7 @@ func TestSince(t *testing.T) {
 	}
 }
 
-// TestViewSurvivesACrash cuts the power after every install: the view that was reported is there again.
+// TestViewSurvivesACrash cuts the power between installs. The last installed view must be recovered.
 func TestViewSurvivesACrash(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for round := range 30 {
@@ -132,7 +132,7 @@ func TestViewSurvivesACrash(t *testing.T) {
 				}
 			}
 			if rng.IntN(10) == 0 {
-				s.logBytes = 1 << 40 // rewrite
+				s.logBytes = 1 << 40 // Forces a rewrite of the base file.
 			}
 			install(t, s, nth(t, n+1))
 		}
@@ -153,7 +153,7 @@ func TestDamageIsFound(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for i := range log { // a flipped bit: damage, or in the last record a torn end
+	for i := range log { // A flipped bit is damage, except in the last record, where it looks like a torn tail.
 		revision, err := reopen(t, base, flip(log, i))
 		switch {
 		case i < headerBytes:
@@ -173,7 +173,7 @@ func TestDamageIsFound(t *testing.T) {
 			t.Errorf("base byte %d: damage is read", i)
 		}
 	}
-	for n := range len(log) - headerBytes { // torn anywhere
+	for n := range len(log) - headerBytes { // Truncate the log at every offset.
 		torn := log[:headerBytes+n]
 		revision, err := reopen(t, base, torn)
 		whole := uint64(0)
@@ -207,7 +207,7 @@ func read(t *testing.T, fs vfs.FS, name string) []byte {
 	return b
 }
 
-// reopen opens views on files of that content.
+// reopen opens views from base and log files with the given contents, and returns the revision.
 func reopen(t *testing.T, base, log []byte) (uint64, error) {
 	t.Helper()
 	mem := vfs.NewMem()
@@ -216,7 +216,7 @@ func reopen(t *testing.T, base, log []byte) (uint64, error) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := f.Write(slices.Clone(b)); err != nil { // Write may change what it is given
+		if _, err := f.Write(slices.Clone(b)); err != nil { // Write may modify its argument.
 			t.Fatal(err)
 		}
 		_ = f.Close()
@@ -242,7 +242,7 @@ func BenchmarkRestart(b *testing.B) {
 	}
 }
 
-// The time in which a machine is suspended counts: a revocation may have come meanwhile.
+// Silence includes the time during which the machine was suspended, because a token may have been revoked meanwhile.
 func TestSilence(t *testing.T) {
 	v, err := OpenViews(vfs.NewMem(), "")
 	if err != nil {

@@ -33,7 +33,7 @@ func tok(id string, namespace uint64, secret string) *atollpb.Token {
 	return &atollpb.Token{Id: id, NamespaceId: namespace, Hash: hashOf(secret), Role: atollpb.Role_ROLE_READ_WRITE}
 }
 
-// change assembles frames that make one change.
+// change assembles frames into a Change. The last frame must complete it.
 func change(t tester, frames ...*atollpb.ViewFrame) *Change {
 	t.Helper()
 	var a Assembler
@@ -102,7 +102,7 @@ func TestAuthenticate(t *testing.T) {
 	}
 }
 
-// dump is a view's content in a form that compares.
+// dump serializes a view deterministically, so that views can be compared.
 func dump(v *View) string {
 	f := &atollpb.ViewFrame{Revision: v.Revision(), Cluster: v.Cluster()}
 	tombstones := slices.Collect(v.Tombstones())
@@ -132,9 +132,7 @@ func dump(v *View) string {
 	return string(b)
 }
 
-// TestChangesMakeTheView compares views made by deltas, small and large, with a model, and checks that
-// every look-up agrees and earlier views stay as they were.
-// c6888c0 has one group, and no record names it.
+// Every namespace is in the first group. Records of earlier releases have no group id, and also mean the first group.
 func TestGroupOf(t *testing.T) {
 	first := &atollpb.Group{Id: 1, Primary: "a"}
 	v := View{groups: map[uint32]*atollpb.Group{1: first, 2: {Id: 2}}}
@@ -151,6 +149,8 @@ func TestGroupOf(t *testing.T) {
 	}
 }
 
+// TestChangesMakeTheView builds views from small and large deltas, and compares them with a model. Every lookup must agree
+// with the model, and earlier views must stay unchanged.
 func TestChangesMakeTheView(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type model struct {
@@ -181,7 +181,7 @@ func TestChangesMakeTheView(t *testing.T) {
 				}
 				id := ids[rapid.IntRange(0, len(ids)-1).Draw(t, "victim")]
 				if slices.ContainsFunc(f.Namespaces, func(n *atollpb.Namespace) bool { return n.Id == id }) {
-					continue // one change of a namespace in each delta
+					continue // At most one change per namespace in each delta.
 				}
 				gone := m.ns[id]
 				for _, tk := range m.tokens {
@@ -190,7 +190,7 @@ func TestChangesMakeTheView(t *testing.T) {
 						delete(m.tokens, tk.Id)
 					}
 				}
-				if kind == 3 { // deleted, and its name taken again
+				if kind == 3 { // Delete the namespace, and reuse its name.
 					dead := proto.CloneOf(gone)
 					dead.State = atollpb.NamespaceState_NAMESPACE_STATE_DELETED
 					m.ns[id] = dead
@@ -287,7 +287,7 @@ func TestAssemblerRefuses(t *testing.T) {
 	}
 }
 
-// large is a view of n namespaces with a token each.
+// large returns a view of n namespaces with one token each.
 func large(t testing.TB, n int) *View {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	t.Helper()
