@@ -1,4 +1,4 @@
-// Package respclient parses the replies of a Redis server, in RESP2 and RESP3
+// Package respclient encodes commands for a Redis server, and parses its replies in RESP2 and RESP3
 // (https://redis.io/docs/latest/develop/reference/protocol-spec/). Requests are parsed by datanode/resp.
 //
 // Read takes a reply from a stream. Next and Length work on replies that are already in memory, and don't allocate.
@@ -12,6 +12,8 @@ import (
 	"io"
 	"math"
 	"slices"
+
+	"github.com/tidwall/redcon"
 )
 
 // ErrProtocol means that the input is not RESP, or exceeds a limit.
@@ -227,4 +229,13 @@ func unexpectedEOF(err error) error {
 		return io.ErrUnexpectedEOF
 	}
 	return err
+}
+
+// AppendCommand appends a command to b, as an array of bulk strings.
+func AppendCommand(b []byte, args ...string) []byte {
+	b = redcon.AppendArray(b, len(args))
+	for _, a := range args {
+		b = redcon.AppendBulkString(b, a)
+	}
+	return b
 }

@@ -29,6 +29,13 @@ var replies = map[string]string{
 	"%1\r\n+k\r\n*1\r\n$-1\r\n": "%(+(k) *(_()))", "*2\r\n|1\r\n+a\r\n+b\r\n:3\r\n:4\r\n": "*(:(3) :(4))",
 }
 
+func TestAppendCommand(t *testing.T) {
+	const want = "x*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\né\r\n\r\n"
+	if got := string(AppendCommand([]byte("x"), "SET", "", "é\r\n")); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestRead(t *testing.T) {
 	for wire, want := range replies {
 		if got, size, err := read(wire + "+next\r\n"); got != want || size != len(wire) || err != nil {

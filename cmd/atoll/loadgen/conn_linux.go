@@ -76,7 +76,7 @@ func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 	if err := nc.SetDeadline(time.Now().Add(setupTimeout)); err != nil {
 		return "", err
 	}
-	if _, err := nc.Write(appendCommand(nil, args...)); err != nil {
+	if _, err := nc.Write(respclient.AppendCommand(nil, args...)); err != nil {
 		return "", err
 	}
 	var in []byte

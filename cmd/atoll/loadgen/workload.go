@@ -248,11 +248,3 @@ func appendScore(b []byte, n int) []byte {
 	var digits [20]byte
 	return appendBulk(b, strconv.AppendInt(digits[:0], int64(n), 10))
 }
-
-func appendCommand(b []byte, args ...string) []byte {
-	b = appendHead(b, len(args), args[0])
-	for _, a := range args[1:] {
-		b = appendBulk(b, a)
-	}
-	return b
-}

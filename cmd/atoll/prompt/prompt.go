@@ -89,12 +89,7 @@ func (c *Client) connect(ctx context.Context) error {
 
 // call sends one command and reads its reply.
 func (c *Client) call(words []string) (reply, error) {
-	var b strings.Builder
-	fmt.Fprintf(&b, "*%d\r\n", len(words))
-	for _, w := range words {
-		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(w), w)
-	}
-	if _, err := io.WriteString(c.conn, b.String()); err != nil {
+	if _, err := c.conn.Write(respclient.AppendCommand(nil, words...)); err != nil {
 		return reply{}, err
 	}
 	return readReply(c.in)

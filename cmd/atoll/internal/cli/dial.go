@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // RESPAddress is an address at which a data node accepts Redis clients.
@@ -139,11 +140,7 @@ func DialableAddr(addr string) string {
 
 // AskRESP sends a command, and returns the first line of its reply.
 func AskRESP(conn net.Conn, r *bufio.Reader, words ...string) (string, error) {
-	b := fmt.Appendf(nil, "*%d\r\n", len(words))
-	for _, w := range words {
-		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(w), w)
-	}
-	if _, err := conn.Write(b); err != nil {
+	if _, err := conn.Write(respclient.AppendCommand(nil, words...)); err != nil {
 		return "", err
 	}
 	line, err := r.ReadString('\n')
