@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -32,11 +33,8 @@ const (
 // Serve handles an operator's request about this node's lost writes: to list them, write them back, copy them into
 // another namespace, or remove them.
 func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
-	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
-	}
-	if r.GetClusterId() != m.cfg.ClusterID() || r.GetToNodeId() != m.cfg.NodeID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this is node %s of cluster %s", m.cfg.NodeID, m.cfg.ClusterID())
+	if err := recipient.Of(r).Check(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
+		return nil, err
 	}
 	l := &m.lists
 	l.mu.Lock()

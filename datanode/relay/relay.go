@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -171,15 +171,10 @@ func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest
 		if err != nil {
 			return err
 		}
-		if err := rpc.CheckWire(req.GetWireVersion()); err != nil {
-			return status.Error(codes.FailedPrecondition, err.Error())
+		if err := recipient.Of(req).Check(r.cfg.ClusterID(), r.cfg.NodeID); err != nil {
+			return err
 		}
-		switch {
-		case req.GetClusterId() != r.cfg.ClusterID():
-			return status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", r.cfg.ClusterID())
-		case req.GetToNodeId() != r.cfg.NodeID:
-			return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", r.cfg.NodeID)
-		case !slices.Contains(r.membersOf(r.cfg.Views.Current()), req.GetNodeId()):
+		if !slices.Contains(r.membersOf(r.cfg.Views.Current()), req.GetNodeId()) {
 			return status.Errorf(codes.PermissionDenied, "node_id: node %s is not a member of this node's group", req.GetNodeId())
 		}
 		for _, m := range req.GetMessages() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -16,12 +17,11 @@ const drainMax = 500 * time.Millisecond
 
 // checkTarget refuses a call that is meant for another node, cluster or group.
 func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
-	switch {
-	case clusterID == "" || clusterID != m.cfg.ClusterID():
-		return status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", m.cfg.ClusterID())
-	case nodeID != m.cfg.NodeID:
-		return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", m.cfg.NodeID)
-	case groupID != m.cfg.GroupID:
+	to := recipient.Header{ClusterID: clusterID, ToNodeID: nodeID}
+	if err := to.CheckIDs(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
+		return err
+	}
+	if groupID != m.cfg.GroupID {
 		return status.Errorf(codes.FailedPrecondition, "group_id: this node is in group %d", m.cfg.GroupID)
 	}
 	return nil

@@ -12,10 +12,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/atolldb/atoll/rpc/outage"
@@ -121,17 +121,13 @@ func (o *source) close() {
 // serving returns the primary's store, and a channel that is closed when the node is demoted. It fails if the call has
 // another wire version or is meant for another cluster or node, or this node is not the primary.
 func (o *source) serving(clusterID, nodeID string, wireVersion uint32) (*store.Store, <-chan struct{}, error) {
-	if err := rpc.CheckWire(wireVersion); err != nil {
-		return nil, nil, status.Error(codes.FailedPrecondition, err.Error())
+	to := recipient.Header{WireVersion: wireVersion, ClusterID: clusterID, ToNodeID: nodeID}
+	if err := to.Check(o.m.cfg.ClusterID(), o.m.cfg.NodeID); err != nil {
+		return nil, nil, err
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	switch {
-	case clusterID == "" || clusterID != o.m.cfg.ClusterID():
-		return nil, nil, status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", o.m.cfg.ClusterID())
-	case nodeID != o.m.cfg.NodeID:
-		return nil, nil, status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", o.m.cfg.NodeID)
-	case o.store == nil:
+	if o.store == nil {
 		return nil, nil, status.Error(codes.FailedPrecondition, "this node is not the primary")
 	}
 	return o.store, o.demoted, nil

@@ -48,6 +48,7 @@ var layers = []layer{
 	{"datanode/rdb", nil},
 	{"datanode/internal/job", nil},
 	{"datanode/internal/diskuse", nil},
+	{"datanode/internal/recipient", []string{"rpc"}},
 	{"datanode/store/fence", nil},
 	{"datanode/store/prefetch", nil},
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
@@ -62,16 +63,16 @@ var layers = []layer{
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
-	{"datanode/relay", []string{"rpc/...", "datanode/tenant"}},
+	{"datanode/relay", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant"}},
 	{"datanode/internal/save", []string{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
-	{"datanode/lost", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
-		"rpc/...", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+		"rpc/...", "datanode/internal/recipient", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
@@ -81,13 +82,13 @@ var layers = []layer{
 		"rpc/...", "datanode/internal/budget", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
-	{"datanode/internal/forward", []string{"rpc/...", "datanode/command", "datanode/tenant"}},
+	{"datanode/internal/forward", []string{"rpc/...", "datanode/internal/recipient", "datanode/command", "datanode/tenant"}},
 	{"datanode/resp", []string{
 		"rpc/...", "datanode/command/...", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
 	{"datanode/restore", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
-		"rpc/...", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
+		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
 		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",
 	}},
 	{"datanode", []string{"rpc/...", "datanode/..."}},

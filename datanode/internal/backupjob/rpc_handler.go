@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -21,11 +21,8 @@ var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup place is c
 
 // Handle answers a request from the metadata leader. Its errors are gRPC statuses.
 func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
-	}
-	if r.ClusterId != b.node.Identity.ClusterID() || r.ToNodeId != b.node.ID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this is node %q of cluster %q", b.node.ID, b.node.Identity.ClusterID())
+	if err := recipient.Of(r).Check(b.node.Identity.ClusterID(), b.node.ID); err != nil {
+		return nil, err
 	}
 	if r.Place != "" {
 		return b.tryPlace(ctx, r)

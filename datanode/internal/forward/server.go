@@ -9,10 +9,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // Server is the primary's side of forwarding.
@@ -60,7 +58,7 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 		if err != nil {
 			return err
 		}
-		if err := s.checkPeer(r); err != nil {
+		if err := recipient.Of(r).Check(s.cfg.ClusterID(), s.cfg.NodeID); err != nil {
 			return err
 		}
 		if !r.GetInOrder() {
@@ -96,7 +94,7 @@ func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 		return err
 	}
 	of := first.GetOf()
-	if err := s.checkPeer(of); err != nil {
+	if err := recipient.Of(of).Check(s.cfg.ClusterID(), s.cfg.NodeID); err != nil {
 		return err
 	}
 	h := &hostedSession{server: s, stream: stream, session: s.executor.Guest(), from: command.ForwardOrigin{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
@@ -157,18 +155,4 @@ func (h *hostedSession) serve(r *atollpb.SessionRequest) {
 	if err := h.stream.Send(response); err != nil {
 		h.failed = true
 	}
-}
-
-// checkPeer refuses a request that is meant for another node or cluster, or that has another wire version.
-func (s *Server) checkPeer(r *atollpb.ForwardRequest) error {
-	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
-		return status.Error(codes.FailedPrecondition, err.Error())
-	}
-	switch {
-	case r.GetClusterId() != s.cfg.ClusterID():
-		return status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", s.cfg.ClusterID())
-	case r.GetToNodeId() != s.cfg.NodeID:
-		return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", s.cfg.NodeID)
-	}
-	return nil
 }
