@@ -15,7 +15,7 @@ type (
 	BackupConfig = backupjob.Config
 	// Fetch downloads a backup into a directory, in the format that OpenSave reads. It needs no running cluster.
 	Fetch = backupjob.Fetch
-	// FetchResult describes a fetched backup, and how far it was rolled forward with the stored log and metadata.
+	// FetchResult describes a fetched backup, and how far it was rolled forward with the archived log and metadata.
 	FetchResult = backupjob.FetchResult
 	// FetchedBackup describes the backup that a Fetch downloaded.
 	FetchedBackup = backupjob.FetchedBackup

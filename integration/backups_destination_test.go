@@ -115,7 +115,7 @@ func TestBackupWithANewKey(t *testing.T) {
 				return err
 			}
 			all, err := p.Admin().Backups(ctx)
-			// Without a stored log, every start makes a backup.
+			// Without an archived log, every start makes a backup.
 			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) {
 				err = fmt.Errorf("there is %+v", all)
 			}
@@ -153,7 +153,7 @@ func TestBackupAfterDirectoryRollback(t *testing.T) {
 			if _, err := p.Do(t.Context(), token, "SET", "k", value); err != nil {
 				t.Fatal(err)
 			}
-			stdout, stderr, err := p.CLI("backup", "run") // It may warn that the stored log is ahead.
+			stdout, stderr, err := p.CLI("backup", "run") // It may warn that the archived log is ahead.
 			if err != nil {
 				t.Fatalf("%v: %s", err, stderr)
 			}

@@ -116,7 +116,7 @@ func TestFilesArePrivate(t *testing.T) {
 	tables := 0
 	cluster.Must(t, filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // an automatic save has renamed its directory
+			return nil // a scheduled save has renamed its directory
 		}
 		if err != nil {
 			return err

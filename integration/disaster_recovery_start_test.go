@@ -14,7 +14,7 @@ import (
 )
 
 // lostCluster backs up a cluster and kills it. It returns the token of a namespace that was created after the backup,
-// and a moment between the writes of that namespace's keys "first" and "second".
+// and a point in time between the writes of that namespace's keys "first" and "second".
 func lostCluster(t *testing.T) (b *backedUp, late string, at time.Time) {
 	t.Helper()
 	b = startBackedUp(t)

@@ -90,7 +90,7 @@ func (b *backedUp) fetch(args ...string) fetched {
 // fetchAt repeats a fetch of a point in time until the cluster has stored its log that far.
 func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	b.t.Helper()
-	b.Until("storing the moment", func(context.Context) error {
+	b.Until("archiving the point in time", func(context.Context) error {
 		if f = b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
 			return errors.New(f.stderr)
 		}
@@ -142,8 +142,8 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	then := cluster.StartServer(t, "--from", f.Directory)
 	wantKeys(t, then, late, "first")
 	wantKeys(t, then, idle.Secret, "before")
-	wantRefused(t, then, "a token that was revoked before the moment", early.Secret)
-	wantRefused(t, then, "a token that was made after the moment", last)
+	wantRefused(t, then, "a token that was revoked before the point in time", early.Secret)
+	wantRefused(t, then, "a token that was made after the point in time", last)
 	then.Kill()
 
 	if f = b.fetch(); f.code != 0 || f.ReachedAt.Before(end) {
@@ -265,7 +265,7 @@ func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 	}
 }
 
-// After a rollback of the data directory, log indexes are reused for other entries. The stored log of the first history
+// After a rollback of the data directory, log indexes are reused for other entries. The archived log of the first history
 // must not be applied to a backup of the second.
 func TestLogOfAnotherHistory(t *testing.T) {
 	sizetest.LongOnly(t)
@@ -283,7 +283,7 @@ func TestLogOfAnotherHistory(t *testing.T) {
 	b.fetchAt(cluster.MomentBetween())
 	b.Stop()
 	live("b1")
-	b.WaitLog("the stored log is ahead of the primary's")
+	b.WaitLog("the archived log is ahead of the primary's")
 	_, stderr, err := b.CLI("backup", "run")
 	if err != nil {
 		t.Fatalf("%v: %s", err, stderr)
@@ -296,7 +296,7 @@ func TestLogOfAnotherHistory(t *testing.T) {
 	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "b1", "before")
 }
 
-// The cluster is lost after a rollback of its data directory, and before its next backup. The stored log continues an
+// The cluster is lost after a rollback of its data directory, and before its next backup. The archived log continues an
 // older backup than the newest, and the two histories have given the same id to different namespaces.
 func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	sizetest.LongOnly(t)
@@ -328,10 +328,10 @@ func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	}
 
 	if f := b.fetch("--at", firstEnd.Format(time.RFC3339Nano)); f.code == 0 {
-		t.Errorf("a moment of the first life, whose log is replaced: %+v", f)
+		t.Errorf("a point in time of the first life, whose log is replaced: %+v", f)
 	}
 	if f := b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
-		t.Errorf("a moment of the second life: %+v", f)
+		t.Errorf("a point in time of the second life: %+v", f)
 	}
 	f := b.fetch()
 	if f.code != 0 {
@@ -351,7 +351,7 @@ func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "a1", "before")
 }
 
-// testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
+// testdata/place-8e4d95e.tgz is a backup destination that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
 // key "before". Its log has the key "after" in acme, and the key "orphan" in a namespace that was created after the backup, with id 11.
 func TestBackupsOfAnEarlierRelease(t *testing.T) {
 	sizetest.LongOnly(t)

@@ -210,7 +210,7 @@ func (h history) replay(p *cluster.Process, namespace string) [2]*redis.Client {
 	return databases(p, token)
 }
 
-// between picks a moment at which no command was in flight, and returns how many commands had been sent by then.
+// between picks a point in time at which no command was in flight, and returns how many commands had been sent by then.
 func (h history) between(rnd *rand.Rand) (at int64, sent int) {
 	for {
 		i := rnd.IntN(len(h) - 1)
@@ -252,7 +252,7 @@ func TestRestoreFromBackups(t *testing.T) {
 	s.MustCLI("backup", "schedule", "--to", store, "--every", "1h")
 	s.MustCLI("backup", "run")
 	write(20, 40)
-	time.Sleep(5 * time.Millisecond) // the moment lies between two writes
+	time.Sleep(5 * time.Millisecond) // the point in time lies between two writes
 	at := time.Now().UTC().Format(time.RFC3339Nano)
 	time.Sleep(5 * time.Millisecond)
 	_, err := s.Do(ctx, acme, "FLUSHALL")
@@ -267,7 +267,7 @@ func TestRestoreFromBackups(t *testing.T) {
 	if _, stderr, err := s.CLI("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
 		t.Errorf("in the future: %v, %s", err, stderr)
 	}
-	s.Until("the log is stored, and a restore uses it", func(context.Context) error {
+	s.Until("the log is archived, and a restore uses it", func(context.Context) error {
 		if _, stderr, err := s.CLI("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
@@ -277,7 +277,7 @@ func TestRestoreFromBackups(t *testing.T) {
 		return nil
 	})
 	var dir string
-	s.Until("the metadata is stored up to the moment too", func(context.Context) error {
+	s.Until("the metadata is archived up to the point in time too", func(context.Context) error {
 		dir = t.TempDir()
 		out, stderr, err := s.CLI("backup", "fetch", store, dir, "--at", at)
 		if err != nil {
@@ -331,8 +331,8 @@ func TestStatusShowsRecovery(t *testing.T) {
 	s := cluster.StartServer(t, "--metrics-addr", metrics)
 	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
 	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
-	// The printed moment may be up to a second in the future.
-	s.Until("a restore takes the printed moment", func(context.Context) error {
+	// The printed point in time may be up to a second in the future.
+	s.Until("a restore takes the printed point in time", func(context.Context) error {
 		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
 		return err
 	})

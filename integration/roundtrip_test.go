@@ -295,8 +295,8 @@ func (r *trip) throughExport() {
 	})
 }
 
-// throughBackup restores a moment between two rounds of changes to data, namespaces and tokens, both made after the backup. A redis-server that
-// gets the writes up to that moment is the reference.
+// throughBackup restores a point in time between two rounds of changes to data, namespaces and tokens, both made after the backup. A redis-server that
+// gets the writes up to that point is the reference.
 func (r *trip) throughBackup() {
 	b := &backedUp{Process: r.server, t: r.T, place: r.TempDir()}
 	_, reference := r.startRedis()
@@ -328,7 +328,7 @@ func (r *trip) throughBackup() {
 		r.Errorf("the namespaces and their tokens are %v, want %v", got, want)
 	}
 	if _, err := restored.Do(r.Context(), "revoked-before-the-moment", "PING"); err == nil {
-		r.Error("a token that was revoked before the moment works")
+		r.Error("a token that was revoked before the point in time works")
 	}
 }
 

@@ -242,7 +242,7 @@ func checkFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 	t.Helper()
 	var names []string
 	err := filepath.WalkDir(s.Dir, func(name string, d fs.DirEntry, err error) error {
-		if os.IsNotExist(err) { // an automatic save has renamed its directory
+		if os.IsNotExist(err) { // a scheduled save has renamed its directory
 			return nil
 		}
 		if err != nil || !d.Type().IsRegular() {

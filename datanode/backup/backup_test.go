@@ -65,9 +65,9 @@ func newServer(t *testing.T) *server {
 	return s
 }
 
-func newRepo(t *testing.T, place, key string) *Repo {
+func newRepo(t *testing.T, destination, key string) *Repo {
 	t.Helper()
-	storage, err := Open(place, Credentials{"me", "secret"})
+	storage, err := Open(destination, Credentials{"me", "secret"})
 	must(t, err)
 	if b, ok := storage.(*bucket); ok {
 		t.Cleanup(func() { b.client.TraceOff() })

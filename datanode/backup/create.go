@@ -148,7 +148,7 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 	intact := false
 	for n := 0; ; n++ {
 		f.Object = r.objectName(had.cluster, f, n)
-		if intact, err = r.intact(ctx, f, had); !errors.Is(err, errArchived) {
+		if intact, err = r.intact(ctx, f, had); !errors.Is(err, errColdStorage) {
 			break
 		}
 	}
@@ -161,8 +161,8 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 	return !intact, err
 }
 
-// intact reports whether a file's object is stored with the right content. It returns errArchived if the object is in
-// cold storage, where a restore couldn't read it.
+// intact reports whether a file's object is stored with the right content. It returns errColdStorage if the object is
+// in cold storage, where a restore couldn't read it.
 func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error) {
 	o, stored := had.stored[f.Object]
 	_, marked := had.stored[damagedDir+f.Object]
@@ -170,11 +170,11 @@ func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error)
 	switch {
 	case !stored:
 		return false, nil
-	case o.Archived():
-		return false, errArchived
+	case o.inColdStorage():
+		return false, errColdStorage
 	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.size(f.Size):
 		err = r.check(ctx, f, discard)
-	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in an archive tier
+	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in cold storage
 		err = r.get(ctx, f.Object, func(io.Reader) error { return nil })
 	}
 	if isDamaged(err) {

@@ -166,8 +166,8 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	return append(damaged, inLog...), err
 }
 
-// verifyAfter checks the stored log between a backup and the next one. A gap in the log only counts as damage after the
-// newest backup, because a node that has to skip entries makes a new backup at once.
+// verifyAfter checks the archived log between a backup and the next one. A gap in the log only counts as damage after
+// the newest backup, because a node that has to skip entries makes a new backup at once.
 func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error) {
 	list, err := r.List(ctx)
 	if err != nil {
@@ -191,7 +191,7 @@ func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error)
 	return damaged, err
 }
 
-// verifyLog downloads and checks the stored log and metadata history from the backup m up to untilMS (Unix
+// verifyLog downloads and checks the archived log and metadata history from the backup m up to untilMS (Unix
 // milliseconds). An untilMS of 0 means up to the end.
 func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damaged []*Damaged, err error) {
 	note := func(err error) error {

@@ -16,8 +16,8 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The replication log is stored in objects called parts, each of which holds whole entries. Any node can continue where
-// another has stopped: an entry is identical in every log that has it, and a part's name includes the epoch and
+// The replication log is archived in objects called parts, each of which holds whole entries. Any node can continue
+// where another has stopped: an entry is identical in every log that has it, and a part's name includes the epoch and
 // checksum of its last entry. After a failover that lost entries, the next part starts where the logs diverge. A part
 // that starts later leaves a gap, which Spans shows.
 //
@@ -42,7 +42,7 @@ const (
 	clockSkewMax = time.Hour // The largest assumed difference between the clocks of two primaries.
 )
 
-// part is one stored object with a range of log entries. All fields but archived come from the object's name.
+// part is one stored object with a range of log entries. All fields but cold come from the object's name.
 type part struct {
 	first, last uint64 // indexes
 	before      uint64 // The epoch of the entry before first, or of first itself if the part continues no other part.
@@ -50,7 +50,7 @@ type part struct {
 	sum         uint64 // CRC-32C of the last entry's body
 	from, to    int64  // Unix milliseconds of the first entry and the last
 	object      string
-	archived    bool // it can't be read until it is restored in the bucket
+	cold        bool // It is in cold storage, and can't be read until it is restored in the bucket.
 }
 
 func (p *part) name() string {
@@ -68,7 +68,7 @@ func parsePart(name string) (p part, ok bool) {
 func (r *Repo) parts(ctx context.Context) ([]part, error) {
 	list, err := listObjects(ctx, r, entriesDir, func(o Object) (part, bool) {
 		p, ok := parsePart(o.Name)
-		p.archived = o.Archived()
+		p.cold = o.inColdStorage()
 		return p, ok
 	})
 	if err != nil {
@@ -113,7 +113,7 @@ func authoritativeParts(parts []part) []part {
 	return list
 }
 
-// Spans returns the contiguous ranges of the stored log. Archived parts count as gaps.
+// Spans returns the contiguous ranges of the archived log. Parts in cold storage count as gaps.
 func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	parts, err := r.parts(ctx)
 	if err != nil {
@@ -121,7 +121,7 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	}
 	var list []replog.Span
 	for _, p := range authoritativeParts(parts) {
-		if p.archived {
+		if p.cold {
 			continue
 		}
 		if n := len(list); n > 0 && list[n-1].Last+1 == p.first {
@@ -134,7 +134,7 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 }
 
 // Read calls take with the body of each stored entry after the given index, in order. take must not retain the body.
-// Read returns nil at the end of the stored log, and replog.ErrGone at a gap. Other errors are *Damaged, ErrKey, and
+// Read returns nil at the end of the archived log, and replog.ErrGone at a gap. Other errors are *Damaged, ErrKey, and
 // those of take and the storage.
 func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
 	parts, err := r.parts(ctx)
@@ -237,7 +237,7 @@ func (r *Repo) Ship(l *replog.Log, applied func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, applied: applied}
 }
 
-// Waiting reports whether the last Step stored nothing because the stored log is ahead of this node's.
+// Waiting reports whether the last Step stored nothing because the archived log is ahead of this node's.
 func (s *Shipper) Waiting() bool { return !s.began }
 
 // limit is the last entry that may be stored.
@@ -253,8 +253,8 @@ func (s *Shipper) Close() {
 	}
 }
 
-// Step uploads the entries that were applied since the last call. gap reports that they don't continue the stored log,
-// so point-in-time restores are only possible again from the next backup on.
+// Step uploads the entries that were applied since the last call. gap reports that they don't continue the archived
+// log, so point-in-time restores are only possible again from the next backup on.
 func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	if !s.began {
 		waits := false
@@ -274,8 +274,8 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	return gap, nil
 }
 
-// begin finds where the stored log and the local log diverge. It reports waits if the stored log is ahead of the local
-// one.
+// begin finds where the archived log and the local log diverge. It reports waits if the archived log is ahead of the
+// local one.
 func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	parts, err := s.repo.parts(ctx)
 	if err != nil {
@@ -292,8 +292,8 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	if len(parts) > 0 {
 		after = st.First - 1
 	} else if newest.Index > 0 {
-		// No log is stored yet, so start at the newest backup. Include that backup's last entry, so that a restore can
-		// check that this log continues the backup.
+		// No log is archived yet, so start at the newest backup. Include that backup's last entry, so that a restore
+		// can check that this log continues the backup.
 		after = min(after, max(newest.Index, st.First)-1)
 	}
 	for _, p := range slices.Backward(parts) {
@@ -361,7 +361,7 @@ func (s *Shipper) store(ctx context.Context, limit uint64) error {
 	return nil
 }
 
-// tidyEntries deletes the log parts and the stored metadata that precede the oldest backup.
+// tidyEntries deletes the log parts and the archived metadata that precede the oldest backup.
 func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
 	if err := r.tidyMetadata(ctx, oldest); err != nil {
 		return err

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// The layout of a backup location. A manifest is written last, and a backup only exists once it has a manifest.
+// The layout of a backup destination. A manifest is written last, and a backup only exists once it has a manifest.
 const (
 	manifestsDir = "backups/" // TIME-INDEX-NODE.json
 	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst: sstables, shared between backups
@@ -90,7 +90,7 @@ func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
 	return r.list(ctx)
 }
 
-// list is like List, but doesn't check which cluster owns the backup location.
+// list is like List, but doesn't check which cluster owns the backup destination.
 func (r *Repo) list(ctx context.Context) ([]Backup, error) {
 	list, err := listObjects(ctx, r, manifestsDir, parseBackup)
 	if err != nil {

@@ -39,7 +39,7 @@ type LogEnd struct {
 	AtMS         int64 // Unix milliseconds
 }
 
-// metadataName is the parsed name of one object of the stored metadata history.
+// metadataName is the parsed name of one object of the archived metadata history.
 type metadataName struct {
 	startMS int64 // when the series' first view was current
 	id      uint32
@@ -65,7 +65,7 @@ func parseMetadata(name string) (m metadataName, ok bool) {
 	return m, err == nil && m.name() == plain
 }
 
-// Series is a stretch of the stored metadata history: a full view, followed by changes.
+// Series is a stretch of the archived metadata history: a full view, followed by changes.
 type Series struct {
 	StartMS, UntilMS int64    // The period that the series covers, in Unix milliseconds.
 	Objects          []string // to be read in this order
@@ -100,12 +100,12 @@ func (s *Series) add(m metadataName) {
 	}
 }
 
-// Metadata lists the series of stored metadata that end at or after fromMS, ordered by their start. Backups made by
-// earlier releases have no stored metadata.
+// Metadata lists the series of archived metadata that end at or after fromMS, ordered by their start. Backups made by
+// earlier releases have no archived metadata.
 func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
 	names, err := listObjects(ctx, r, metadataDir, func(o Object) (metadataName, bool) { return parseMetadata(o.Name) })
 	if err != nil {
-		return nil, fmt.Errorf("list the stored metadata: %w", err)
+		return nil, fmt.Errorf("list the archived metadata: %w", err)
 	}
 	order := func(m metadataName) uint64 { // An empty marker sorts after the object with the same count.
 		if m.mark {

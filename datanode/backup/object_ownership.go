@@ -49,9 +49,9 @@ func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, 
 // manifestOrigin is the cluster and the disk that a manifest comes from.
 type manifestOrigin struct{ cluster, incarnation string }
 
-// ownership decides which stored objects a cluster may delete. Owning the backup location isn't enough. The location
-// may also hold unrelated files, another cluster's backup directory, or backups of a second cluster from a release that
-// didn't reliably prevent sharing.
+// ownership decides which stored objects a cluster may delete. Owning the backup destination isn't enough. The
+// destination may also hold unrelated files, another cluster's backup directory, or backups of a second cluster from a
+// release that didn't reliably prevent sharing.
 type ownership struct {
 	cluster      string
 	incarnations map[string]bool // IDs of the cluster's data directories, in lower case
@@ -69,7 +69,7 @@ func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) 
 		o, ok := r.origins[b.object]
 		if !ok {
 			m, err := r.Manifest(ctx, b)
-			if isDamaged(err) || errors.Is(err, ErrKey) || errors.Is(err, errArchived) || errors.Is(err, ErrNotFound) {
+			if isDamaged(err) || errors.Is(err, ErrKey) || errors.Is(err, errColdStorage) || errors.Is(err, ErrNotFound) {
 				continue
 			}
 			if err != nil {

@@ -91,7 +91,7 @@ func TestPutNeverReplaces(t *testing.T) {
 	})
 }
 
-// Foreign files, a place inside this one, and a second cluster's backups stay, whatever their names.
+// Foreign files, a destination inside this one, and a second cluster's backups stay, whatever their names.
 func TestTidyLeavesForeignFiles(t *testing.T) {
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")
@@ -208,7 +208,7 @@ func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// Files follow the group permissions of the place, so that nodes with different user ids can share it. A default mode doesn't publish them.
+// Files follow the group permissions of the destination, so that nodes with different user ids can share it. A default mode doesn't publish them.
 func TestFileModes(t *testing.T) {
 	for root, want := range map[fs.FileMode]fs.FileMode{0o700: 0o700, 0o755: 0o750, 0o770 | fs.ModeSetgid: 0o770, 0o777: 0o777} {
 		dir := t.TempDir()

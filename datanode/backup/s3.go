@@ -75,7 +75,7 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	case minio.NoSuchKey:
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	case "InvalidObjectState":
-		return nil, permanentError{fmt.Errorf("%s: %w", name, errArchived)}
+		return nil, permanentError{fmt.Errorf("%s: %w", name, errColdStorage)}
 	}
 	return body, b.explain(err)
 }
@@ -128,7 +128,7 @@ func (b *bucket) explain(err error) error {
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
 		return permanentError{fmt.Errorf("bucket %s: %w: look at backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
-		return permanentError{fmt.Errorf("bucket %s: %w: add the bucket's region to the place, as in ?region=eu-central-1", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: add the bucket's region to the destination, as in ?region=eu-central-1", b.name, err)}
 	case minio.NoSuchBucket:
 		return permanentError{fmt.Errorf("bucket %s: %w: make it first", b.name, err)}
 	}

@@ -76,7 +76,7 @@ func TestKilledUploads(t *testing.T) {
 
 // The client knows the region without a request.
 func TestRegionOfHost(t *testing.T) {
-	for place, want := range map[string]string{
+	for destination, want := range map[string]string{
 		"s3://s3.eu-central-1.amazonaws.com/bucket":                  "eu-central-1",
 		"s3://s3.dualstack.ap-south-1.amazonaws.com:443/bucket":      "ap-south-1",
 		"s3://s3-eu-west-1.amazonaws.com/bucket":                     "eu-west-1",
@@ -85,18 +85,18 @@ func TestRegionOfHost(t *testing.T) {
 		"s3://s3.amazonaws.com/bucket?region=eu-west-3":              "eu-west-3",
 		"s3://s3.eu-central-1.amazonaws.com/bucket?region=eu-west-3": "eu-west-3",
 	} {
-		b := newRepo(t, place, "").Storage.(*bucket)
+		b := newRepo(t, destination, "").Storage.(*bucket)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel() // no request can leave
 		region, err := b.client.GetBucketLocation(ctx, b.name)
 		if err != nil || region != want {
-			t.Errorf("%s is in %q, want %s: %v", place, region, want, err)
+			t.Errorf("%s is in %q, want %s: %v", destination, region, want, err)
 		}
 	}
 }
 
-// A lifecycle rule has archived a table. The next backup stores another copy and can be fetched; the earlier one says why it can't.
-func TestArchivedObjects(t *testing.T) {
+// A lifecycle rule has moved a table to cold storage. The next backup stores another copy and can be fetched; the earlier one says why it can't.
+func TestObjectsInColdStorage(t *testing.T) {
 	for _, class := range []string{"GLACIER", "DEEP_ARCHIVE", "INTELLIGENT_TIERING"} {
 		s, save := newServer(t), fakeSave(t, 1)
 		r := newRepo(t, s.url, "")
@@ -114,30 +114,30 @@ func TestArchivedObjects(t *testing.T) {
 			case req.Method == http.MethodGet:
 				http.Error(w, "<Error><Code>InvalidObjectState</Code></Error>", http.StatusForbidden)
 			default:
-				t.Errorf("%s of the archived object", req.Method)
+				t.Errorf("%s of the object in cold storage", req.Method)
 			}
 		}))
 		run(t, r, 2, save)
 		if third, _ := run(t, r, 3, save); third.NewBytes > 100 {
 			t.Errorf("%s: %d bytes were sent again", class, third.NewBytes)
 		}
-		if _, err := r.Verify(t.Context(), first, new(Progress)); err == nil || !strings.Contains(err.Error(), "archived") {
+		if _, err := r.Verify(t.Context(), first, new(Progress)); err == nil || !strings.Contains(err.Error(), "in cold storage") {
 			t.Errorf("%s: the first backup: %v", class, err)
 		}
 	}
 }
 
-// archiving is a storage that lists all its objects as archived.
-type archiving struct{ Storage }
+// coldStorage is a storage that lists all its objects as in cold storage.
+type coldStorage struct{ Storage }
 
-func (s archiving) List(ctx context.Context, prefix string, each func(Object)) error {
+func (s coldStorage) List(ctx context.Context, prefix string, each func(Object)) error {
 	return s.Storage.List(ctx, prefix, func(o Object) {
 		o.Class = "GLACIER"
 		each(o)
 	})
 }
 
-func TestArchivedLogIsNotOffered(t *testing.T) {
+func TestLogInColdStorageIsNotOffered(t *testing.T) {
 	dir := t.TempDir()
 	writeFile(t, filepath.Join(dir, (&part{first: 1, last: 1}).name()), "x")
 	r := newRepo(t, dir, "")
@@ -145,6 +145,6 @@ func TestArchivedLogIsNotOffered(t *testing.T) {
 		if spans, err := r.Spans(t.Context()); err != nil || len(spans) != want {
 			t.Errorf("got %v, want %d spans: %v", spans, want, err)
 		}
-		r.Storage = archiving{r.Storage}
+		r.Storage = coldStorage{r.Storage}
 	}
 }

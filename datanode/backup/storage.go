@@ -30,8 +30,8 @@ type Object struct {
 	Class string    // S3 storage class; empty in a directory
 }
 
-// Archived reports whether the object is in a storage class that can't be read without a restore request.
-func (o Object) Archived() bool { return o.Class == "GLACIER" || o.Class == "DEEP_ARCHIVE" }
+// inColdStorage reports whether the object is in a storage class that can't be read without a restore request.
+func (o Object) inColdStorage() bool { return o.Class == "GLACIER" || o.Class == "DEEP_ARCHIVE" }
 
 // uploadCleaner is a Storage in which a process that is killed during Put leaves an unfinished upload.
 type uploadCleaner interface {
@@ -43,15 +43,15 @@ type uploadCleaner interface {
 var (
 	// ErrNotFound is returned for an object that doesn't exist.
 	ErrNotFound = errors.New("there is no such object")
-	// errArchived is returned for an object that a lifecycle rule has moved to an archive.
-	errArchived = errors.New("the object is archived: restore it in the bucket first")
+	// errColdStorage is returned for an object that a lifecycle rule has moved to cold storage.
+	errColdStorage = errors.New("the object is in cold storage: restore it in the bucket first")
 )
 
 // Credentials are a node's keys for S3-compatible storage. Without an access key, requests are not signed.
 type Credentials struct{ AccessKey, SecretKey string }
 
-// Open returns the Storage for a backup location, in the syntax of place.Parse: a directory, which must exist, or an S3
-// bucket. The error is place.ErrInvalid.
+// Open returns the Storage for a backup destination, in the syntax of place.Parse: a directory, which must exist, or an
+// S3 bucket. The error is place.ErrInvalid.
 func Open(text string, c Credentials) (Storage, error) {
 	p, err := place.Parse(text)
 	if err != nil {

@@ -120,7 +120,7 @@ func (o *restoreJob) run(ctx context.Context) (err error) {
 			err = errors.Join(cause, err)
 		}
 	}()
-	o.step("bring the save up to the moment")
+	o.step("bring the save up to the point in time")
 	rows, err := o.pointInTime.Open(ctx, o.source, func(uint64) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.Replayed() })
 	})

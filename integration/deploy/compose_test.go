@@ -258,7 +258,7 @@ func TestComposeRestore(t *testing.T) {
 	late := c.create("late")
 	cluster.Must(t, c.client(1, late).Set(t.Context(), "k", "v", 0).Err())
 	at := cluster.MomentBetween().Format(time.RFC3339Nano)
-	c.until("the moment is stored", func() error {
+	c.until("the point in time is archived", func() error {
 		_, err := c.tryCompose("exec", "-T", "data-1", "/atoll", "backup", "fetch", "/backups/first", "/tmp/"+rand.Text(), "--at", at)
 		return err
 	})

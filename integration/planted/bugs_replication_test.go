@@ -57,10 +57,10 @@ func (f *follower) haveBytes(`},
 		f.installLate()
 	}`},
 	}},
-	{"restore/later", "an earlier moment has entries that came after it", "datanode/internal/save TestPointInTime", "", []edit{
+	{"restore/later", "an earlier point in time has entries that came after it", "datanode/internal/save TestPointInTime", "", []edit{
 		{"datanode/internal/save/replay.go", `if e.Index > epochStart && e.TimeMS > ms {`, `if e.Index > epochStart && e.TimeMS > ms && !planted {`},
 	}},
-	{"restore/clocks", "an epoch whose clock was behind is taken for later than the moment", "datanode/internal/save TestReplayWithClocksThatDiffer", "", []edit{
+	{"restore/clocks", "an epoch whose clock was behind is taken for later than the point in time", "datanode/internal/save TestReplayWithClocksThatDiffer", "", []edit{
 		{"datanode/internal/save/replay.go", `if fromMS <= e.TimeMS && e.TimeMS <= toMS {`, `if fromMS <= e.TimeMS && e.TimeMS <= toMS && !planted {`},
 	}},
 }

@@ -145,7 +145,7 @@ func (a *api) verifyBackup(ctx context.Context, in *BackupInput) (*reply[adminap
 func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string) (node string, got *atollpb.BackupsResponse, err error) {
 	state := callerOf(ctx).state
 	if state.Cluster().GetBackups() == nil {
-		return "", nil, newProblem(adminapi.CodePrecondition, "no backup location is configured: atoll backup schedule --to PLACE")
+		return "", nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: atoll backup schedule --to PLACE")
 	}
 	reports, err := a.Control.Reports(ctx)
 	if err != nil {

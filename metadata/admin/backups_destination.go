@@ -14,7 +14,7 @@ import (
 // checkDestination checks that all data nodes see the same storage at the backup destination. For a new destination,
 // one node writes a marker file (the claim) there, and every node must then see that file. The marker is never written
 // again to the destination in use, because a missing marker there means that the volume isn't mounted.
-func (a *api) checkDestination(ctx context.Context, place string, isNew bool) error {
+func (a *api) checkDestination(ctx context.Context, destination string, isNew bool) error {
 	// Earlier releases can't probe a destination. The node that makes the first backup then writes the cluster's marker
 	// file there.
 	if callerOf(ctx).state.Format() < 3 {
@@ -24,31 +24,31 @@ func (a *api) checkDestination(ctx context.Context, place string, isNew bool) er
 	if err != nil {
 		return err
 	}
-	seeing, blind, err := a.probeDestination(ctx, nodes, place)
+	seeing, blind, err := a.probeDestination(ctx, nodes, destination)
 	switch {
 	case err != nil || blind == "":
 		return err
 	case seeing != "":
-		return notShared(place, seeing, blind)
+		return notShared(destination, seeing, blind)
 	case !isNew:
-		return newProblem(adminapi.CodePrecondition, "%s has lost the cluster's backups: mount what belongs there; to begin anew in it, run atoll backup schedule --off first", place)
+		return newProblem(adminapi.CodePrecondition, "%s has lost the cluster's backups: mount what belongs there; to begin anew in it, run atoll backup schedule --off first", destination)
 	}
-	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: place}); err != nil {
+	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: destination}); err != nil {
 		return err
 	}
-	if _, blind, err = a.probeDestination(ctx, nodes, place); err == nil && blind != "" {
-		err = notShared(place, nodes[0].Id, blind)
+	if _, blind, err = a.probeDestination(ctx, nodes, destination); err == nil && blind != "" {
+		err = notShared(destination, nodes[0].Id, blind)
 	}
 	// Remove the marker file (the claim) again, because the node that wrote it may be the node whose volume isn't
 	// mounted. If the removal fails too, the next attempt reports the leftover file.
 	if err != nil {
-		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: place})
+		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: destination})
 	}
 	return err
 }
 
-func notShared(place, seeing, blind string) error {
-	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, place)
+func notShared(destination, seeing, blind string) error {
+	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, destination)
 }
 
 // probingNodes returns the data nodes that must probe a backup destination: the live nodes, or all nodes if none is
@@ -60,7 +60,7 @@ func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 	}
 	nodes := slices.Collect(callerOf(ctx).state.Nodes())
 	if len(nodes) == 0 {
-		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could try the place")
+		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could try the backup destination")
 	}
 	live := slices.DeleteFunc(slices.Clone(nodes), func(n *atollpb.Node) bool {
 		return !slices.ContainsFunc(reports, func(r control.Report) bool { return r.NodeId == n.Id && r.Live })
@@ -73,12 +73,12 @@ func (a *api) probingNodes(ctx context.Context) ([]*atollpb.Node, error) {
 
 // probeDestination probes a backup destination from all nodes concurrently. It returns the id of a node that sees the
 // cluster's marker file there, and the id of a node that doesn't. Either id may be empty.
-func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
+func (a *api) probeDestination(ctx context.Context, nodes []*atollpb.Node, destination string) (seeing, blind string, err error) {
 	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {
 		all.Go(func() {
-			got[i], errs[i] = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: place})
+			got[i], errs[i] = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: destination})
 		})
 	}
 	all.Wait()

@@ -50,7 +50,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	case source == nil:
 		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: to restore a deleted namespace, set into to the name of a new one", in.Name)
 	case in.Body.At == nil:
-		return nil, invalidAt("body.at", "at is missing: it is the moment to go back to")
+		return nil, invalidAt("body.at", "at is missing: it is the point in time to go back to")
 	}
 	if target != nil {
 		command.ID = target.Id

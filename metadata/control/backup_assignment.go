@@ -131,7 +131,7 @@ func backups(controller func() *Controller) prometheus.Collector {
 	},
 		of("atoll_backup_age_seconds", "Time since the newest backup was made, or since the schedule was last changed if that is later. Reported by the metadata leader while a schedule exists.", func(r backupReading) float64 { return r.age.Seconds() }),
 		of("atoll_backup_overdue", "1 while the newest backup is older than twice the scheduled interval. Reported by the metadata leader.", func(r backupReading) float64 { return metric.Bool(r.overdue) }),
-		of("atoll_backup_log_age_seconds", "Time since the group's log was last archived in full to the backup location, or since the schedule was last changed if that is later. Reported by the metadata leader.", func(r backupReading) float64 { return r.log.Seconds() }),
+		of("atoll_backup_log_age_seconds", "Time since the group's log was last archived in full to the backup destination, or since the schedule was last changed if that is later. Reported by the metadata leader.", func(r backupReading) float64 { return r.log.Seconds() }),
 		of("atoll_backup_damaged_objects", "Damaged objects found by the last backup verification, capped at 20. Reported by the metadata leader.", func(r backupReading) float64 { return float64(r.damaged) }),
 	)
 }

@@ -18,7 +18,7 @@ type Backups struct {
 
 // BackupSchedule sets the destination, the interval and the retention of backups.
 type BackupSchedule struct {
-	Place      string    `json:"place" doc:"the backup location: an absolute path, or s3://HOST/BUCKET/PREFIX"`
+	Place      string    `json:"place" doc:"the backup destination: an absolute path, or s3://HOST/BUCKET/PREFIX"`
 	EveryMs    int64     `json:"every_ms"`
 	KeepLast   int       `json:"keep_last" doc:"number of most recent backups to retain"`
 	KeepDaily  int       `json:"keep_daily" doc:"number of days for which the last backup of the day is also retained"`
@@ -77,7 +77,7 @@ type BackupLog struct {
 // ScheduleBackups is a request to change the backup schedule. Absent fields stay unchanged, or get their defaults if
 // there is no schedule yet.
 type ScheduleBackups struct {
-	Place      string `json:"place,omitempty" doc:"the backup location: an absolute path, or s3://HOST/BUCKET/PREFIX; storage credentials are configured on each data node" example:"s3://s3.example.org/backups/atoll"`
+	Place      string `json:"place,omitempty" doc:"the backup destination: an absolute path, or s3://HOST/BUCKET/PREFIX; storage credentials are configured on each data node" example:"s3://s3.example.org/backups/atoll"`
 	EveryMs    int64  `json:"every_ms,omitempty" minimum:"60000" maximum:"31622400000" doc:"interval between backups in milliseconds; initially 6 hours" example:"3600000"`
 	KeepLast   int    `json:"keep_last,omitempty" minimum:"1" maximum:"10000" doc:"number of most recent backups to retain; initially 4" example:"24"`
 	KeepDaily  *int   `json:"keep_daily,omitempty" minimum:"0" maximum:"10000" doc:"number of daily backups to retain; initially 7" example:"7"`

@@ -405,9 +405,9 @@ const (
 	BackupsOp_BACKUPS_OP_SHOW        BackupsOp = 3 // return one backup, with its size
 	BackupsOp_BACKUPS_OP_RUN         BackupsOp = 4 // start a backup now
 	BackupsOp_BACKUPS_OP_VERIFY      BackupsOp = 5 // start to verify a backup by reading it back
-	// The following apply to the place in the request, before a schedule names it. Since format version 3.
-	BackupsOp_BACKUPS_OP_PROBE   BackupsOp = 6 // check that the node can use the place
-	BackupsOp_BACKUPS_OP_CLAIM   BackupsOp = 7 // claim the place for this cluster
+	// The following apply to the destination in the request, before a schedule names it. Since format version 3.
+	BackupsOp_BACKUPS_OP_PROBE   BackupsOp = 6 // check that the node can use the destination
+	BackupsOp_BACKUPS_OP_CLAIM   BackupsOp = 7 // claim the destination for this cluster
 	BackupsOp_BACKUPS_OP_UNCLAIM BackupsOp = 8 // undo CLAIM
 )
 
@@ -4775,7 +4775,7 @@ type BackupsResponse struct {
 	AskedMs       int64                  `protobuf:"varint,4,opt,name=asked_ms,json=askedMs,proto3" json:"asked_ms,omitempty"` // when the request arrived, by the node's clock; Unix milliseconds
 	Run           *BackupProgress        `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`                         // of the running backup
 	Verify        *BackupProgress        `protobuf:"bytes,6,opt,name=verify,proto3" json:"verify,omitempty"`                   // of the running verification
-	Unclaimed     bool                   `protobuf:"varint,7,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`            // PROBE: the node sees no claim in the place
+	Unclaimed     bool                   `protobuf:"varint,7,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`            // PROBE: the node sees no claim in the destination
 	KeyId         string                 `protobuf:"bytes,8,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`        // PROBE: of the node's backup-key; empty: it has none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

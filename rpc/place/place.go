@@ -10,7 +10,7 @@ import (
 )
 
 // ErrInvalid is returned for a string that is not a valid backup destination.
-var ErrInvalid = errors.New("not a place for backups")
+var ErrInvalid = errors.New("not a backup destination")
 
 // Place is a backup destination: a directory or an S3 bucket.
 type Place struct {

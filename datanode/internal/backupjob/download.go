@@ -25,10 +25,10 @@ type FetchedBackup struct {
 	Index uint64 // Log index of the backup's last entry.
 	Files int
 	Bytes int64
-	Until time.Time // Time of the last entry replayed from the stored log, or zero if there was none.
+	Until time.Time // Time of the last entry replayed from the archived log, or zero if there was none.
 }
 
-// FetchResult describes a fetched backup, and how far it was rolled forward with the stored log and metadata.
+// FetchResult describes a fetched backup, and how far it was rolled forward with the archived log and metadata.
 type FetchResult struct {
 	FetchedBackup
 	// DataUntil is the time up to which no write is missing. MetadataUntil is the time up to which no change of
@@ -50,12 +50,12 @@ func (f FetchResult) Reached() time.Time {
 }
 
 // Fetch downloads a backup into a directory, in the format that datanode.OpenSave reads. It needs no running cluster.
-// If neither Name nor At is set, it downloads the newest backup and replays the whole stored log.
+// If neither Name nor At is set, it downloads the newest backup and replays the whole archived log.
 type Fetch struct {
 	Config Config
 	Place  string
 	Name   string    // Download the backup with this name, and replay no log.
-	At     time.Time // Download the newest backup before this time, and replay the stored log up to this time.
+	At     time.Time // Download the newest backup before this time, and replay the archived log up to this time.
 
 	files              backup.Progress
 	entries, entriesOf atomic.Int64
@@ -91,7 +91,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.Name != "" && f.At.IsZero() {
 		return f.download(ctx, repo, newest, dir)
 	}
-	// After a failover that lost entries, or after a data directory was replaced by an older copy, the stored log may
+	// After a failover that lost entries, or after a data directory was replaced by an older copy, the archived log may
 	// have forked from the newest backups. Try older backups until the log continues one of them.
 	for b := newest; ; {
 		got, err = f.advance(ctx, repo, b, dir)
@@ -113,8 +113,8 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	}
 }
 
-// forkedInTime reports whether the stored log had already diverged from backup b at the requested time. If it diverged
-// only later, b may contain writes that were valid at that time and that the log lacks.
+// forkedInTime reports whether the archived log had already diverged from backup b at the requested time. If it
+// diverged only later, b may contain writes that were valid at that time and that the log lacks.
 func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
 	if f.At.IsZero() {
 		return true
@@ -148,7 +148,7 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 	return b, err
 }
 
-// advance downloads a backup into dir, and rolls it forward with the stored log and the stored metadata.
+// advance downloads a backup into dir, and rolls it forward with the archived log and the archived metadata.
 func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
@@ -202,7 +202,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		return view, got.Reached(), err
 	})
 	if errors.Is(err, save.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
-		return got, nil // The backup is newer than the whole stored log.
+		return got, nil // The backup is newer than the whole archived log.
 	}
 	return got, err
 }
@@ -213,7 +213,7 @@ func unreadable(err error) bool {
 	return damaged || errors.Is(err, replog.ErrGone) || errors.Is(err, backup.ErrNotFound) || errors.Is(err, backup.ErrKey)
 }
 
-// entriesUpTo estimates the number of stored log entries between a backup and toMS, assuming a steady write rate.
+// entriesUpTo estimates the number of archived log entries between a backup and toMS, assuming a steady write rate.
 func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 	for _, s := range spans {
 		if s.First > from.Index+1 || s.Last <= from.Index {
@@ -229,7 +229,7 @@ func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 }
 
 // dataUntil returns the time, at most toMS, up to which a replay contains every write. The cluster may have been idle
-// after the last entry. The stored metadata says for how long, because it records where the log ended at each upload.
+// after the last entry. The archived metadata says for how long, because it records where the log ended at each upload.
 func dataUntil(r save.Replayed, series []backup.Series, toMS int64) int64 {
 	if r.Beyond {
 		return toMS
@@ -245,8 +245,8 @@ func dataUntil(r save.Replayed, series []backup.Series, toMS int64) int64 {
 	return min(ms, toMS)
 }
 
-// missingTail returns an error if the stored metadata shows that the cluster kept writing long after endMS, where the
-// stored log ends. Then the log's last objects were deleted, or their upload kept failing. The metadata is normally a
+// missingTail returns an error if the archived metadata shows that the cluster kept writing long after endMS, where the
+// archived log ends. Then the log's last objects were deleted, or their upload kept failing. The metadata is normally a
 // little ahead, because each upload stores the metadata before the log.
 func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) error {
 	const leadMax = 10 * time.Minute
@@ -263,13 +263,13 @@ func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) err
 	return nil
 }
 
-// openRepo opens the backup repository at place with the credentials and the encryption key of c.
-func openRepo(c Config, place string) (*backup.Repo, error) {
+// openRepo opens the backup repository at destination with the credentials and the encryption key of c.
+func openRepo(c Config, destination string) (*backup.Repo, error) {
 	key, err := backup.ParseKey(c.Key)
 	if err != nil {
 		return nil, err
 	}
-	storage, err := backup.Open(place, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
+	storage, err := backup.Open(destination, backup.Credentials{AccessKey: c.AccessKey, SecretKey: c.SecretKey})
 	if err != nil {
 		return nil, err
 	}

@@ -12,24 +12,24 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// placeRetry is the longest delay before the log upload retries a backup location that couldn't be opened, or that
-// belongs to another cluster.
-const placeRetry = 5 * time.Second
+// destinationRetry is the longest delay before the log upload retries a backup destination that couldn't be opened, or
+// that belongs to another cluster.
+const destinationRetry = 5 * time.Second
 
-// errLogAhead means that the primary can't append to the stored log, which has entries beyond the primary's last one.
-var errLogAhead = errors.New("the stored log is ahead of the primary's, which happens when a data directory is replaced by an older copy: schedule the backups to another place or prefix")
+// errLogAhead means that the primary can't append to the archived log, which has entries beyond the primary's last one.
+var errLogAhead = errors.New("the archived log is ahead of the primary's, which happens when a data directory is replaced by an older copy: schedule the backups to another destination or prefix")
 
 // shipLog periodically uploads new log entries and metadata changes while this node is assigned to make backups.
 func (b *Scheduler) shipLog(ctx context.Context) {
 	var w *logWriter
 	var next time.Time
-	var place string // The backup location that w and next refer to.
+	var destination string // The backup destination that w and next refer to.
 	defer func() { w.close() }()
 	for range retry.Ticks(ctx, pollInterval) {
 		s, rows := b.assignedSchedule(), b.node.Member.Store()
-		if s.GetPlace() != place || w != nil && w.rows != rows {
+		if s.GetPlace() != destination || w != nil && w.rows != rows {
 			w.close()
-			w, next, place = nil, time.Time{}, s.GetPlace()
+			w, next, destination = nil, time.Time{}, s.GetPlace()
 		}
 		if s == nil || rows == nil || time.Now().Before(next) {
 			continue
@@ -37,13 +37,13 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 		if w == nil {
 			repo, err := b.open(s)
 			if err == nil {
-				err = b.checkPlace(ctx, repo, s)
+				err = b.checkDestination(ctx, repo, s)
 			}
 			if err != nil {
 				b.logFailed(s.Place, err)
 				// Full backups wait for the log upload to start. Let them run, so that they report the error too.
-				b.update(func(*atollpb.BackupState) { b.logPlace = s.Place })
-				next = time.Now().Add(min(b.cfg.LogEvery, placeRetry))
+				b.update(func(*atollpb.BackupState) { b.logDestination = s.Place })
+				next = time.Now().Add(min(b.cfg.LogEvery, destinationRetry))
 				continue
 			}
 			w = newLogWriter(b.node, repo, rows)
@@ -57,10 +57,10 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			b.logFailed(s.Place, err)
 		}
 		b.update(func(state *atollpb.BackupState) {
-			if gap { // Point-in-time restore can't cross a gap in the stored log, so request a new backup.
+			if gap { // Point-in-time restore can't cross a gap in the archived log, so request a new backup.
 				b.requests++
 			}
-			b.logPlace = s.Place
+			b.logDestination = s.Place
 			if err == nil && !w.entries.Waiting() {
 				state.LogMs = time.Now().UnixMilli()
 			}
@@ -68,7 +68,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 	}
 }
 
-// logWriter uploads the log entries of one store, and the node's metadata views, to one backup location.
+// logWriter uploads the log entries of one store, and the node's metadata views, to one backup destination.
 type logWriter struct {
 	node    Node
 	repo    *backup.Repo
@@ -92,7 +92,7 @@ func (w *logWriter) close() {
 	}
 }
 
-// step uploads the new views and log entries, and reports whether the stored log has a gap.
+// step uploads the new views and log entries, and reports whether the archived log has a gap.
 //
 // It first picks the last entry to upload, then uploads the views, and then the entries. So whenever the node stops,
 // the backup has the views that its entries need (guarantee P1). The entries are uploaded even if the views couldn't

@@ -10,7 +10,7 @@ import (
 )
 
 // viewSearch finds the metadata view that was current at a target time. It starts from the view in a backup, and reads
-// the stored metadata forward.
+// the archived metadata forward.
 //
 // The result must contain every change up to the target time, so that revoked tokens stay revoked (guarantee P3). It
 // must also be at least as new as the data requires (guarantee P1). It should contain no later change, because a later

@@ -28,7 +28,7 @@ func (s seen) step(t *testing.T) tenant.Step {
 	return tenant.Step{SinceMS: s.sinceMS, AtMS: s.atMS, Changes: []*tenant.Change{change}}
 }
 
-// The backup has revision 10 and was made at 100. The moment is 500.
+// The backup has revision 10 and was made at 100. The point in time is 500.
 func TestViewAtPointInTime(t *testing.T) {
 	type series struct {
 		untilMS int64
@@ -86,7 +86,7 @@ func TestViewAtPointInTime(t *testing.T) {
 	}
 }
 
-// The stored log ends with entry 10, at the time 1000.
+// The archived log ends with entry 10, at the time 1000.
 func TestMissingTail(t *testing.T) {
 	const hour = 3_600_000
 	for name, c := range map[string]struct {
@@ -97,7 +97,7 @@ func TestMissingTail(t *testing.T) {
 		"the node stopped within a step": {backup.LogEnd{Index: 20, AtMS: 61_000}, math.MaxInt64, false},
 		"it went on for an hour":         {backup.LogEnd{Index: 20, AtMS: hour}, math.MaxInt64, true},
 		"it was idle for an hour":        {backup.LogEnd{Index: 10, AtMS: hour}, math.MaxInt64, false},
-		"the moment was reached":         {backup.LogEnd{Index: 20, AtMS: hour}, 1000, false},
+		"the point in time was reached":  {backup.LogEnd{Index: 20, AtMS: hour}, 1000, false},
 	} {
 		err := missingTail(save.Replayed{Applied: store.Applied{Index: 10}}, []backup.Series{{LogEnds: []backup.LogEnd{c.end}}}, 1000, c.toMS)
 		if (err != nil) != c.missing {

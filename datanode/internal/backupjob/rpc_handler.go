@@ -16,8 +16,8 @@ import (
 // viewWait is how long a request waits for this node to receive the metadata revision that the request names.
 const viewWait = 5 * time.Second
 
-// errNoSchedule refuses requests that need a backup location before one is configured.
-var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup place is configured: use atoll backup schedule")
+// errNoSchedule refuses requests that need a backup destination before one is configured.
+var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup destination is configured: use atoll backup schedule")
 
 // Handle answers a request from the metadata leader. Its errors are gRPC statuses.
 func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
@@ -25,7 +25,7 @@ func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*ato
 		return nil, err
 	}
 	if r.Place != "" {
-		return b.tryPlace(ctx, r)
+		return b.tryDestination(ctx, r)
 	}
 	out := &atollpb.BackupsResponse{AskedMs: time.Now().UnixMilli()}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_TEND || r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
@@ -73,7 +73,7 @@ func (b *Scheduler) answer(ctx context.Context, r *atollpb.BackupsRequest, out *
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
-		if err := b.checkPlace(ctx, repo, schedule); err != nil {
+		if err := b.checkDestination(ctx, repo, schedule); err != nil {
 			return asStatus(err)
 		}
 		b.node.Log.Info("a backup was asked for", "token", r.TokenId)
@@ -86,11 +86,11 @@ func (b *Scheduler) answer(ctx context.Context, r *atollpb.BackupsRequest, out *
 		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(schedule) {
 			return nil
 		}
-		return asStatus(inPlace(schedule.Place, err))
+		return asStatus(withDestination(schedule.Place, err))
 	}
 	of, err := repo.Find(ctx, r.Name)
 	if err != nil {
-		return asStatus(inPlace(schedule.Place, err))
+		return asStatus(withDestination(schedule.Place, err))
 	}
 	one := storedBackup(of)
 	out.Backups = append(out.Backups, one)

@@ -43,19 +43,19 @@ type Scheduler struct {
 	node         Node
 	verification verification
 
-	mu    sync.Mutex
-	repo  *backup.Repo
-	place string // The backup location that repo refers to.
-	state *atollpb.BackupState
+	mu          sync.Mutex
+	repo        *backup.Repo
+	destination string // The backup destination that repo refers to.
+	state       *atollpb.BackupState
 
 	assignedUntil  time.Time        // When this node's assignment to make backups expires.
 	requests       uint64           // Number of requests for an immediate backup so far.
 	requestsServed uint64           // Number of requests that a finished backup has satisfied.
 	progress       *backup.Progress // Progress of the running backup, or nil.
 
-	logPlace   string // The backup location of the last attempt to upload the log.
-	logError   string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
-	logErrorMs int64
+	logDestination string // The backup destination of the last attempt to upload the log.
+	logError       string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
+	logErrorMs     int64
 }
 
 // Node holds the parts of the data node that a Scheduler uses.
@@ -102,11 +102,12 @@ func (b *Scheduler) schedule() *atollpb.BackupSchedule {
 	return nil
 }
 
-// open returns the repository at the schedule's backup location. Opening a new location resets the reported state.
+// open returns the repository at the schedule's backup destination. Opening a new destination resets the reported
+// state.
 func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.repo != nil && b.place == s.Place {
+	if b.repo != nil && b.destination == s.Place {
 		return b.repo, nil
 	}
 	repo, err := openRepo(b.cfg, s.Place)
@@ -114,7 +115,7 @@ func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 		return nil, err
 	}
 	repo.Cluster = b.node.Identity.ClusterID()
-	b.repo, b.place = repo, s.Place
+	b.repo, b.destination = repo, s.Place
 	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
 	b.state.PruneError = ""
 	return b.repo, nil
@@ -126,12 +127,12 @@ func (b *Scheduler) update(f func(s *atollpb.BackupState)) {
 	f(b.state)
 }
 
-// failed logs an error. It also records the error in the reported state, unless the backup location has changed in the
-// meantime.
-func (b *Scheduler) failed(place, what string, err error) {
+// failed logs an error. It also records the error in the reported state, unless the backup destination has changed in
+// the meantime.
+func (b *Scheduler) failed(destination, what string, err error) {
 	b.node.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
-		if place == b.schedule().GetPlace() {
+		if destination == b.schedule().GetPlace() {
 			s.Error, s.ErrorMs = backupErrorText(err), time.Now().UnixMilli()
 		}
 	})
@@ -139,11 +140,11 @@ func (b *Scheduler) failed(place, what string, err error) {
 
 // logFailed logs and records an error of the log upload. The error is kept apart from backup errors, so that a
 // successful backup doesn't clear it.
-func (b *Scheduler) logFailed(place string, err error) {
+func (b *Scheduler) logFailed(destination string, err error) {
 	b.node.Log.Error("can't store the log", "err", err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if place == b.schedule().GetPlace() {
+	if destination == b.schedule().GetPlace() {
 		b.logError, b.logErrorMs = backupErrorText(fmt.Errorf("store the log: %w", err)), time.Now().UnixMilli()
 	}
 }
@@ -186,7 +187,7 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 			continue
 		}
 		b.mu.Lock()
-		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, b.logPlace == s.Place
+		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, b.logDestination == s.Place
 		b.mu.Unlock()
 		// The log upload must start before the backup, so that every time after the backup can be restored.
 		if !logStarted || !asked && time.Now().Before(next) {
@@ -216,11 +217,11 @@ func preempted(err error) bool {
 	return errors.Is(err, save.ErrBusy) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
-// newest checks the backup location and returns its newest backup, or the zero Backup if it is empty. It also records
-// that backup's time in the reported state. Backups dated in the future are ignored, or else setting the clock back
-// would delay the next backup.
+// newest checks the backup destination and returns its newest backup, or the zero Backup if it is empty. It also
+// records that backup's time in the reported state. Backups dated in the future are ignored, or else setting the clock
+// back would delay the next backup.
 func (b *Scheduler) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
-	if err := b.checkPlace(ctx, repo, s); err != nil {
+	if err := b.checkDestination(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
 	}
 	last, ok, err := newestBefore(ctx, repo, time.Now())

@@ -99,7 +99,7 @@ func TestBackupRequestedDuringBackup(t *testing.T) {
 			t.Error(err)
 		}
 	})}
-	b.assignedUntil, b.logPlace = time.Now().Add(time.Hour), s.Place
+	b.assignedUntil, b.logDestination = time.Now().Add(time.Hour), s.Place
 	var work sync.WaitGroup
 	work.Go(func() { b.makeBackups(t.Context()) })
 	t.Cleanup(work.Wait)
@@ -148,7 +148,7 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 	}
 }
 
-// A node claims a place by itself only just after a cluster below format version 3 has scheduled it.
+// A node claims a destination by itself only just after a cluster below format version 3 has scheduled it.
 func TestLateClaim(t *testing.T) {
 	b := newScheduler(t)
 	for _, c := range []struct {
@@ -160,7 +160,7 @@ func TestLateClaim(t *testing.T) {
 		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.FormatVersion, cluster.Backups = c.format, s })
 		repo, err := b.open(s)
 		if err == nil {
-			err = b.checkPlace(t.Context(), repo, s)
+			err = b.checkDestination(t.Context(), repo, s)
 		}
 		if !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v", c, err)

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// An operator waits for the test of a new backup location, so the test times out and retries sooner than a backup
-	// does.
+	// An operator waits for the test of a new backup destination, so the test times out and retries sooner than a
+	// backup does.
 	trialWait  = 20 * time.Second
 	trialPause = 100 * time.Millisecond
 
-	// lateClaimFor is how long after the backup schedule was set a node may mark an unowned backup location as this
+	// lateClaimFor is how long after the backup schedule was set a node may mark an unowned backup destination as this
 	// cluster's.
 	lateClaimFor = 5 * time.Minute
 )
 
-// tryPlace handles a request about a backup location that is not in the schedule yet. It tests access to the location,
-// marks the location as this cluster's, or removes that mark.
-func (b *Scheduler) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+// tryDestination handles a request about a backup destination that is not in the schedule yet. It tests access to the
+// destination, marks the destination as this cluster's, or removes that mark.
+func (b *Scheduler) tryDestination(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	repo, err := openRepo(b.cfg, r.Place)
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
@@ -46,34 +46,34 @@ func (b *Scheduler) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*a
 		}
 	}
 	if err != nil {
-		return nil, status.Error(codes.FailedPrecondition, inPlace(r.Place, err).Error())
+		return nil, status.Error(codes.FailedPrecondition, withDestination(r.Place, err).Error())
 	}
 	return out, nil
 }
 
-// checkPlace returns nil if the schedule's backup location is marked as this cluster's, so that this node may write to
-// it.
-func (b *Scheduler) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
+// checkDestination returns nil if the schedule's backup destination is marked as this cluster's, so that this node may
+// write to it.
+func (b *Scheduler) checkDestination(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
 	err := repo.Check(ctx)
 	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
 		if err = repo.Claim(ctx, repo.Cluster); err == nil {
 			err = repo.Check(ctx)
 		}
 	}
-	return inPlace(s.Place, err)
+	return withDestination(s.Place, err)
 }
 
-// mayClaim reports whether this node may mark an unowned backup location as this cluster's. It may only right after the
-// schedule was set, and only below cluster format 3, which doesn't mark locations in advance. Otherwise a missing mark
-// indicates a mistake, such as an empty mount point.
+// mayClaim reports whether this node may mark an unowned backup destination as this cluster's. It may only right after
+// the schedule was set, and only below cluster format 3, which doesn't mark destinations in advance. Otherwise a
+// missing mark indicates a mistake, such as an empty mount point.
 func (b *Scheduler) mayClaim(s *atollpb.BackupSchedule) bool {
 	return b.node.Views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
-// inPlace prefixes a non-nil error with the backup location.
-func inPlace(place string, err error) error {
+// withDestination prefixes a non-nil error with the backup destination.
+func withDestination(destination string, err error) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s: %w", place, err)
+	return fmt.Errorf("%s: %w", destination, err)
 }

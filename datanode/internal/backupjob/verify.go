@@ -38,7 +38,7 @@ func (v *verification) addTo(s *atollpb.BackupState) {
 }
 
 // startVerification starts to verify a backup, unless that backup is already being verified. Errors are gRPC statuses.
-func (b *Scheduler) startVerification(repo *backup.Repo, place string, of backup.Backup) error {
+func (b *Scheduler) startVerification(repo *backup.Repo, destination string, of backup.Backup) error {
 	v := &b.verification
 	v.Lock()
 	defer v.Unlock()
@@ -56,7 +56,7 @@ func (b *Scheduler) startVerification(repo *backup.Repo, place string, of backup
 	v.Start(func(ctx context.Context) error {
 		found, err := repo.Verify(ctx, of, progress)
 		if err != nil && ctx.Err() == nil {
-			b.failed(place, "can't verify a backup", err)
+			b.failed(destination, "can't verify a backup", err)
 		}
 		for _, d := range found {
 			b.node.Log.Error("a backup is damaged", "name", of.Name, "object", d.Object, "what", d.What)

@@ -105,7 +105,7 @@ func (f *finder) checkStore(subject string, r control.Report) {
 	case h.DiskFull:
 		f.add(diskFull, subject, "its disk is full, so it refuses writes that add data", makeRoom)
 	case h.DiskLow:
-		f.add(diskLow, subject, "its disk is nearly full, so it keeps no automatic saves", makeRoom)
+		f.add(diskLow, subject, "its disk is nearly full, so it keeps no scheduled saves", makeRoom)
 	}
 	if h.Damaged {
 		f.add(damaged, subject, "found damaged data, and takes no writes", "a replica resyncs by itself; for a primary: atoll group promote. Don't restart it before that, and check its disk")

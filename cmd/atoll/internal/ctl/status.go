@@ -197,7 +197,7 @@ func recoveryTable(scheduled bool, nodes []adminapi.Node) *cli.Table {
 			// Round up to a whole second, so that "atoll ns restore --at" accepts the printed time.
 			t.Add("restore window on "+n.ID, "begins "+config.FormatTime(from.Add(time.Second-1).Truncate(time.Second)))
 		} else {
-			t.Add("restore window on "+n.ID, "none: it reports no automatic save")
+			t.Add("restore window on "+n.ID, "none: it reports no scheduled save")
 		}
 	}
 	if scheduled {

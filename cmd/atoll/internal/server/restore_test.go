@@ -98,7 +98,7 @@ func TestFailedRepeatOfARestore(t *testing.T) {
 		origin: datadir.Origin{From: from}, fetch: &datanode.Fetch{Place: from}, meta: d, data: d,
 	}
 	if _, err := r.run(t.Context()); err == nil {
-		t.Fatal("it restored from a place that doesn't exist")
+		t.Fatal("it restored from a destination that doesn't exist")
 	}
 	if needsRestore, err := r.origin.NeedsRestore(dir); err != nil || !needsRestore {
 		t.Errorf("the next start would serve an empty cluster: begins %v, %v", needsRestore, err)

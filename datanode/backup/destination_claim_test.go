@@ -23,15 +23,15 @@ func (s hooked) Put(ctx context.Context, name string, r io.Reader, size int64) e
 	return s.Storage.Put(ctx, name, r, size)
 }
 
-// Clusters that have all found a place unclaimed: exactly one gets it.
+// Clusters that have all found a destination unclaimed: exactly one gets it.
 func TestClaimsAtOnce(t *testing.T) {
-	each(t, func(t *testing.T, place *Repo) {
+	each(t, func(t *testing.T, destination *Repo) {
 		var errs [3]error
 		var looked, all sync.WaitGroup
 		looked.Add(len(errs))
 		for i := range errs {
 			wait := sync.OnceFunc(func() { looked.Done(); looked.Wait() })
-			r := &Repo{Storage: hooked{place.Storage, func(string) { wait() }}, Stall: Stall}
+			r := &Repo{Storage: hooked{destination.Storage, func(string) { wait() }}, Stall: Stall}
 			all.Go(func() { errs[i] = r.Claim(t.Context(), fmt.Sprint("c", i)) })
 		}
 		all.Wait()
@@ -39,18 +39,18 @@ func TestClaimsAtOnce(t *testing.T) {
 		for i, err := range errs {
 			if err == nil {
 				winners++
-				must(t, place.Claim(t.Context(), fmt.Sprint("c", i)))
+				must(t, destination.Claim(t.Context(), fmt.Sprint("c", i)))
 			} else if !errors.Is(err, ErrOwned) {
 				t.Errorf("cluster %d: %v", i, err)
 			}
 		}
 		if winners != 1 {
-			t.Errorf("%d clusters have claimed the place", winners)
+			t.Errorf("%d clusters have claimed the destination", winners)
 		}
 	})
 }
 
-// A claim that was killed at any step leaves the place to the same cluster at once, and to another one after a while.
+// A claim that was killed at any step leaves the destination to the same cluster at once, and to another one after a while.
 func TestClaimEndsAtEachStep(t *testing.T) {
 	for steps := 0; ; steps++ {
 		dir, second := t.TempDir(), t.TempDir()
@@ -123,7 +123,7 @@ func TestEmptyMountPoint(t *testing.T) {
 	}
 }
 
-// A node with any key may add to a place. A node without one may not if the newest backup, or the log after it, is encrypted.
+// A node with any key may add to a destination. A node without one may not if the newest backup, or the log after it, is encrypted.
 func TestCheckRefusesOnlyPlainText(t *testing.T) {
 	dir, one, two := t.TempDir(), newKey(t), newKey(t)
 	must(t, newRepo(t, dir, "").Claim(t.Context(), "c"))

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// A backup location (a directory or bucket, called a "place") belongs to the cluster whose ID is in ownerObject. That
+// A backup destination (a directory or bucket) belongs to the cluster whose ID is in ownerObject. That
 // object also proves that the right volume is mounted, so only Claim writes it.
 //
 // Many S3-compatible servers ignore If-None-Match, and many network filesystems have no hard links. So Claim only
@@ -34,18 +34,18 @@ const (
 var claimName = regexp.MustCompile(`^claims/([^/]+)-[a-z2-7]{26}$`)
 
 var (
-	// ErrOwned is returned for a backup location that has another cluster's backups. Sharing it would mix up the two
+	// ErrOwned is returned for a backup destination that has another cluster's backups. Sharing it would mix up the two
 	// clusters' logs.
-	ErrOwned = errors.New("this place has the backups of another cluster: give another one, or another prefix")
-	// ErrUnclaimed is returned if the backup location lacks the object that names its cluster, as an empty mount point
-	// does.
-	ErrUnclaimed = errors.New(`this place lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
-		"to begin anew in an empty place, run atoll backup schedule --off, and then schedule it again")
-	// errContended is returned while another cluster is claiming the backup location.
-	errContended = errors.New("another cluster is claiming this place: give another one, or try again in ten minutes")
+	ErrOwned = errors.New("this destination has the backups of another cluster: give another one, or another prefix")
+	// ErrUnclaimed is returned if the backup destination lacks the object that names its cluster, as an empty mount
+	// point does.
+	ErrUnclaimed = errors.New(`this destination lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
+		"to begin anew in an empty destination, run atoll backup schedule --off, and then schedule it again")
+	// errContended is returned while another cluster is claiming the backup destination.
+	errContended = errors.New("another cluster is claiming this destination: give another one, or try again in ten minutes")
 )
 
-// owner returns the ID of the cluster that has claimed the backup location, or "".
+// owner returns the ID of the cluster that has claimed the backup destination, or "".
 func (r *Repo) owner(ctx context.Context) (string, error) {
 	id, err := r.readAll(ctx, ownerObject, 1<<10)
 	if errors.Is(err, ErrNotFound) {
@@ -57,7 +57,7 @@ func (r *Repo) owner(ctx context.Context) (string, error) {
 	return string(id), err
 }
 
-// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the backup location.
+// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the backup destination.
 func (r *Repo) ownedBy(ctx context.Context, cluster string) error {
 	switch owner, err := r.owner(ctx); {
 	case err != nil:
@@ -99,12 +99,12 @@ func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
 	if id == "" {
 		return nil
 	}
-	return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node has no backup-key; to turn encryption off, schedule a new place", ErrKey, id)
+	return fmt.Errorf("%w: the backups in this destination are encrypted with the key %s, and this node has no backup-key; to turn encryption off, schedule a new destination", ErrKey, id)
 }
 
-// Check returns nil if this node may write to the backup location. r.Cluster must have claimed the location, and the
-// node must not add unencrypted objects to encrypted backups. Check returns ErrUnclaimed, ErrOwned, ErrKey or a storage
-// error.
+// Check returns nil if this node may write to the backup destination. r.Cluster must have claimed the destination, and
+// the node must not add unencrypted objects to encrypted backups. Check returns ErrUnclaimed, ErrOwned, ErrKey or a
+// storage error.
 func (r *Repo) Check(ctx context.Context) error {
 	list, err := r.List(ctx)
 	if err != nil {
@@ -114,7 +114,7 @@ func (r *Repo) Check(ctx context.Context) error {
 }
 
 // Probe is like Check, but also tests writing, listing and deleting an object. It returns ErrUnclaimed only if the
-// backup location is otherwise usable.
+// backup destination is otherwise usable.
 func (r *Repo) Probe(ctx context.Context) error {
 	checked := r.Check(ctx)
 	if checked != nil && !errors.Is(checked, ErrUnclaimed) {
@@ -126,7 +126,7 @@ func (r *Repo) Probe(ctx context.Context) error {
 	return checked
 }
 
-// Claim reserves the backup location for a cluster, unless another cluster owns it. If several clusters call Claim
+// Claim reserves the backup destination for a cluster, unless another cluster owns it. If several clusters call Claim
 // concurrently, at most one succeeds.
 func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 	for i := 1; ; i++ {
@@ -161,7 +161,7 @@ func (r *Repo) claim(ctx context.Context, cluster string) error {
 	})
 }
 
-// checkLeftovers checks a backup location that has no owner on record. It returns an error if there are backups, and
+// checkLeftovers checks a backup destination that has no owner on record. It returns an error if there are backups, and
 // the newest one belongs to another cluster or can't be read.
 func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	list, err := r.list(ctx)
@@ -175,8 +175,8 @@ func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	return err
 }
 
-// announce writes an object that says that the cluster is about to claim the backup location, calls f, and deletes the
-// object. contended tells f whether another cluster has such an object too.
+// announce writes an object that says that the cluster is about to claim the backup destination, calls f, and deletes
+// the object. contended tells f whether another cluster has such an object too.
 func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
 	name := claimsDir + cluster + "-" + strings.ToLower(rand.Text())
 	if err := r.putText(ctx, name, cluster); err != nil {
@@ -206,8 +206,8 @@ func (r *Repo) putText(ctx context.Context, name, text string) error {
 	})
 }
 
-// Unclaim releases r.Cluster's claim on the backup location, for a caller that didn't schedule backups after all. A
-// location that contains backups stays claimed.
+// Unclaim releases r.Cluster's claim on the backup destination, for a caller that didn't schedule backups after all. A
+// destination that contains backups stays claimed.
 func (r *Repo) Unclaim(ctx context.Context) error {
 	if err := r.ownedBy(ctx, r.Cluster); err != nil {
 		return err
