@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// Previews of each type, as Atoll dumps them, are compared in integration's TestLostWrites.
+// TestLostWrites in package integration covers the previews of Atoll's own dumps of each type.
 func TestPreview(t *testing.T) {
 	for _, c := range []struct {
 		form       byte

@@ -9,9 +9,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Compressed strings that are together more than a run may write are refused before they are unpacked.
+// Compressed strings whose total size exceeds the transaction limit are refused before they are decompressed.
 func TestDumpUnpacksNoMoreThanARun(t *testing.T) {
-	const packed = "\xc3\x03\x02\x01ab" // "ab"
+	const packed = "\xc3\x03\x02\x01ab" // "ab", LZF-compressed
 	var buf []byte
 	r := &dumpReader{Decoder: decoder([]byte(packed + packed)), unpacked: store.MaxTxBytes - 3}
 	if got := r.text(&buf); string(got) != "ab" || r.Err != nil {
@@ -22,7 +22,8 @@ func TestDumpUnpacksNoMoreThanARun(t *testing.T) {
 	}
 }
 
-// Each member's row has the key's name: a dump of a few bytes for each, at a long name, is refused where it would be written a million times.
+// Each member's row repeats the key's name. So a small dump with many members is refused if the name is long enough to make its rows
+// exceed the transaction limit.
 func TestDumpOfManySmallRows(t *testing.T) {
 	const members = 1 << 16
 	for form, rows := range map[rdb.Type]int{rdb.TypeSet: 1, rdb.TypeZSet: 2} {

@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// What a stream's dump says of itself costs nothing: parts that are announced and don't come are not looked for, and what is more than a run
-// may write is refused before it is read.
+// The counts in a stream's dump are untrusted. Parsing stops at the first missing element, and a dump that would exceed the transaction
+// limit is refused before its elements are read.
 func TestStreamDumpAnnounces(t *testing.T) {
 	const empty = "\x00\x00\x05\x01"
 	many := "\x80\x00\x01\x00\x00" // 65,536

@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestLibraries: libraries are what was put there last, whatever their size and whoever runs FLUSHALL.
+// TestLibraries checks that function libraries of any size read back as last written, and survive FLUSHALL.
 func TestLibraries(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 300)}
 	type loaded struct {
@@ -77,13 +77,13 @@ func dumpOf(codes ...string) []byte {
 	return datatype.EndLibraryDump(dump, len("before"))[len("before"):]
 }
 
-// withSum is a dump of what a test has made itself.
+// withSum turns a handmade body into a dump by appending the version and the checksum.
 func withSum(body string, version byte) []byte {
 	dump := append([]byte(body), version, 0)
 	return datatype.AppendDumpSum(dump, dump)
 }
 
-// FuzzLibraryDump opens anything as a dump of functions, and what it made of that again.
+// FuzzLibraryDump parses arbitrary bytes as a function dump. If they are accepted, the libraries must survive a round trip.
 func FuzzLibraryDump(f *testing.F) {
 	f.Add(dumpOf())
 	f.Add(dumpOf("#!lua name=a\n", strings.Repeat("abc", 100)))
@@ -107,7 +107,7 @@ func FuzzLibraryDump(f *testing.F) {
 	})
 }
 
-// TestLibraryDumpDamage: what is cut, changed, newer or something else is refused whole.
+// TestLibraryDumpDamage checks that a dump is refused entirely if it is truncated, corrupted, of a newer version, or not a function dump.
 func TestLibraryDumpDamage(t *testing.T) {
 	whole := dumpOf("#!lua name=a\n", strings.Repeat("abc", 100))
 	for i := range whole {

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestExactFunctions holds sin, cos and asin to sums in 200 bits.
+// TestExactFunctions compares sin, cos and asin with series computed at 200 bits of precision.
 func TestExactFunctions(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	arguments := []float64{0, 1e-300, 1e-9, math.Pi / 4, math.Pi / 2, math.Nextafter(math.Pi/2, 0), math.Nextafter(math.Pi/2, 2), math.Pi, -math.Pi, -math.Pi / 2, 0.5, 3}
@@ -25,7 +25,7 @@ func TestExactFunctions(t *testing.T) {
 		if got, want := exactCos(x), rounded(cos); got != want {
 			t.Errorf("cos %v is %v, want %v", x, got, want)
 		}
-		// asin's nearest number is the one whose neighbourhood's sines enclose y.
+		// a is correctly rounded if y lies between the sines of the midpoints from a to its two neighbouring floats.
 		y := math.Abs(math.Sin(x))
 		a := exactAsin(y)
 		below, _ := bigSinCos(0)
@@ -69,8 +69,8 @@ func bigSinCosOf(x *big.Float) (sin, cos *big.Float) {
 	return sums[1], sums[0]
 }
 
-// TestGeoRanges: whatever an area is, no position within it lies outside of the ranges that are looked at, but for areas so large
-// that Redis misses some too: those reach a pole or around the world.
+// TestGeoRanges checks that every position within a random area lies in one of the score ranges that a search scans. Areas that reach a
+// pole or wrap around the world are exempt, because Redis misses positions there too.
 func TestGeoRanges(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	inside := 0
@@ -104,8 +104,7 @@ func TestGeoRanges(t *testing.T) {
 	}
 }
 
-// FuzzGeo takes any number for a score: it is some position of the world, and a position's score gives it back but for the
-// grid's width.
+// FuzzGeo checks that any score decodes to a valid position, and that a position survives encoding to within one grid cell.
 func FuzzGeo(f *testing.F) {
 	for _, score := range []float64{0, 1, -1, 3479447370796909, 1 << 52, 1 << 53, math.Inf(1), math.Inf(-1), 1e19, math.MaxFloat64} {
 		f.Add(score, 100.0, 5.0)

@@ -34,7 +34,7 @@ func TestGlob(t *testing.T) {
 	}
 }
 
-// A pattern of many stars makes a recursive matcher take longer than the universe lasts.
+// A pattern with many stars would take exponential time in a recursive matcher.
 func TestGlobBacktracking(t *testing.T) {
 	pattern := []byte(strings.Repeat("a*", 200) + "b")
 	if glob(pattern, bytes.Repeat([]byte("a"), 5000)) {
@@ -57,7 +57,7 @@ func TestGlobPrefix(t *testing.T) {
 	}
 }
 
-// slowGlob is the definition, by recursion over the elements of the pattern.
+// slowGlob is the reference implementation, which recurses over the elements of the pattern.
 func slowGlob(pattern, s []byte) bool {
 	if len(pattern) == 0 {
 		return len(s) == 0
@@ -87,7 +87,7 @@ func FuzzGlob(f *testing.F) {
 	})
 }
 
-// TestGlobEnds holds that a pattern which is made to take long ends at the bound, and that others come to their end within it.
+// TestGlobEnds checks that a pathological pattern stops at the step limit, and that ordinary patterns finish within it.
 func TestGlobEnds(t *testing.T) {
 	bad, name := []byte("*"+strings.Repeat("a", 2000)+"b"), bytes.Repeat([]byte("a"), 4000)
 	steps := 100_000
@@ -98,7 +98,7 @@ func TestGlobEnds(t *testing.T) {
 	if match, whole := Glob(class, name, &steps); match || whole || steps < -2100 {
 		t.Errorf("a class: match %v, whole %v, %d steps are left", match, whole, steps)
 	}
-	for range 10_000 { // ordinary ones
+	for range 10_000 { // ordinary patterns
 		steps := 200
 		if match, whole := Glob([]byte("news.*.sport.[a-f]?"), []byte("news.today.sport.cx"), &steps); !match || !whole {
 			t.Fatalf("an ordinary pattern: match %v, whole %v", match, whole)

@@ -35,18 +35,18 @@ func newTimedBench(tb testing.TB, limits datatype.Limits, with ...func(*store.Op
 
 type timedField struct {
 	value string
-	ms    int64 // 0: it stays
+	ms    int64 // The expiry time, or 0 for none.
 }
 
-// timedModel is a hash as it is to be at a time.
+// timedModel is the expected content of a hash with expiring fields.
 type timedModel map[string]timedField
 
-// pass removes what has expired.
+// pass removes the fields that have expired by now.
 func (m timedModel) pass(now int64) {
 	maps.DeleteFunc(m, func(_ string, f timedField) bool { return f.ms != 0 && f.ms <= now })
 }
 
-// A hash with expiring fields behaves as a map whose entries do, at any limits: before the sweeper comes by, and after.
+// A hash with expiring fields behaves like a map with expiring entries, packed or spread, both before and after a sweep.
 func TestTimedHashModel(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.LimitsOf(3, 60))
 	key := []byte("hash")
@@ -89,7 +89,7 @@ func TestTimedHashModel(t *testing.T) {
 	})
 }
 
-// sweep removes all that has expired.
+// sweep runs the sweeper until nothing expired is left.
 func (b *bench) sweep(t interface{ Context() context.Context }) {
 	for b.store.Sweep(t.Context(), new(store.Tx)) > 0 {
 	}
@@ -174,7 +174,7 @@ func checkTimedHash(t *rapid.T, b *bench, key []byte, model timedModel) {
 	})
 }
 
-// contents writes all hashes of a store as a client sees them, with when their fields run out.
+// contents returns all hashes of a store as text, as a client sees them, with their fields' expiry times.
 func contents(s *store.Store) string {
 	var tx store.Tx
 	s.Namespace(namespace).Begin(&tx, store.TxOptions{})
@@ -193,7 +193,7 @@ func contents(s *store.Store) string {
 	return b.String()
 }
 
-// follow has a replica show all that the primary's log has.
+// follow applies the rest of the primary's log to the replica.
 func follow(t *testing.T, primary, replica *store.Store) {
 	t.Helper()
 	last := primary.Log().State().Last
@@ -219,8 +219,8 @@ func follow(t *testing.T, primary, replica *store.Store) {
 	}
 }
 
-// A replica shows no field that has expired, also when it hears nothing of its removal; it removes none itself, and once it has
-// followed, and after a restart, it has what the primary has.
+// A replica hides expired fields even before it receives their removal, but never removes them itself. After it has caught up, and after a
+// restart, it has the same data as the primary.
 func TestTimedHashesOnAReplica(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.LimitsOf(8, 200))
 	o := storetest.Options(t, vfs.NewMem(), "data")
@@ -278,7 +278,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 	}
 }
 
-// What the sweeper does for a hash is in proportion to what has expired of it, not to what it holds.
+// The sweeper's work on a hash is proportional to the number of expired fields, not to the size of the hash.
 func TestSweepTakesWhatHasRunOut(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
 	b.write(t, func(s datatype.Space) {
@@ -301,7 +301,7 @@ func TestSweepTakesWhatHasRunOut(t *testing.T) {
 				t.Errorf("%d fields are left, want %d", h.Len(), want)
 			}
 		})
-		if n := b.store.Log().State().Last - before.Last; n < 3 || n > 6 { // 1,024 fields in one run
+		if n := b.store.Log().State().Last - before.Last; n < 3 || n > 6 { // The sweeper removes 1,024 fields per transaction.
 			t.Errorf("2,500 fields were removed by %d entries", n)
 		}
 	}
@@ -310,13 +310,13 @@ func TestSweepTakesWhatHasRunOut(t *testing.T) {
 	}
 }
 
-// blocks is how many of Pebble's blocks were looked at so far.
+// blocks returns the number of Pebble block accesses so far.
 func (b *bench) blocks() int64 {
 	m := b.store.Metrics().BlockCache
 	return m.Hits + m.Misses
 }
 
-// What changes a hash, or scans it, doesn't count the fields that have expired, whether or not somebody listens.
+// Changing or scanning a hash doesn't iterate over its expired fields to count them, with or without keyspace notifications.
 func TestChangesWalkOverNothing(t *testing.T) {
 	sizetest.LongOnly(t)
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
@@ -346,7 +346,7 @@ func TestChangesWalkOverNothing(t *testing.T) {
 		})
 		return n
 	}
-	// The sweeper may look at blocks meanwhile, so the least of some tries counts.
+	// The sweeper may access blocks concurrently, so take the minimum of several tries.
 	least := func(f func(h *datatype.Hash)) int64 {
 		n := looked(f)
 		for range 5 {
@@ -370,7 +370,7 @@ func TestChangesWalkOverNothing(t *testing.T) {
 	}
 }
 
-// The length of a large hash is right while its fields run out, change and are removed, and within the run that does that.
+// The length of a large hash stays correct while its fields expire, change and are removed, also inside the transaction that changes them.
 func TestTimedLenModel(t *testing.T) {
 	for seed := range uint64(sizetest.Pick(t, 1, 3)) {
 		b, clock := newTimedBench(t, datatype.DefaultLimits)
@@ -394,7 +394,7 @@ func TestTimedLenModel(t *testing.T) {
 			b.write(t, func(s datatype.Space) {
 				h, _ := s.Hash(key)
 				check(&h)
-				if len(ended) > 0 && draw.IntN(2) == 0 { // they come back, and as many run out as before
+				if len(ended) > 0 && draw.IntN(2) == 0 { // Set the expired fields again, so that the same number expires later.
 					for _, field := range ended {
 						h.Set([]byte(field), nil)
 						h.ExpireField([]byte(field), now+50, 0)
@@ -435,7 +435,7 @@ func TestTimedLenModel(t *testing.T) {
 					key, other = other, key
 				}
 			})
-			if draw.IntN(4) == 0 { // not always all of it
+			if draw.IntN(4) == 0 { // One sweep may leave some expired fields.
 				b.store.Sweep(t.Context(), new(store.Tx))
 			}
 		}
@@ -446,8 +446,8 @@ func TestTimedLenModel(t *testing.T) {
 	}
 }
 
-// BenchmarkTimedLen asks for the length of a large hash whose fields have expired, but for one. What the first question costs, and what it
-// takes the sweeper to remove them, is beside it.
+// BenchmarkTimedLen measures Len on a large hash in which all fields but one have expired. It also reports the cost of the first call, and
+// the time that the sweeper needs to remove the fields.
 func BenchmarkTimedLen(b *testing.B) {
 	const fields = 1_000_000
 	o := storetest.Options(b, vfs.Default, b.TempDir())

@@ -13,7 +13,7 @@ func TestHLLSelf(t *testing.T) {
 	}
 }
 
-// TestMurmur holds the hash to what redis-server 7.0 made of elements of every length: their registers and values.
+// TestMurmur compares the register and value for elements of every length with those that redis-server 7.0 computed.
 func TestMurmur(t *testing.T) {
 	for _, c := range []struct {
 		element  string
@@ -39,13 +39,13 @@ func TestMurmur(t *testing.T) {
 	}
 }
 
-// FuzzHLL takes any bytes for a HyperLogLog: nothing panics, what is accepted has as many registers as there are, and all ways
-// to read and change it agree.
+// FuzzHLL parses arbitrary bytes as a HyperLogLog. Nothing may panic, an accepted value must have the right number of registers, and all
+// ways to read and change it must agree.
 func FuzzHLL(f *testing.F) {
 	empty := appendEmptyHLL(nil)
 	f.Add(empty, []byte("element"))
 	f.Add(empty[:hllHeader], []byte("a"))
-	f.Add(append(empty[:hllHeader:hllHeader], 0x7f), []byte("a")) // cut within a run
+	f.Add(append(empty[:hllHeader:hllHeader], 0x7f), []byte("a")) // truncated inside a run-length opcode
 	f.Add(append(empty[:hllHeader:hllHeader], bytes.Repeat([]byte{0x7f, 0x83}, 200)...), []byte("a"))
 	f.Add(append(empty[:hllHeader:hllHeader], bytes.Repeat([]byte{0x7f, 0xff}, 9)...), []byte("a"))
 	dense := HLL{bytes.Clone(empty)}
@@ -78,7 +78,7 @@ func FuzzHLL(f *testing.F) {
 			t.Fatalf("%d bytes after %d", len(h.b), len(b))
 		}
 		if broken != nil || err != nil {
-			return // an element may still find its register, or not
+			return // Adding to a corrupt value may succeed or fail.
 		}
 		if h.Merge(&after) != nil {
 			t.Fatal("an element has broken it")

@@ -18,13 +18,13 @@ import (
 
 const (
 	largeElements = 40_000
-	// largeHeld is more than a run holds that writes a large collection, and much less than its rows take.
+	// largeHeld bounds the memory of a transaction that writes a large collection. It is much less than the size of the rows.
 	largeHeld = 10 << 20
 )
 
 var largePad = strings.Repeat("-", 500)
 
-// A change of much of a large list writes it anew, in steps: the run holds little, and the list has what it should.
+// Changing much of a large list rewrites it in steps, so the transaction holds little memory. The resulting list must be correct.
 func TestLargeListChanges(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
@@ -72,7 +72,7 @@ func TestLargeListChanges(t *testing.T) {
 	}
 }
 
-// What is copied, renamed or cut of a large sorted set is whole, for those who look in the same run too.
+// A large sorted set is complete after a copy, a rename or a range removal, also when read in the same transaction.
 func TestLargeSortedSetChanges(t *testing.T) {
 	sizetest.LongOnly(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
@@ -114,7 +114,7 @@ func TestLargeSortedSetChanges(t *testing.T) {
 	}
 }
 
-// Merge calls for each member of each source, those of one member together and in the order of the sources.
+// Merge calls its callback for each member of each source. The calls for one member are consecutive, and in the order of the sources.
 func TestMerge(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(20, 500)}

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// The bound of LCS is the product of the lengths, and what it finds in strings up to there is as long as it says, and a part of both.
+// LCS is limited by the product of the lengths. Within the limit, its result has the reported length and is a subsequence of both strings.
 func TestLCSUpToItsBound(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	for _, tt := range []struct {

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestPushedListHasPages: the newest elements of a list that is pushed to before each read come from pages, except those of the first one. A reader may stop
-// anywhere.
+// TestPushedListHasPages pushes to a list before each read. The newest elements must still come from cached pages, except for those of the
+// first page. A reader may stop at any element.
 func TestPushedListHasPages(t *testing.T) {
 	const n, rounds = 200, 3 * store.PageElements
 	o := storetest.Options(t, vfs.NewMem(), "data")
@@ -61,7 +61,8 @@ func TestPushedListHasPages(t *testing.T) {
 	}
 }
 
-// TestShiftAcrossPages: an insert near the head moves the elements behind it where these have fewer bytes, and overwrites each after it was read.
+// TestShiftAcrossPages inserts near the head, where the elements after the insertion point have fewer bytes than those before it. The
+// insert shifts the later elements, and must read each before it overwrites it.
 func TestShiftAcrossPages(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(5, 60)}
 	key, model := []byte("list"), []string{strings.Repeat("v", 20_000)}

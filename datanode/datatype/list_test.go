@@ -17,7 +17,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A list behaves as a slice, packed and spread, in one run or over many, with exact counters after each commit.
+// A list behaves like a slice, packed or spread, in one transaction or across many, with exact counters after each commit.
 func TestListModel(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(5, 60)}
 	key := []byte("list")
@@ -35,7 +35,7 @@ func TestListModel(t *testing.T) {
 					model = changeList(t, &l, model)
 					l.Save()
 				}
-				l, _ := s.List(key) // also before the commit
+				l, _ := s.List(key) // Check before the commit too.
 				checkList(t, &l, model)
 			})
 			b.write(t, func(s datatype.Space) {
@@ -48,7 +48,7 @@ func TestListModel(t *testing.T) {
 					spread++
 				}
 			})
-			b.read(key, func(s datatype.Space) { // by pages
+			b.read(key, func(s datatype.Space) { // A read-only transaction reads by pages.
 				l, _ := s.List(key)
 				checkList(t, &l, model)
 			})
@@ -126,7 +126,7 @@ func changeList(t *rapid.T, l *datatype.List, model []string) []string {
 			t.Fatalf("removed %d of %q from %q", n, value, model)
 		}
 		return left
-	case 7: // rotates, and the value outlives the change
+	case 7: // Rotate. The popped value must stay valid during the push.
 		value, ok := l.Pop(front)
 		model = popped(t, model, front, value, ok)
 		if ok {
@@ -231,8 +231,8 @@ func checkList(t *rapid.T, l *datatype.List, model []string) {
 	}
 }
 
-// A change in the middle of a long list moves the nearer side, a trim leaves what it keeps or moves it, and a push or
-// a pop touches one row, whatever lies between.
+// A change in the middle of a long list moves only the shorter side. A trim leaves the remaining elements in place or moves them. A push
+// or a pop touches one element's row, whatever the length of the list.
 func TestListCosts(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("list")
@@ -246,7 +246,7 @@ func TestListCosts(t *testing.T) {
 	})
 	for _, step := range []struct {
 		what string
-		most int // bytes that the run holds: a row of this list has about 50
+		most int // Maximum transaction size in bytes. A row of this list has about 50.
 		do   func(l *datatype.List)
 	}{
 		{"push", 300, func(l *datatype.List) { l.Push(true, []byte("first")) }},
@@ -277,7 +277,7 @@ func TestListCosts(t *testing.T) {
 	}
 }
 
-// Removing takes the right ones of equal elements, from either end, and leaves those behind the limit.
+// Remove deletes the right occurrences of a value, from either end, and leaves those beyond the limit.
 func TestListRemove(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.LimitsOf(1, 20), datatype.DefaultLimits} {
 		b := &bench{store: storetest.Open(t), limits: limits}
@@ -311,7 +311,7 @@ func TestListRemove(t *testing.T) {
 	}
 }
 
-// What one change has returned holds until the next.
+// The value that a change returns stays valid until the next change.
 func TestListPopsAgain(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {
@@ -326,7 +326,7 @@ func TestListPopsAgain(t *testing.T) {
 	})
 }
 
-// What is wrong with a list's rows is damage for whatever reads them.
+// Every operation that reads a list's corrupt rows fails with ErrDamage.
 func TestListDamageIsNotServed(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("broken")
@@ -344,13 +344,13 @@ func TestListDamageIsNotServed(t *testing.T) {
 			}
 		}
 	}
-	for _, data := range []string{"\x01\x00\x01ax", "\x00\x00x"} { // bytes behind the end, before they would be written again
+	for _, data := range []string{"\x01\x00\x01ax", "\x00\x00x"} { // Trailing bytes must be detected before the row is rewritten.
 		b.write(t, func(s datatype.Space) { s.Tx.Put(s.DB, key, store.Row{Type: store.TypeList, Data: []byte(data)}) })
 		if err := listDamage(b, key, push); !errors.Is(err, store.ErrDamage) {
 			t.Errorf("push to %q: %v", data, err)
 		}
 	}
-	// The last element is one further than it should be, or has a longer name.
+	// The last element's row has an index that is one too high, or a name that is too long.
 	for _, last := range []string{"\x00\x00\x00\x00\x00\x00\x01\x01", "\x00\x00\x00\x00\x00\x00\x00\xff\x00"} {
 		b.write(t, func(s datatype.Space) {
 			r := store.Row{Type: store.TypeList, Spread: true, Version: s.Tx.NewVersion(), Count: 2, Head: 255}

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// FuzzListpack writes parts and reads them back, whatever they are.
+// FuzzListpack writes arbitrary elements to a listpack and reads them back.
 func FuzzListpack(f *testing.F) {
 	for _, s := range []string{"", "a,b,1", "127,128,-1,4095,-4096,32767,8388607,-8388609,2147483648,-9223372036854775808", strings.Repeat("x", 63) + "," + strings.Repeat("y", 64) + "," + strings.Repeat("z", 5000), "007,-0,+1"} {
 		f.Add(s)

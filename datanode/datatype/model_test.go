@@ -22,7 +22,7 @@ import (
 
 const namespace = 7
 
-// bench runs functions on a database of a store in memory.
+// bench runs functions against one database of an in-memory store.
 type bench struct {
 	store  *store.Store
 	limits datatype.Limits
@@ -39,7 +39,7 @@ func (b *bench) write(t interface{ Fatal(...any) }, f func(s datatype.Space)) {
 	}
 }
 
-// read runs f as a run that reads one key.
+// read runs f in a transaction that reads one key.
 func (b *bench) read(key []byte, f func(s datatype.Space)) {
 	b.store.Namespace(namespace).Begin(&b.tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, key)}})
 	defer b.tx.End()
@@ -54,7 +54,7 @@ func name(t *rapid.T) []byte {
 	return []byte(rapid.SampledFrom([]string{"a", "b", "c", "d", "e", "f", "", "\x00", "\xff\xff", "a longer one"}).Draw(t, "name"))
 }
 
-// A hash behaves as a map at any limits, in one run or over many, with exact counters after each commit.
+// A hash behaves like a map, packed or spread, in one transaction or across many, with exact counters after each commit.
 func TestHashModel(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 60)}
 	key := []byte("hash")
@@ -117,7 +117,7 @@ func changeHash(t *rapid.T, h *datatype.Hash, model map[string]string) {
 	}
 }
 
-// A set behaves as a set, packed and spread.
+// A set matches its model, packed or spread.
 func TestSetModel(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 	key := []byte("set")
@@ -181,7 +181,7 @@ func changeSet(t *rapid.T, set *datatype.Set, model map[string]bool) {
 	}
 }
 
-// TestRandomMember: the members of a spread set come up about as often as each other, whatever they look like.
+// TestRandomMember checks that the members of a spread set are drawn about equally often, whatever their names look like.
 func TestRandomMember(t *testing.T) {
 	sizetest.LongOnly(t)
 	for _, format := range []string{"member:%d", "%03d", "%x", "\x00%c", "%[1]d-%[1]x-Z"} {
@@ -209,7 +209,8 @@ func TestRandomMember(t *testing.T) {
 	}
 }
 
-// TestDraw: members that are drawn and removed come once each, and none comes that has left the set otherwise, whoever else draws.
+// TestDraw checks that drawing and removing returns each member once, and never a member that was removed in another way, even when other
+// draws are interleaved.
 func TestDraw(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 	const members = 5000
@@ -284,7 +285,7 @@ func TestZSetModel(t *testing.T) {
 					changeZSet(t, &z, model)
 					z.Save()
 				}
-				z, _ := s.ZSet(key) // also before the commit
+				z, _ := s.ZSet(key) // Check before the commit too.
 				checkZSet(t, &z, model)
 			})
 			b.write(t, func(s datatype.Space) {
@@ -325,7 +326,7 @@ func changeZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 	}
 }
 
-// ranked is ZRANGE by rank, in the order of the list.
+// ranked is the model of ZRANGE by rank. The result is in the order of list.
 func ranked(list []scored, start, stop int64, reverse bool) []scored {
 	n := int64(len(list))
 	if start < 0 {
@@ -394,7 +395,7 @@ func checkZSet(t *rapid.T, z *datatype.ZSet, model map[string]float64) {
 	}
 }
 
-// A packed row that doesn't parse is damage, for every way to read it, and never an answer.
+// Every operation on a packed row that doesn't parse fails with ErrDamage, and returns no result.
 func TestDamageIsNotServed(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("broken")
@@ -442,7 +443,7 @@ func damage(b *bench, f func(s datatype.Space)) (err error) {
 	return nil
 }
 
-// Renaming and copying take a spread collection's rows along, and leave nothing behind that counts.
+// Renaming and copying a spread collection carry its member rows over, and leave no rows that the counters include.
 func TestRenameAndCopySpread(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(2, 50)}
 	from, to, other := []byte("from"), []byte("to"), []byte("other")
@@ -475,7 +476,7 @@ func TestRenameAndCopySpread(t *testing.T) {
 	}
 }
 
-// Every key can come up, and one among few neighbours doesn't hide the others.
+// RandomKey can return every key, and an isolated key doesn't crowd out the others.
 func TestRandomKey(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}

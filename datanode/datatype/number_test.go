@@ -46,7 +46,7 @@ func TestParseFloat(t *testing.T) {
 	}
 }
 
-// Every number reads back from its text with 17 digits, which is how replies are written.
+// Every float survives a round trip through text with 17 digits, which is the format of replies.
 func TestParseFloatRoundTrip(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200_000 {

@@ -67,7 +67,7 @@ func drawName(t *rapid.T) []byte {
 	return append([]byte{byte('a' + rapid.IntRange(0, 3).Draw(t, "name"))}, bytes.Repeat([]byte{'x'}, n)...)
 }
 
-// The packed sorted set stays sorted and whole.
+// The packed sorted set stays sorted and loses no member.
 func TestPackedZSetModel(t *testing.T) {
 	type element struct {
 		member string
@@ -123,7 +123,7 @@ func packedHash(t testing.TB, pairs ...string) []byte {
 	return p
 }
 
-// Every cut of a packed form, and every byte behind it, is damage.
+// Any truncation of a packed value, and any trailing byte, is reported as damage.
 func TestPackedDamage(t *testing.T) {
 	whole := packedHash(t, "field", "value", "f2", string(bytes.Repeat([]byte("x"), 200)))
 	check := func(p []byte) error {

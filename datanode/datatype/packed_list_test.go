@@ -79,7 +79,7 @@ func TestPackedListModel(t *testing.T) {
 	})
 }
 
-// Every cut of a packed list, and every byte behind it, is damage.
+// Any truncation of a packed list, and any trailing byte, is reported as damage.
 func TestPackedListDamage(t *testing.T) {
 	whole := packedList("first", "", string(bytes.Repeat([]byte("x"), 200)))
 	if _, _, err := unpackList(whole); err != nil {

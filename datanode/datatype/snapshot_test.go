@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// fill makes a value of each type with so many members, of some bytes each.
+// fill creates a value of each type, with the given number of members of about size bytes each.
 func fill(s datatype.Space, members, size int, word byte) {
 	value := func(i int) []byte { return fmt.Appendf(bytes.Repeat([]byte{word}, size), "%d", i) }
 	each := func(add func(value []byte), save func()) {
@@ -33,12 +33,12 @@ func fill(s datatype.Space, members, size int, word byte) {
 	s.SetString([]byte("over"), value(members), 1_000_001)
 }
 
-// TestStill: a Still transaction sees all values as they were when it began, whatever is done to them meanwhile, and hands them on as DUMP has them: small ones, and
-// those that are made in parts.
+// TestStill checks that a snapshot transaction sees all values as they were when it began, despite later writes. It must export them in
+// the format of DUMP, both small values and those that are produced in parts.
 func TestStill(t *testing.T) {
 	for _, test := range []struct{ members, size int }{{3, 5}, {200, 30}, {3000, 400}} {
 		b, clock := newTimedBench(t, datatype.DefaultLimits, func(o *store.Options) {
-			o.Paused = func(uint64) bool { return true } // the sweeper must leave the expired key for Still to count
+			o.Paused = func(uint64) bool { return true } // The sweeper must leave the expired key for the snapshot to count.
 		})
 		b.write(t, func(s datatype.Space) { fill(s, test.members, test.size, 'a') })
 		clock.Add(10)

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// FuzzStreamRows: whatever is read as a row of a stream is written the same, so that equal content has one encoding.
+// FuzzStreamRows checks that every stream row that parses is re-encoded to the same bytes, so that equal content has one encoding.
 func FuzzStreamRows(f *testing.F) {
 	f.Add([]byte("\x01\x01\x01\x00\x00\x00\x01\x00\x00"))
 	f.Add([]byte("\x02\x01f\x01v"))

@@ -18,11 +18,11 @@ import (
 
 type streamID = datatype.StreamID
 
-// streamModel is a stream as a map, and what is pending of one group.
+// streamModel is the model of a stream: its entries, and the pending entries of its one consumer group.
 type streamModel struct {
 	entries map[streamID]string
 	last    streamID
-	pending map[streamID]string // the consumer
+	pending map[streamID]string // The consumer of each pending entry.
 	group   bool
 }
 
@@ -30,7 +30,7 @@ func (m *streamModel) ids() []streamID {
 	return slices.SortedFunc(maps.Keys(m.entries), streamID.Compare)
 }
 
-// A stream behaves as a sorted map, and a group of it as a map too, in one run or over many.
+// A stream behaves like a sorted map, and a group's pending entries like a map, in one transaction or across many.
 func TestStreamModel(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("stream")
@@ -51,7 +51,7 @@ func TestStreamModel(t *testing.T) {
 					}
 					st.Save()
 				}
-				st, _ := s.Stream(key) // also before the commit
+				st, _ := s.Stream(key) // Check before the commit too.
 				checkStream(t, &st, m)
 			})
 			b.write(t, func(s datatype.Space) {
@@ -198,7 +198,7 @@ func checkStream(t *rapid.T, st *datatype.Stream, m *streamModel) {
 	}
 }
 
-// What is trimmed from long streams goes by ranges, from either end, also where the run has written of it.
+// Long streams are trimmed by key ranges, from either end. This includes entries that the same transaction has written.
 func TestStreamLongTrims(t *testing.T) {
 	const n = 2000
 	id := func(i int) streamID { return streamID{MS: uint64(i), Seq: 1} }
@@ -243,7 +243,7 @@ func TestStreamLongTrims(t *testing.T) {
 				}
 				st.Append(id(n+5), [][]byte{[]byte("f"), []byte("v")})
 				st.Save()
-				if !s.Copy([]byte("stream"), s.DB, []byte("copy")) { // nothing of it comes back
+				if !s.Copy([]byte("stream"), s.DB, []byte("copy")) { // The copy must not have trimmed entries.
 					t.Error("the key is gone")
 				}
 			})
@@ -254,7 +254,7 @@ func TestStreamLongTrims(t *testing.T) {
 	}
 }
 
-// A group of many pending entries is destroyed, and a consumer deleted, in the run that made them or a later one.
+// Destroying a group and deleting a consumer work with many pending entries, in the transaction that created them or in a later one.
 func TestStreamManyPending(t *testing.T) {
 	for _, later := range []bool{false, true} {
 		b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
@@ -305,7 +305,7 @@ func TestStreamManyPending(t *testing.T) {
 	}
 }
 
-// More than a run may write is refused.
+// Room refuses more rows than a transaction may write.
 func TestStreamRoom(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {
@@ -319,7 +319,7 @@ func TestStreamRoom(t *testing.T) {
 	})
 }
 
-// FuzzStreamID: what is read as an id is written so that it reads the same, and ids order as their names in rows do.
+// FuzzStreamID checks that a parsed id survives a round trip through text, and that ids sort like their encodings in row names.
 func FuzzStreamID(f *testing.F) {
 	for _, s := range []string{"1-1", "0", "-", "+", "18446744073709551615-18446744073709551615", " 5- 3", "1--1", "5-*", "05-x", "1-1\x00"} {
 		f.Add([]byte(s), []byte("7-7"))

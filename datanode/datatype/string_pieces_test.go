@@ -13,7 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A string behaves as bytes, in one row or in pieces of 16, in one run or over many, with exact counters after each commit.
+// A string behaves like a byte slice, whether it is in one row or in 16-byte pieces, in one transaction or across many. The counters are
+// exact after each commit.
 func TestStringModel(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 	key := []byte("string")
@@ -43,7 +44,7 @@ func changeString(t *rapid.T, s datatype.Space, key, model []byte) []byte {
 	case 0:
 		model = bytes.Clone(text)
 		s.SetString(key, text, 0)
-		clear(text) // which its caller may
+		clear(text) // The caller may reuse the buffer.
 		return model
 	case 1:
 		s.LendString(key, text, 0)
@@ -110,7 +111,7 @@ func readString(t *rapid.T, s datatype.Space, key, model []byte) {
 	}
 }
 
-// A piece that is longer than the row says is damage.
+// A piece that is longer than the string's row allows is reported as damage.
 func TestPiecesOfAWrongLength(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 	key, value := []byte("string"), bytes.Repeat([]byte("v"), 1000)
@@ -128,7 +129,7 @@ func TestPiecesOfAWrongLength(t *testing.T) {
 	})
 }
 
-// Each piece's row has the key's name: a long one would take more room than the pieces.
+// A string with a long key name stays in one row. Each piece's row would repeat the name, which would take more space than the pieces.
 func TestLongNamesKeepStringsTogether(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	value := bytes.Repeat([]byte("v"), 2<<20)
@@ -143,7 +144,7 @@ func TestLongNamesKeepStringsTogether(t *testing.T) {
 				t.Errorf("append: %d, %v", n, err)
 			}
 		}
-		from, to := []byte("k"), bytes.Repeat([]byte("l"), 1<<20) // in pieces it would take half a gigabyte
+		from, to := []byte("k"), bytes.Repeat([]byte("l"), 1<<20) // In pieces, the string would take half a gigabyte.
 		if !s.Rename(from, to) {
 			t.Error("the key is gone")
 		}
@@ -156,7 +157,8 @@ func TestLongNamesKeepStringsTogether(t *testing.T) {
 	}
 }
 
-// TestLongStringIsNoHLL: that a long string is no HyperLogLog is found out by its beginning. One in pieces is one all the same.
+// TestLongStringIsNoHLL checks that a long string is rejected as a HyperLogLog by its first bytes, without loading it. A HyperLogLog that
+// is stored in pieces is still accepted.
 func TestLongStringIsNoHLL(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 	key := []byte("string")

@@ -20,7 +20,7 @@ const later = 4_000_000_000_000
 
 func ms(at int64) string { return string(binary.LittleEndian.AppendUint64(nil, uint64(at))) }
 
-// pack makes a listpack string of texts of less than 64 bytes, and of numbers from 0 to 127 and later.
+// pack encodes a listpack as an RDB string. It supports strings under 64 bytes, the integers 0 to 127, and large ones such as later.
 func pack(parts ...any) string {
 	b := make([]byte, 6)
 	for _, p := range parts {
@@ -41,7 +41,8 @@ func pack(parts ...any) string {
 	return string(rdb.AppendLength(nil, uint64(len(b)))) + string(b)
 }
 
-// streamBody has the entries 5-1 (a 1) and 5-2 (a 2), and a group g in which both are pending: of c, and of the rest.
+// streamBody encodes a stream with the entries 5-1 (a 1) and 5-2 (a 2), both pending in group g. In ofC, "C" stands for consumer c, which
+// owns 5-1. In rest, "R" stands for a list with the id 5-2.
 func streamBody(ofC, rest, producers string) string {
 	node := "\x10" + strings.Repeat("\x00", 7) + "\x05" + strings.Repeat("\x00", 7) + "\x01" + pack(2, 0, 1, "a", 0, 2, 0, 0, 1, 4, 2, 0, 1, 2, 4)
 	id := func(seq string) string { return strings.Repeat("\x00", 7) + "\x05" + strings.Repeat("\x00", 7) + seq }
@@ -51,9 +52,10 @@ func streamBody(ofC, rest, producers string) string {
 		strings.ReplaceAll(rest, "R", "\x01"+id("\x02")) + producers
 }
 
-// newerValues are after the layouts of Redis 7.4 to 8.12 and Valkey 9.0 to 10, as their own code and readers of their files have them.
+// newerValues are handmade values in the formats of Redis 7.4 to 8.12 and Valkey 9.0 to 10. They follow those servers' source code and
+// other parsers of their files.
 var newerValues = []struct {
-	name, head, file string // what stands before the form of the value, the key and the value
+	name, head, file string // head is the file's header. file is the RDB type, the key and the value.
 	want             string
 }{
 	{"hash of a preview of Redis 7.4", "REDIS0012", "\x16\x01k\x02\x00\x01a\xc0\x01\x81" + big(later) + "\x01b\xc0\x02", "hash a=1@0 b=2@4000000000000"},
@@ -84,7 +86,7 @@ var newerValues = []struct {
 
 func big(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
 
-// packOf is a listpack string of three parts, byte by byte.
+// packOf encodes a listpack of three elements, given as raw bytes, as an RDB string.
 func packOf(parts ...byte) string {
 	b := append([]byte{byte(len(parts) + 7), 0, 0, 0, 3, 0}, parts...)
 	return string(byte(len(b)+1)) + string(b) + "\xff"
@@ -97,7 +99,8 @@ func moduleID(name string, version uint64) (id uint64) {
 	return id<<10 | version
 }
 
-// TestNewerValues reads each from a file and keeps it, packed and spread, if Atoll has something for it. What stands behind it is found.
+// TestNewerValues reads each of newerValues from an RDB file and stores it, packed and spread, if Atoll supports its type. The next key in
+// the file must still be readable.
 func TestNewerValues(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		b, clock := newTimedBench(t, limits)
@@ -117,7 +120,7 @@ func TestNewerValues(t *testing.T) {
 	}
 }
 
-// kept restores the next record, and returns what is there then.
+// kept restores the next record, and returns the stored value as text.
 func kept(t *testing.T, b *bench, r *rdb.Reader) (got string) {
 	rec, err := r.Next()
 	if err != nil {
@@ -141,7 +144,7 @@ func kept(t *testing.T, b *bench, r *rdb.Reader) (got string) {
 	return got
 }
 
-// content is a key's type and what it holds, in order.
+// content returns a key's type and its elements, in order.
 func content(s datatype.Space, key []byte) (list []string) {
 	row, _ := s.Row(key)
 	kind := "string"
@@ -185,7 +188,8 @@ func content(s datatype.Space, key []byte) (list []string) {
 	return append([]string{kind}, list...)
 }
 
-// TestOpenValue: a form means what the one who wrote it means by it, and one that isn't read is refused at once.
+// TestOpenValue checks that an RDB type is interpreted according to the server that wrote it (Redis or Valkey), and that an unsupported
+// type is refused immediately.
 func TestOpenValue(t *testing.T) {
 	for _, test := range []struct {
 		form    byte
@@ -200,7 +204,7 @@ func TestOpenValue(t *testing.T) {
 	}
 }
 
-// FuzzValue keeps any value in any form: what there is of it then can be counted, and what is refused leaves nothing.
+// FuzzValue restores arbitrary bytes as any RDB type. The store's counters must stay exact, and a refused value must leave no key.
 func FuzzValue(f *testing.F) {
 	for _, v := range newerValues {
 		r := rdb.NewReader(strings.NewReader(v.head+v.file+"\xff"+ms(0)), 1<<20)

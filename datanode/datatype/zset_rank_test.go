@@ -17,11 +17,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ranking is a sorted set as a slice.
+// ranking models a sorted set as a sorted slice.
 type ranking struct {
 	draw   *rand.Rand
 	all    []scored
-	scores int // how many different ones there are: few make ties
+	scores int // The number of distinct scores. A small number causes ties.
 }
 
 func (m *ranking) find(e scored) (int, bool) {
@@ -32,11 +32,11 @@ func (m *ranking) find(e scored) (int, bool) {
 
 func (m *ranking) pick() float64 { return float64(m.draw.IntN(m.scores)) - 3 }
 
-// change does one thing to the set and to the slice.
+// change applies one random operation to both the set and the model.
 func (m *ranking) change(t *testing.T, z *datatype.ZSet) {
 	t.Helper()
 	switch m.draw.IntN(8) {
-	case 0: // moved
+	case 0: // Change a member's score.
 		if len(m.all) == 0 {
 			return
 		}
@@ -45,7 +45,7 @@ func (m *ranking) change(t *testing.T, z *datatype.ZSet) {
 		m.all = slices.Delete(m.all, i, i+1)
 		z.Set([]byte(e.member), e.score)
 		m.insert(e)
-	case 1: // gone, and back as it was or elsewhere
+	case 1: // Delete a member, and add it again with the same or another score.
 		if len(m.all) == 0 {
 			return
 		}
@@ -59,7 +59,7 @@ func (m *ranking) change(t *testing.T, z *datatype.ZSet) {
 			z.Set([]byte(e.member), e.score)
 			m.insert(e)
 		}
-	case 2: // some from an end
+	case 2: // Delete a few members from one end.
 		n, reverse := m.draw.IntN(5), m.draw.IntN(2) == 0
 		n = min(n, len(m.all))
 		if n == 0 || m.draw.IntN(2) == 0 {
@@ -88,7 +88,7 @@ func (m *ranking) insert(e scored) {
 	m.all = slices.Insert(m.all, i, e)
 }
 
-// ask compares ranks, counts and ranges of every kind.
+// ask compares ranks, counts and every kind of range with the model.
 func (m *ranking) ask(t *testing.T, z *datatype.ZSet) {
 	t.Helper()
 	n := int64(len(m.all))
@@ -132,7 +132,7 @@ func (m *ranking) ask(t *testing.T, z *datatype.ZSet) {
 	m.same(t, z, z.ByScore(r), int64(max(first, 0)), max(end, 0), m.draw.Int64N(n+1))
 }
 
-// same requires a span to have the members of a range of the slice, and compares some behind so many of them, from both ends.
+// same checks that span s has the members m.all[from:to]. From each end it skips skip members, and compares the next three.
 func (m *ranking) same(t *testing.T, z *datatype.ZSet, s datatype.Span, from, to, skip int64) {
 	t.Helper()
 	want := m.all[from:to]
@@ -158,7 +158,7 @@ func (m *ranking) same(t *testing.T, z *datatype.ZSet, s datatype.Span, from, to
 	}
 }
 
-// Ranks in a large sorted set are those in a sorted slice, after any change, and within the run that makes it.
+// Ranks in a large sorted set match those in a sorted slice after any change, also inside the transaction that makes it.
 func TestRankModel(t *testing.T) {
 	for seed := range uint64(sizetest.Pick(t, 1, 3)) {
 		b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
@@ -189,14 +189,14 @@ func TestRankModel(t *testing.T) {
 			})
 			run(func(z *datatype.ZSet) { m.ask(t, z) })
 			switch round % 40 {
-			case 20: // a range of ranks goes
+			case 20: // Delete a range of ranks.
 				run(func(z *datatype.ZSet) {
 					n := int64(len(m.all))
 					z.DeleteSpan(z.ByRank(n/4, n/2, false), false, -1)
 					m.all = slices.Delete(m.all, int(n/4), int(n/2)+1)
 					m.ask(t, z)
 				})
-			case 30: // the set gets another name and its rows others
+			case 30: // Rename the set, which also renames its rows.
 				b.write(t, func(s datatype.Space) {
 					if !s.Rename(key, other) {
 						t.Fatal("the key is gone")
@@ -220,7 +220,7 @@ func (m *ranking) insertNew(z *datatype.ZSet) {
 	m.insert(e)
 }
 
-// Where all scores are equal, members are counted between two of them.
+// If all scores are equal, the members of a lexicographic range are counted correctly.
 func TestRankByLex(t *testing.T) {
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	const members = 20_000
@@ -248,8 +248,8 @@ func TestRankByLex(t *testing.T) {
 	})
 }
 
-// BenchmarkRank asks for the ranks of members of a large sorted set, while one moves before each question. What the first question costs, which
-// walks over the members, is beside it.
+// BenchmarkRank measures rank queries on a large sorted set, with one score change before each query. It also reports the cost of the
+// first query, which scans the members.
 func BenchmarkRank(b *testing.B) {
 	for _, members := range []int{1e4, 1e5, 1e6} {
 		b.Run(fmt.Sprint(members), func(b *testing.B) {
@@ -285,10 +285,11 @@ func BenchmarkRank(b *testing.B) {
 	}
 }
 
-// TestFewStay removes nearly all members of a large set, from each end and in the middle: the run writes those that stay.
+// TestFewStay removes nearly all members of a large set, from each end and from the middle. The transaction rewrites the remaining
+// members, instead of deleting the others one by one.
 func TestFewStay(t *testing.T) {
 	for what, c := range map[string]struct {
-		from, to int // what goes of 6000
+		from, to int // The ranks to remove, of 6000 members.
 		remove   func(z *datatype.ZSet) int64
 	}{
 		"the front":       {0, 5990, func(z *datatype.ZSet) int64 { return z.DeleteSpan(z.ByRank(0, -11, false), false, -1) }},
