@@ -29,7 +29,7 @@ func TestMeasure(t *testing.T) {
 		{5, []string{"checkpoints/past/rows"}},
 	} {
 		content := make([]byte, file.units*unit)
-		rand.Read(content) // a filesystem may compress zeros
+		rand.Read(content) // A filesystem may compress zeros.
 		for i, name := range file.links {
 			path := filepath.Join(dir, name)
 			check(os.MkdirAll(filepath.Dir(path), 0o700))
@@ -41,7 +41,7 @@ func TestMeasure(t *testing.T) {
 			check(err)
 			_, err = f.Write(content)
 			check(err)
-			check(f.Sync()) // blocks may be allocated late
+			check(f.Sync()) // Block allocation may be delayed.
 			check(f.Close())
 		}
 	}
@@ -51,7 +51,7 @@ func TestMeasure(t *testing.T) {
 		got, err := Measure(t.Context(), root)
 		check(err)
 		for part := range got {
-			got[part] = (got[part] + unit/2) / unit // directories take some blocks too
+			got[part] = (got[part] + unit/2) / unit // Round, because directories take some blocks too.
 		}
 		if want := (Bytes{Data: 1, Log: 2, LostWrites: 4, Saves: 3, Other: 5}); got != want {
 			t.Errorf("%s takes %v MiB, want %v", root, got, want)
