@@ -11,15 +11,15 @@ import (
 	"google.golang.org/grpc"
 )
 
-// stalling is a primary that answers a number of probes, and nothing else.
+// stalling is a fake primary that answers a limited number of probes, and no other request.
 type stalling struct {
 	atollpb.UnimplementedReplicationServer
-	probes atomic.Int64 // that it will still answer
+	probes atomic.Int64 // The number of probes that it will still answer.
 }
 
 func (p *stalling) Forward(s grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
 	if r, err := s.Recv(); err == nil && r.GetProbe() && p.probes.Add(-1) >= 0 {
-		return s.Send(&atollpb.ForwardResponse{Refused: "the forwarded command is malformed"}) // as the first release does
+		return s.Send(&atollpb.ForwardResponse{Refused: "the forwarded command is malformed"}) // like the first release
 	}
 	<-s.Context().Done()
 	return s.Context().Err()
@@ -30,7 +30,7 @@ func (p *stalling) Session(s grpc.BidiStreamingServer[atollpb.SessionRequest, at
 	return s.Context().Err()
 }
 
-// TestCallsLastWhileThePrimaryAnswers: a call outlasts SilenceMax for as long as probes are answered, and ends once they aren't.
+// A forwarded call outlasts SilenceMax as long as the primary answers probes, and fails once it stops answering.
 func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
 	primary := new(stalling)
 	c, address := newClient(t), serve(t, primary)
@@ -47,7 +47,7 @@ func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
 			return err
 		},
 	} {
-		// A busy machine looks like a silent primary, so the bound grows until all probes were answered in time.
+		// On a busy machine the primary may look unresponsive, so double the timeout until all probes are answered in time.
 		for silence := 100 * time.Millisecond; ; silence *= 2 {
 			primary.probes.Store(2 * silentChecks)
 			err := call(command.ForwardOrigin{NamespaceID: 1, Proto: 2, SilenceMax: silence})

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// frozen is a primary that takes what is sent, and never answers.
+// frozen is a fake primary that receives requests, but never answers.
 type frozen struct {
 	atollpb.UnimplementedReplicationServer
 	asked chan struct{}
@@ -26,7 +26,7 @@ func (f *frozen) Forward(s grpc.BidiStreamingServer[atollpb.ForwardRequest, atol
 }
 
 func (f *frozen) Session(s grpc.BidiStreamingServer[atollpb.SessionRequest, atollpb.SessionResponse]) error {
-	if _, err := s.Recv(); err != nil { // whom the session belongs to
+	if _, err := s.Recv(); err != nil { // The first message identifies the session.
 		return err
 	}
 	return f.take(s.Context(), func() error { _, err := s.Recv(); return err })

@@ -23,7 +23,7 @@ func newServer(t *testing.T) *Server {
 	return NewServer(Config{NodeID: "n1", ClusterID: func() string { return "c" }, Views: b.Node.Views}, b.Executor)
 }
 
-// forwardStream hands one request to a server.
+// forwardStream is a fake gRPC stream that delivers one request to a server.
 type forwardStream struct {
 	grpc.ServerStream
 	ctx     context.Context
@@ -38,7 +38,7 @@ func (s *forwardStream) Send(*atollpb.ForwardResponse) error {
 	return status.Error(codes.Aborted, "it was executed")
 }
 
-// TestForwardVersion: nothing is executed for a replica that speaks another version.
+// The primary executes nothing for a replica with a different wire version.
 func TestForwardVersion(t *testing.T) {
 	server := newServer(t)
 	r := &atollpb.ForwardRequest{
@@ -54,7 +54,7 @@ func TestForwardVersion(t *testing.T) {
 	}
 }
 
-// answeredStream is a forwardStream that keeps the first response.
+// answeredStream is a forwardStream that records the first response.
 type answeredStream struct {
 	forwardStream
 	response *atollpb.ForwardResponse
@@ -65,7 +65,8 @@ func (s *answeredStream) Send(r *atollpb.ForwardResponse) error {
 	return s.forwardStream.Send(r)
 }
 
-// TestForwardToAPrimaryWithAnOldView: a primary that is cut off from the metadata service still answers probes, so it must not wait forever for a view.
+// A primary that is cut off from the metadata service still answers probes, so the replica never times out. The primary must therefore not
+// wait forever for a newer view.
 func TestForwardToAPrimaryWithAnOldView(t *testing.T) {
 	server := newServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
