@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// TestCurrentFormat: no flipped bit and no cut makes CURRENT name another generation, and another format is
-// refused by number.
+// No bit flip or truncation makes CURRENT name another generation. A file of another format is refused, and the error names the format's
+// number.
 func TestCurrentFormat(t *testing.T) {
 	good := appendCurrent(nil, 1234567)
 	if n, err := parseCurrent(good); err != nil || n != 1234567 {
