@@ -26,11 +26,11 @@ import (
 
 var restorePoints = flag.Int("past.moments", 0, "how many moments TestPast goes back to")
 
-// modelValue is what the model has of a key.
+// modelValue is a key's value in the model.
 type modelValue struct {
 	data    string
 	expires int64 // Unix milliseconds; 0: never
-	members int   // of a hash
+	members int   // The number of members, for a hash.
 }
 
 // modelKey is a key of a database of a namespace.
@@ -49,12 +49,12 @@ type modelStep struct {
 	do    func(modelState)
 }
 
-// historyWriter makes a random history, and remembers it as steps of a model.
+// historyWriter writes a random history to a store, and records it as steps of a model.
 type historyWriter struct {
 	*fixture
 	rnd   *rand.Rand
 	ms    *atomic.Int64
-	then  *atomic.Int64 // the clock of rows of the past
+	then  *atomic.Int64 // The clock of the restored stores.
 	epoch int
 	steps []modelStep
 }
@@ -76,7 +76,7 @@ func (w *historyWriter) step() {
 		defer w.tx.End()
 		f(&w.tx)
 		must(w.T, w.tx.Commit(store.Async))
-		if i := w.tx.Index(); i != 0 { // the sweeper may have begun the entry before
+		if i := w.tx.Index(); i != 0 { // Use the entry's own time, because the sweeper may have begun that entry earlier.
 			now = w.timeOf(i)
 		}
 		w.steps = append(w.steps, modelStep{w.epoch, now, does})
@@ -146,7 +146,7 @@ func (w *historyWriter) beginEpoch() {
 // at returns the model's state at a point in time, and the latest time that any clock had shown by then. Keys that had
 // expired by that time may have been removed.
 func (w *historyWriter) at(ms int64) (state modelState, latest int64) {
-	began := 0 // the step that begins the last epoch which had begun
+	began := 0 // The first step of the last epoch that had begun by then.
 	for i, s := range w.steps {
 		if (i == 0 || w.steps[i-1].epoch != s.epoch) && s.ms <= ms {
 			began = i
@@ -163,7 +163,7 @@ func (w *historyWriter) at(ms int64) (state modelState, latest int64) {
 	return state, max(latest, ms)
 }
 
-// read returns what a store has of a namespace.
+// readState returns the keys of a namespace in a store.
 func readState(t *testing.T, s *store.Store, n uint64) modelState {
 	t.Helper()
 	state := make(modelState)
@@ -188,11 +188,11 @@ func readState(t *testing.T, s *store.Store, n uint64) modelState {
 	return state
 }
 
-// The rows of any moment are those that a model had then, of one namespace or of all.
+// A restore to any point in time, of one namespace or of all, has the rows that the model had at that time.
 func TestPointInTime(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
-		var ms, then atomic.Int64 // the clock of the node, and of rows of the past
+		var ms, then atomic.Int64 // The clocks of the node, and of the restored stores.
 		ms.Store(time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC).UnixMilli())
 		k := withManager(savetest.New(t, vfs.NewMem(), func(dir string) func() time.Time {
 			clock := &ms
@@ -208,7 +208,7 @@ func TestPointInTime(t *testing.T) {
 		for i := range sizetest.Pick(t, 1200, 3000) {
 			w.step()
 			if i%700 == 300 {
-				ms.Add(30_000) // beyond what clocks differ
+				ms.Add(30_000) // More than the clock skew between epochs.
 				must(t, k.save())
 				if first == 0 {
 					first = ms.Load()
@@ -266,7 +266,7 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 	must(t, err)
 	at := first + w.rnd.Int64N(last-first+1)
 	w.then.Store(at)
-	const dir = "fetched/" + restoreDir // whose clock is that of the past
+	const dir = "fetched/" + restoreDir // A store in this directory uses the clock w.then.
 	_, err = vfs.Clone(w.FS, w.FS, w.m.disk.Path(RequestedDir, names[0]), dir)
 	must(t, err)
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
@@ -306,7 +306,7 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 	compareStates(t, at, got, want)
 }
 
-// compareFetched goes back to a moment by a save that was fetched from elsewhere.
+// compareFetched restores to a point in time from a save that was downloaded from a backup, and compares the result with the model.
 func (w *historyWriter) compareFetched(read LogReader, at int64) {
 	t := w.T
 	t.Helper()

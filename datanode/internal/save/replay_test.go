@@ -66,14 +66,14 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 	}
 }
 
-// A log that ends before the moment is refused if the node has entries that it lacks.
+// A restore is refused if its log ends before the target time although the node has later entries.
 func TestPointInTimeRefusesAShortLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 10)
 		k.mustSave()
 		k.Fill(10, 20)
-		k.AheadMS.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
+		k.AheadMS.Store(time.Now().Add(time.Hour).UnixMilli()) // The store uses the real clock.
 		p, err := k.m.At(t.Context(), time.UnixMilli(k.AheadMS.Load()))
 		must(t, err)
 		defer func() { must(t, p.Close()) }()
@@ -92,11 +92,11 @@ func TestPointInTimeRefusesAShortLog(t *testing.T) {
 	})
 }
 
-// The error for a moment before the window names a moment that can be restored.
+// The error for a time before the restore window names a time that can be restored.
 func TestPointInTimeErrorNamesTheWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
-		made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
+		made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // The store uses the real clock.
 		k.m.cfg.Now = func() time.Time { return made }
 		k.Fill(0, 10)
 		k.mustSave()

@@ -21,7 +21,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// advanceToEnd brings a save up to the end of a fixture's log, with that fixture's present view.
+// advanceToEnd rolls the save in dir forward to the end of frozen's log, and gives it frozen's current view.
 func (k *fixture) advanceToEnd(dir string, frozen *fixture) error {
 	must(k.T, frozen.Store.SyncLog())
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
@@ -36,7 +36,7 @@ func (k *fixture) advanceToEnd(dir string, frozen *fixture) error {
 	})
 }
 
-// usableOrDiscarded requires that an interrupted Advance has left a whole save, or a directory that the next fetch empties.
+// usableOrDiscarded requires that an interrupted Advance has left either a valid save, or a directory that the next fetch empties.
 func (k *fixture) usableOrDiscarded(fs vfs.FS, dir string) {
 	k.T.Helper()
 	_, unusable := k.checkSave(fs, dir)
@@ -79,7 +79,7 @@ func TestAdvancePowerCuts(t *testing.T) {
 	})
 }
 
-// The disk is full for each file that Advance itself writes. The store's own files have their tests.
+// TestAdvanceOnAFullDisk injects ENOSPC for each file that Advance itself writes. The store's tests cover the store's files.
 func TestAdvanceOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		for _, name := range []string{advancingFile, "view.base", manifestFile} {
@@ -104,7 +104,7 @@ func TestAdvanceOnAFullDisk(t *testing.T) {
 	})
 }
 
-// A save that failed to get its log must not pass for the result, and must not be in the way of another attempt.
+// If Advance can't read the log, the save must not be mistaken for the result, and must not block another attempt.
 func TestAdvanceWithoutTheStorage(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -121,7 +121,7 @@ func TestAdvanceWithoutTheStorage(t *testing.T) {
 	})
 }
 
-// Two lives of one data directory have the same epoch and indexes, and other entries.
+// Two runs from the same data directory can have different entries at the same epoch and index. Advance must refuse the other run's log.
 func TestAdvanceRefusesAnotherLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, other := newFixture(t, vfs.NewMem()), newFixture(t, vfs.NewMem())

@@ -74,7 +74,7 @@ func (k *fixture) mustSave() string {
 	return k.m.disk.Path(RequestedDir, names[len(names)-1])
 }
 
-// checkSave reads a save as one does who begins from it.
+// checkSave opens and verifies a save, as a node that starts from it would.
 func (k *fixture) checkSave(fs vfs.FS, dir string) (*Saved, error) {
 	s, err := Open(fs, dir)
 	if err != nil {
@@ -88,7 +88,7 @@ func (k *fixture) checkSave(fs vfs.FS, dir string) (*Saved, error) {
 	return s, s.Verify(context.Background(), options, func(store.Row) error { return nil })
 }
 
-// keys installs a save, opens it, and returns how many keys it shows: those from 0 on, without a gap.
+// keys installs a save, opens it, and returns its number of keys. The keys must be numbered from 0 without a gap.
 func (k *fixture) keys(dir string) int {
 	k.T.Helper()
 	saved, err := k.checkSave(k.FS, dir)
@@ -106,7 +106,7 @@ func (k *fixture) keys(dir string) int {
 	if at := s.Applied(); at.Index != saved.man.To || at.History != "h" || at.MinRevision > saved.View().Revision() {
 		k.T.Errorf("it opens at %+v, with the view %d; it was saved as %+v", at, saved.View().Revision(), saved.man)
 	}
-	must(k.T, s.BeginEpoch(saved.Floor()+1, "another", saved.Floor()+1)) // as its new primary does
+	must(k.T, s.BeginEpoch(saved.Floor()+1, "another", saved.Floor()+1)) // as a new primary would
 	n := int(s.Namespace(1).Counters().Keys)
 	var tx store.Tx
 	s.Namespace(1).Begin(&tx, store.TxOptions{})
@@ -119,11 +119,11 @@ func (k *fixture) keys(dir string) int {
 	return n
 }
 
-// fillBehindPebble writes keys from a number on, and returns the next number while a write buffer is on its way to Pebble. A save of that moment has
-// entries to replay.
+// fillBehindPebble writes keys numbered from from on, and returns the next number while a write buffer is still being flushed. A save made
+// at that point has log entries to replay.
 func (k *fixture) fillBehindPebble(from int) int {
 	k.T.Helper()
-	const keys = 4000 // more than one write buffer takes, and fewer than two
+	const keys = 4000 // This fills more than one write buffer, but less than two.
 	_, err := k.Store.Flush(k.T.Context())
 	must(k.T, err)
 	moment, err := k.Store.Freeze()
@@ -133,12 +133,12 @@ func (k *fixture) fillBehindPebble(from int) int {
 	return from + keys
 }
 
-// A save made while writes and views go on is the group as it was at one entry, with a view that this needs.
+// A save made during writes and view changes has the group's state at exactly one entry, with a view that is new enough for that entry.
 func TestSave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileWrite && storetest.IsTable(op.Path) {
-				time.Sleep(5 * time.Millisecond) // so that write buffers are long on their way
+				time.Sleep(5 * time.Millisecond) // Slow down the flushes.
 			}
 			return nil
 		})))
@@ -170,7 +170,7 @@ func TestSave(t *testing.T) {
 		}
 		var saves []made
 		k.m.cfg.Retain = 40
-		var asked time.Time // for the last save
+		var asked time.Time // When the last save was requested.
 		save := func() (replayed uint64) {
 			asked = time.Now().Truncate(time.Millisecond)
 			before := acked.Load()
@@ -199,14 +199,14 @@ func TestSave(t *testing.T) {
 		if st.Busy || st.Failed || st.Took < 0 || st.Last.Before(asked) {
 			t.Errorf("the node says %+v of its saves", st)
 		}
-		// The save was only read.
+		// Using the save must not have changed it.
 		if _, err := k.checkSave(k.FS, saves[0].dir); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// TestPromiseP1Save: there is no save before the node has the view that its entries need.
+// A node refuses to save until it has the view that its entries need.
 func TestPromiseP1Save(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -223,7 +223,7 @@ func TestPromiseP1Save(t *testing.T) {
 	})
 }
 
-// TestSaveExcludesLaterWrites: a save has what was acknowledged before it was asked for, and nothing that came after, however much that is.
+// A save has every write that was acknowledged before the request, and no later write, however many there are.
 func TestSaveExcludesLaterWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -243,7 +243,7 @@ func TestSaveExcludesLaterWrites(t *testing.T) {
 	})
 }
 
-// Two saves of one moment have two names.
+// Two saves made in the same millisecond get different names.
 func TestSavesInOneMillisecond(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -256,7 +256,7 @@ func TestSavesInOneMillisecond(t *testing.T) {
 	})
 }
 
-// Whatever the node's role, it saves what it shows.
+// In every role, a node saves the data that it has applied.
 func TestSaveInEveryRole(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -271,8 +271,8 @@ func TestSaveInEveryRole(t *testing.T) {
 	})
 }
 
-// So many saves stay as are to be kept; what a process that was killed left behind goes at the next start, which knows
-// when the newest was made.
+// Only the configured number of saves is retained. The next start removes the leftovers of a killed process, and recovers the time of the
+// newest save.
 func TestSaveRetention(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -288,7 +288,7 @@ func TestSaveRetention(t *testing.T) {
 			t.Errorf("made %v, kept %v", made, names)
 		}
 		last := k.m.Status().Last
-		k.AheadMS.Add(-3_600_000) // the clock is set back: the new one is the oldest by its name
+		k.AheadMS.Add(-3_600_000) // Set the clock back, so that the new save has the oldest name.
 		must(t, k.save())
 		if names, _ = k.m.disk.saves(); len(names) != 2 || !strings.HasSuffix(made[3], names[1]) {
 			t.Errorf("kept %v after the clock was set back", names)
@@ -296,7 +296,7 @@ func TestSaveRetention(t *testing.T) {
 		for _, left := range []string{savingDir, removedDir} {
 			must(t, k.FS.MkdirAll(k.m.disk.Path(RequestedDir, left, "pebble"), 0o700))
 		}
-		must(t, k.FS.MkdirAll(k.m.disk.Path(RequestedDir, "mine"), 0o700)) // somebody's, and not ours to remove
+		must(t, k.FS.MkdirAll(k.m.disk.Path(RequestedDir, "mine"), 0o700)) // A user's directory, which must not be removed.
 		at, index, err := k.m.disk.openSaves()
 		if err != nil || !at.Equal(last) || index != k.m.Status().Index || index == 0 {
 			t.Errorf("the newest save was made at %v up to %d, %v, want %v", at, index, err, last)
@@ -334,7 +334,7 @@ func TestSaveIsRefused(t *testing.T) {
 	})
 }
 
-// TestSaveOnAFullDisk: below its reserve a node makes none, and says so.
+// With less free space than its disk reserve, a node refuses to save and reports the failure.
 func TestSaveOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, fullDisk{vfs.NewMem()})
@@ -355,10 +355,9 @@ func (fullDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: 999}, nil
 }
 
-// TestSaveOnABadDisk fails each operation on a save's files in a save of its own: the save fails, or is whole, and the
-// node is as before. An fsync of Pebble's that fails ends the process, as any does, and is left out.
-//
-// Seen to fail with a save that has its name from the start.
+// TestSaveOnABadDisk fails each file operation of a save, one per round. The save either fails or is complete, and the node is unaffected.
+// Pebble's fsyncs are exempt, because a failure there exits the process, like any failed fsync. The test catches a save that is written
+// directly under its final name.
 func TestSaveOnABadDisk(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		for at := int64(0); ; at += sizetest.Pick[int64](t, 3, 1) {
@@ -394,7 +393,7 @@ func saveWithFault(t *testing.T, f *savetest.Fault) {
 		if !k.m.Status().Failed {
 			t.Errorf("it failed, and doesn't count as that: %v", err)
 		}
-		must(t, k.save()) // the next one is as good as ever
+		must(t, k.save()) // The next save must succeed.
 	}
 	names, listed := k.m.disk.saves()
 	must(t, listed)
@@ -408,10 +407,8 @@ func saveWithFault(t *testing.T, f *savetest.Fault) {
 	}
 }
 
-// TestSavePowerCuts cuts the power at each operation on a save's files: every save that is on the disk then is whole, and one
-// that was reported is there.
-//
-// Seen to fail with a rename that comes before the files' fsync.
+// TestSavePowerCuts simulates a power failure at each file operation of a save. Every save on the disk must then be complete, and a save
+// that was reported as done must exist. The test catches a rename before the fsync of the files.
 func TestSavePowerCuts(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
@@ -460,8 +457,7 @@ func TestSavePowerCuts(t *testing.T) {
 	})
 }
 
-// A bit that flips, a file that is missing or cut, a manifest of another format: all of it is found before anything is made of
-// the save.
+// A flipped bit, a missing or truncated file, and a manifest of another format are all detected before the save is used.
 func TestDamagedSave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
@@ -531,7 +527,7 @@ func TestDamagedSave(t *testing.T) {
 	})
 }
 
-// overwrite makes a file anew, so that a link to the old one keeps its bytes.
+// overwrite replaces a file with a new one, so that hard links to the old file keep their content.
 func (k *fixture) overwrite(path string, b []byte) {
 	k.T.Helper()
 	if err := k.FS.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -539,11 +535,11 @@ func (k *fixture) overwrite(path string, b []byte) {
 	}
 	f, err := k.FS.Create(path, vfs.WriteCategoryUnspecified)
 	must(k.T, err)
-	_, err = f.Write(slices.Clone(b)) // under the race detector the file spoils what it is given
+	_, err = f.Write(slices.Clone(b)) // Under the race detector, MemFS scribbles on the caller's buffer.
 	must(k.T, errors.Join(err, f.Close()))
 }
 
-// FuzzSave: no bytes of a manifest do harm, and what is read is what was sealed.
+// FuzzSave checks that parsing arbitrary bytes as a manifest is safe, and that an accepted manifest is the one that was sealed.
 func FuzzSave(f *testing.F) {
 	m := manifest{Format: saveFormat, NodeID: "a", To: 5, Files: []savedFile{{Dir: "pebble", Name: "000004.sst", Size: 9}}}
 	b, err := m.seal()

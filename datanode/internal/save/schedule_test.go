@@ -19,14 +19,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// newScheduledFixture is a fixture with an autosaver that the test steps.
+// newScheduledFixture returns a fixture, and a save scheduler that the test drives with step.
 func newScheduledFixture(t *testing.T, fs vfs.FS) (*fixture, *scheduler) {
 	k := newFixture(t, fs)
 	k.m.cfg.ScheduleEvery, k.m.cfg.ScheduleRetain = time.Hour, 2
 	return k, &scheduler{m: k.m}
 }
 
-// stepUntilIdle steps until nothing is being made.
+// stepUntilIdle steps the scheduler until no save is running.
 func (a *scheduler) stepUntilIdle() error {
 	err := a.step()
 	for a.running != nil {
@@ -46,10 +46,11 @@ func (k *fixture) scheduledSaves(fs vfs.FS) []ScheduledSet {
 	return list
 }
 
-// hour lets an hour go by.
+// hour advances the clock by an hour.
 func (k *fixture) hour() { k.AheadMS.Add(time.Hour.Milliseconds()) }
 
-// A node makes saves by itself and keeps the log since the oldest. Saves that were asked for neither count among them nor go.
+// A node makes scheduled saves, and retains the log since the oldest of them. Requested saves don't count toward their limit, and aren't
+// removed with them.
 func TestScheduledSaves(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
@@ -57,7 +58,7 @@ func TestScheduledSaves(t *testing.T) {
 		asked := k.mustSave()
 		for n := 100; n < 500; n += 100 {
 			must(t, a.stepUntilIdle())
-			must(t, a.stepUntilIdle()) // it isn't time for another
+			must(t, a.stepUntilIdle()) // The next save isn't due yet.
 			k.Fill(n, n+100)
 			k.hour()
 		}
@@ -90,7 +91,7 @@ func TestScheduledSaves(t *testing.T) {
 	})
 }
 
-// Whoever asks for a save gets one, though the node is making one by itself.
+// A requested save succeeds even while a scheduled save is running.
 func TestScheduledSaveIsPreempted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
@@ -111,21 +112,21 @@ func TestScheduledSaveIsPreempted(t *testing.T) {
 	})
 }
 
-// fakeUsageDisk has as much free as a test says.
+// fakeUsageDisk reports the free space that the test chooses.
 type fakeUsageDisk struct {
 	vfs.FS
 	free  func() uint64
-	total uint64 // 0: 100,000
+	total uint64 // 0 means 100,000.
 }
 
 func (d fakeUsageDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.free(), TotalBytes: cmp.Or(d.total, 100_000)}, nil
 }
 
-// On a disk that gets short the oldest go, as many as it takes, while writes go on.
+// When disk space is low, the oldest scheduled saves are removed, as many as necessary, while writes continue.
 func TestScheduledSavesOnLowSpace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		var free atomic.Value // a function, which the store's own loop calls too
+		var free atomic.Value // Holds a function, which the store's background loop also calls.
 		free.Store(func() uint64 { return 1 << 40 })
 		k, a := newScheduledFixture(t, fakeUsageDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
 		k.m.cfg.Options = func(dir string) store.Options {
@@ -140,9 +141,9 @@ func TestScheduledSavesOnLowSpace(t *testing.T) {
 			k.hour()
 		}
 		asked := k.mustSave()
-		free.Store(func() uint64 { // a save takes 1000 bytes
+		free.Store(func() uint64 { // Each save takes 1000 bytes.
 			list, err := k.m.disk.scheduledSaves()
-			if err != nil || len(list) == 0 { // the store's loop may look while a save is removed
+			if err != nil || len(list) == 0 { // The store's loop may call this while a save is being removed.
 				return 6500
 			}
 			return 6500 - 1000*uint64(len(list[0].Saves))
@@ -169,8 +170,8 @@ func TestScheduledSavesOnLowSpace(t *testing.T) {
 	})
 }
 
-// The log goes on from the saves that are there while the next one waits, as it does after a shortage: also in a process that has just started, and where the
-// saves of an earlier generation went.
+// While the next scheduled save is delayed, as it is after low disk space, the log since the existing saves is still retained. This also
+// holds right after a restart, and after the saves of an earlier generation were removed.
 func TestScheduledSavesKeepTheirLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		for _, started := range []bool{false, true} {
@@ -184,7 +185,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 			}
 			a.notBefore = k.m.cfg.Now().Add(lowSpaceWait)
 			must(t, a.step())
-			for range 10 { // which begins other segments
+			for range 10 { // These writes start new segments.
 				k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Exclusive: true})
 				k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
 				err := k.tx.Commit(store.Async)
@@ -200,7 +201,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 	})
 }
 
-// However much is written, and however much is free, saves that nobody has asked for take no more than their part of the disk.
+// Scheduled saves take no more than their share of the disk, however much is written and however much space is free.
 func TestScheduledSavesAreBounded(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 18
@@ -208,14 +209,14 @@ func TestScheduledSavesAreBounded(t *testing.T) {
 		k.m.cfg.ScheduleRetain = 100
 		removed := false
 		for n := range 40 {
-			k.Fill(0, 200) // the same keys again: the data stays as it is, and the log grows
+			k.Fill(0, 200) // Overwrite the same keys, so that only the log grows.
 			must(t, a.stepUntilIdle())
 			k.hour()
 			must(t, a.stepUntilIdle())
 			list := k.scheduledSaves(k.FS)
 			taken, err := a.bytesUsed(list)
 			must(t, err)
-			if taken > 4*total/sizeLimitShare { // one save may take more
+			if taken > 4*total/sizeLimitShare { // A single save may exceed the share.
 				t.Fatalf("%d bytes are taken after %d saves", taken, n+1)
 			}
 			removed = removed || len(list) > 0 && len(list[0].Saves) <= n
@@ -226,7 +227,7 @@ func TestScheduledSavesAreBounded(t *testing.T) {
 	})
 }
 
-// Writes that make the saves exceed their part of the disk shrink the restore window, but never empty it.
+// Writes that make the saves exceed their share of the disk shrink the restore window, but never empty it.
 func TestOverwritesKeepARestoreWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 22
@@ -258,7 +259,7 @@ func TestOverwritesKeepARestoreWindow(t *testing.T) {
 	})
 }
 
-// churn overwrites one key until the store has dropped log segments that only the automatic saves retain.
+// churn overwrites one key until the store has dropped log segments that only the scheduled saves retain.
 func (k *fixture) churn() {
 	k.T.Helper()
 	for last := k.Store.Log().State().Last; k.Store.Log().State().First <= last+2; {
@@ -271,8 +272,8 @@ func (k *fixture) churn() {
 	}
 }
 
-// TestScheduledSavePowerCuts cuts the power at each operation on the files: what is listed then is whole, and the log goes on from each save without a
-// gap.
+// TestScheduledSavePowerCuts simulates a power failure at each file operation. Every save that is listed afterwards must be complete, and
+// the log must continue from it without a gap.
 func TestScheduledSavePowerCuts(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
@@ -280,7 +281,7 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 		mem := vfs.NewCrashableMem()
 		type cut struct {
 			fs   *vfs.MemFS
-			last uint64 // that was fsynced before
+			last uint64 // The last index that was fsynced before the failure.
 		}
 		var cuts []cut
 		var k *fixture
@@ -334,7 +335,8 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 	})
 }
 
-// The save that a backup is made from is whole, counts nowhere, and is gone after its release, or after the start of the next process.
+// The temporary save for a backup is complete, and doesn't count as a requested or scheduled save. It is removed when it is released, or
+// at the next start.
 func TestTemporarySave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
