@@ -9,7 +9,7 @@ import (
 	"testing/fstest"
 )
 
-// logRecords are all of a log, a line each, and how it ends.
+// logRecords returns one line for each record of an AOF, followed by its error or torn tail, if any.
 func logRecords(l *Log) (list []string) {
 	for {
 		rec, err := l.Next()
@@ -102,7 +102,7 @@ func FuzzLog(f *testing.F) {
 	})
 }
 
-// TestKeepMax: it bounds values, and not commands.
+// KeepMax limits the size of values, but not of commands.
 func TestKeepMax(t *testing.T) {
 	long := strings.Repeat("x", 50)
 	l := OpenLogFile(fstest.MapFS{"a": {Data: []byte("REDIS0010\x00\x01a\x32" + long + noSum + words("DEL "+long))}}, "a", 1<<20)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzLZF compresses anything and takes it apart again, and takes anything apart.
+// FuzzLZF checks that any input survives compression and decompression, and that decompressing arbitrary bytes is safe.
 func FuzzLZF(f *testing.F) {
 	for _, s := range []string{"", "a", strings.Repeat("a", 300), strings.Repeat("abcdefgh", 5000), "\x00a\xe0\x0a\x00", "\x1f", "\xe0\xff\x00", strings.Repeat("x", 8192) + "abc" + strings.Repeat("y", 8192) + "abc"} {
 		f.Add([]byte(s))
@@ -34,7 +34,7 @@ func FuzzLZF(f *testing.F) {
 	})
 }
 
-// TestSum is the check value of the checksum's authors.
+// TestSum compares the checksum with the published check value of its CRC-64.
 func TestSum(t *testing.T) {
 	if got := Sum(0, []byte("123456789")); got != 0xe9c6d914c4b8d9ca {
 		t.Errorf("%x", got)

@@ -11,7 +11,7 @@ import (
 
 const noSum = "\xff\x00\x00\x00\x00\x00\x00\x00\x00"
 
-// records are all of a file, a line each, and the error that it ends with unless that is io.EOF.
+// records returns one line for each record of an RDB file, followed by the final error unless that is io.EOF.
 func records(r *Reader) (list []string) {
 	for {
 		rec, err := r.Next()

@@ -14,7 +14,7 @@ import (
 	"testing/iotest"
 )
 
-// saved has a real server write a file, from the commands of a transcript.
+// saved runs commands, written as in a transcript, on a real redis-server, and returns the RDB file that it saves.
 func saved(tb testing.TB, commands ...string) []byte {
 	tb.Helper()
 	program, err := exec.LookPath("redis-server")
@@ -53,7 +53,7 @@ func saved(tb testing.TB, commands ...string) []byte {
 	return b
 }
 
-// everyType has each type in its small and its large form.
+// everyType returns commands that create each type in its small and its large encoding.
 func everyType() []string {
 	list := []string{
 		"SET s hello", "SET n 12345", "SET n2 -70000", "SET packed " + strings.Repeat("a", 500), "SET empty ''", "PEXPIREAT n 4102444800000",
@@ -103,7 +103,7 @@ func TestReader(t *testing.T) {
 	}
 }
 
-// Each cut and each flipped byte is found, by the checksum at the latest.
+// Every truncation and every corrupted byte is detected, at the latest by the checksum.
 func TestDamagedFiles(t *testing.T) {
 	file := saved(t, "SET a hello", "RPUSH l 1 2 3", "HSET h f v", "SET b "+strings.Repeat("b", 100))
 	read := func(b []byte) error {
@@ -128,7 +128,7 @@ func TestDamagedFiles(t *testing.T) {
 	}
 }
 
-// TestLengthsLie: a length of which a sum would begin again at 0 takes no memory for what follows.
+// A declared length so large that adding to it overflows must not make the reader buffer the rest of the input.
 func TestLengthsLie(t *testing.T) {
 	rest := strings.Repeat("x", 16<<20)
 	for _, begin := range []string{
