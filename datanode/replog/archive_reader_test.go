@@ -10,7 +10,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// readFiles returns the first and the last entry that a directory has behind an index, all of them checked to be those of the log.
+// readFiles reads the entries after an index from the directory "links", and compares their payloads with want. It returns the first and
+// the last index.
 func readFiles(t *testing.T, fs vfs.FS, after uint64, want func(index uint64) []byte) (first, last uint64) {
 	t.Helper()
 	files, err := OpenFiles(fs, "links")
@@ -30,14 +31,14 @@ func readFiles(t *testing.T, fs vfs.FS, after uint64, want func(index uint64) []
 	return first, last
 }
 
-// Links have every entry since the first call, through retention, cuts, and the end of the process.
+// The linked segments have every entry since the first call of Link, despite retention, truncation and process exit.
 func TestLinks(t *testing.T) {
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
 	must(t, fs.MkdirAll("links", 0o755))
 	appendN(t, l, 100, 100)
 	must(t, l.Link("links"))
-	appendN(t, l, 400, 100) // in segments that nobody has linked yet
+	appendN(t, l, 400, 100) // These go to segments that aren't linked yet.
 	must(t, l.Sync())
 	l.scarce.Store(true)
 	must(t, l.Retire(450))
@@ -49,7 +50,7 @@ func TestLinks(t *testing.T) {
 	if first, last := readFiles(t, fs, 0, want); first != 1 || last != 500 {
 		t.Errorf("there are entries %d to %d", first, last)
 	}
-	// Other entries after a cut, and after a tail that is torn in the file whose number is given again.
+	// New entries replace the old ones after a truncation, and after a torn tail in a segment whose number is reused.
 	must(t, l.Cut(470))
 	for i := uint64(471); i <= 480; i++ {
 		must(t, l.Append(record(i, 2, "", []byte("new"))))
@@ -166,7 +167,7 @@ func TestLinksAfterPowerFailure(t *testing.T) {
 	}
 }
 
-// A file that is missing or broken in the middle is a gap, which is said, and never read over.
+// A missing or corrupt segment in the middle is reported as a gap, and reading never skips it.
 func TestFilesWithAGap(t *testing.T) {
 	for _, kind := range []string{"missing", "cut", "flipped"} {
 		t.Run(kind, func(t *testing.T) {
@@ -218,7 +219,8 @@ func TestFilesWithAGap(t *testing.T) {
 			if end := spans[len(spans)-1]; end.Last != 300 || end.ToMS != 300_000 || spans[0].First != 1 || spans[0].FromMS != 1000 {
 				t.Errorf("the spans are %+v", spans)
 			}
-			if kind != "flipped" && (len(spans) != 2 || spans[0].Last != last || spans[0].ToMS != int64(last)*1000) { // a flipped bit is found by reading all
+			// Only a full read finds a bit flip.
+			if kind != "flipped" && (len(spans) != 2 || spans[0].Last != last || spans[0].ToMS != int64(last)*1000) {
 				t.Errorf("the spans are %+v, and the last entry before the gap is %d", spans, last)
 			}
 		})

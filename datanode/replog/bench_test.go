@@ -6,8 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// BenchmarkAppend measures entries of 2 KiB, as a pipeline of 16 SETs of 100 bytes makes them, on a real disk
-// and without an fsync.
+// BenchmarkAppend appends 2 KiB entries, the size of a pipeline of 16 SETs of 100 bytes, on a real disk and without fsync.
 func BenchmarkAppend(b *testing.B) {
 	o := testOptions(vfs.Default)
 	o.Dir, o.SegmentBytes = b.TempDir(), 64<<20

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// TestSum: two logs that hold the same entries give the same checksums, wherever their segments begin, over restarts and cuts, and for the entry
-// before the first that is held.
+// TestSum checks that an entry's checksum doesn't depend on segment boundaries, and survives restarts and truncation. The checksum is also
+// known for the entry just before the first retained one.
 func TestSum(t *testing.T) {
 	entry := func(i int) []byte { return record(uint64(i), 1, "", fmt.Appendf(nil, "%01000d", i)) }
 	want := func(i int) uint32 { return Checksum(entry(i)[RecordHeader:]) }
@@ -76,8 +76,8 @@ func TestSum(t *testing.T) {
 	}
 }
 
-// TestAppendReadsNothing: a new segment's header has the checksum of the entry before, which may be as large as a run: everybody's next write
-// would wait until it is read back.
+// A new segment's header has the checksum of the previous entry. Append must not read that entry back: it may be as large as a whole
+// transaction, and all writers would wait.
 func TestAppendReadsNothing(t *testing.T) {
 	read := 0
 	l := newTestLog(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -8,18 +8,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// committing returns a record that says how far the log was committed when it was made.
+// committing returns a record that carries the given commit index.
 func committing(index, commit uint64) []byte {
 	return append(AppendHeader(nil, &Entry{Kind: KindData, Index: index, Epoch: 1, CommitIndex: commit}), make([]byte, 100)...)
 }
 
-// TestCommitIndexAtOpen: what a process finds of the last one's commit index, which was killed or has lost power.
+// TestCommitIndexAtOpen checks which commit index Open recovers after a process kill and after a power failure.
 func TestCommitIndexAtOpen(t *testing.T) {
 	lead := func(t *testing.T, l *Log) { must(t, l.Lead()) }
 	follow := func(t *testing.T, l *Log) { must(t, l.Follow()) }
 	show := func(to uint64) func(*testing.T, *Log) {
 		return func(t *testing.T, l *Log) {
-			l.Commit(to + 2) // entries that aren't here yet
+			l.Commit(to + 2) // The commit index may be ahead of the local log.
 			must(t, l.NoteShown(to))
 		}
 	}
@@ -29,7 +29,7 @@ func TestCommitIndexAtOpen(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		steps       []func(*testing.T, *Log)
-		killed, cut uint64 // the commit index after that
+		killed, cut uint64 // The expected commit index after a kill, and after a power failure.
 	}{
 		{"no replica yet", []func(*testing.T, *Log){add(5), syncAll}, 5, 5},
 		{"nothing shown", []func(*testing.T, *Log){follow, add(5), syncAll}, 0, 0},
@@ -54,7 +54,7 @@ func TestCommitIndexAtOpen(t *testing.T) {
 				fs   *vfs.MemFS
 				want uint64
 			}{{"a kill", killed, c.killed}, {"a power cut", cut, c.cut}} {
-				for range 2 { // the second opening finds what the first has left
+				for range 2 { // The second Open must recover the same index.
 					l, err := Open(testOptions(after.fs))
 					must(t, err)
 					if got := l.Committed(); got != after.want {
@@ -68,7 +68,8 @@ func TestCommitIndexAtOpen(t *testing.T) {
 	}
 }
 
-// TestCommitIndexOfTheFirstRelease: it makes the file of the notes anew, without that of the commit index. What it has shown since is not in there.
+// The first release rewrites the watermark file without the commit index, and doesn't record which entries it applies. After it has run,
+// the whole log must count as committed.
 func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
@@ -84,7 +85,7 @@ func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestNothingShownWithoutANote: what can't be noted is not to be shown, and can be once there is room.
+// On a full disk NoteShown fails, so that the caller doesn't apply the entries. It succeeds once there is space.
 func TestNothingShownWithoutANote(t *testing.T) {
 	full := false
 	mem := vfs.NewMem()

@@ -10,13 +10,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// forgetfulFS keeps what is on the disk apart from what the kernel has. As Linux does, it takes pages for clean once their fsync has
-// failed: they can be read, and no later fsync writes them.
+// forgetfulFS models the disk separately from the page cache. Like Linux, it marks pages clean after their fsync has failed: they can
+// still be read, but no later fsync writes them.
 type forgetfulFS struct {
 	vfs.FS
 	mu    sync.Mutex
 	fails bool
-	dirty map[string][][2]int64 // ranges
+	dirty map[string][][2]int64 // Each file's unsynced byte ranges.
 	disk  map[string][]byte
 }
 
@@ -50,7 +50,7 @@ func (f *forgetfulFS) Rename(from, to string) error {
 	return f.FS.Rename(from, to)
 }
 
-// cut returns what a power cut leaves.
+// cut returns the filesystem as a power failure would leave it.
 func (f *forgetfulFS) cut(t *testing.T) vfs.FS {
 	t.Helper()
 	f.mu.Lock()
@@ -79,7 +79,7 @@ func (f *forgetfulFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
-// Write is that of a new file, whose every byte is written once.
+// Write assumes a new file that is only appended to.
 func (f *forgetfulFile) Write(b []byte) (int, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -112,8 +112,7 @@ func (f *forgetfulFile) Sync() error {
 	return nil
 }
 
-// TestFailedSyncOfAnEarlierProcess: what an fsync has failed for is written again by the next process, before anything that it
-// acknowledges rests on it.
+// After a failed fsync, the next process must rewrite the affected data before it acknowledges anything that depends on that data.
 func TestFailedSyncOfAnEarlierProcess(t *testing.T) {
 	fs := newForgetfulFS()
 	l := newTestLog(t, fs)
@@ -140,7 +139,7 @@ func TestFailedSyncOfAnEarlierProcess(t *testing.T) {
 	_ = l.Close()
 }
 
-// TestTornIsTold: a log says that its end was cut off, until it has a new one.
+// State reports Torn after Open has discarded a torn tail, until the next append.
 func TestTornIsTold(t *testing.T) {
 	mem := vfs.NewMem()
 	l := newTestLog(t, mem)
@@ -152,7 +151,7 @@ func TestTornIsTold(t *testing.T) {
 	must(t, err)
 	_, err = file.WriteAt([]byte("half a record"), info.Size())
 	must(t, errors.Join(err, file.Close()))
-	for i := range 2 { // a process that ends before it writes leaves it to the next
+	for i := range 2 { // Torn survives a restart without an append.
 		l, err = Open(testOptions(mem))
 		must(t, err)
 		if !l.State().Torn {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// allocated is what the process has allocated so far, in bytes. Small pieces count late.
+// allocated returns the bytes that the process has allocated so far. Small allocations are counted with a delay.
 func allocated() uint64 {
 	s := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(s)

@@ -28,7 +28,7 @@ func testOptions(fs vfs.FS) Options {
 	}
 }
 
-// record makes a record of a data entry, or with a history of an epoch's first.
+// record returns the record of a data entry or, if history is set, of the entry that begins an epoch.
 func record(index, epoch uint64, history string, payload []byte) []byte {
 	e := Entry{Kind: KindData, Index: index, Epoch: epoch}
 	if history != "" {
@@ -113,7 +113,7 @@ func TestAppendRefuses(t *testing.T) {
 	must(t, l.Close())
 }
 
-// reopenWith lets damage change the bytes of the log's files between two opens.
+// reopenWith rewrites one file of a closed log with change, and opens the log.
 func reopenWith(t *testing.T, fs *vfs.MemFS, name string, change func(b []byte) []byte) (*Log, error) {
 	t.Helper()
 	path := "log/" + name
@@ -133,8 +133,8 @@ func flip(at int) func([]byte) []byte {
 	return func(b []byte) []byte { b[at] ^= 0x10; return b }
 }
 
-// TestFlippedBits flips every byte of a log of three segments, one at a time: the damage is found at
-// open or by a reader, or it lies beyond what any record knows to be fsynced and is cut as a torn tail.
+// TestFlippedBits corrupts bytes throughout a log of three segments, one at a time. Either Open or a reader detects the damage, or it lies
+// beyond the last fsynced offset that any record reports, and is discarded as a torn tail.
 func TestFlippedBits(t *testing.T) {
 	for seq := uint64(1); seq <= 3; seq++ {
 		for at, size := 0, 1; at < size; at += 23 {
@@ -144,7 +144,7 @@ func TestFlippedBits(t *testing.T) {
 				appendN(t, l, 12, 250)
 				must(t, l.Sync())
 			}
-			known := uint64(24) // an entry after the second fsync knows of it
+			known := uint64(24) // A later entry records the second fsync.
 			must(t, l.Close())
 			l, err := reopenWith(t, fs, segmentName(seq), func(b []byte) []byte { size = len(b); return flip(at)(b) })
 			if errors.Is(err, ErrDamaged) || errors.Is(err, ErrFormat) {
@@ -186,8 +186,8 @@ func TestAnotherFormatIsRefused(t *testing.T) {
 	}
 }
 
-// TestTornTail: a bad record beyond the fsynced offset is cut off, also when whole ones follow it; the
-// same one is damage once a later record knows it to be fsynced.
+// TestTornTail checks that a bad record beyond the fsynced offset is discarded, even if valid records follow it. The same record is
+// reported as damage if a later record says that it was fsynced.
 func TestTornTail(t *testing.T) {
 	for _, synced := range []bool{false, true} {
 		fs := vfs.NewMem()
@@ -212,7 +212,7 @@ func TestTornTail(t *testing.T) {
 		if got := l.State().Last; got != 5 {
 			t.Errorf("last entry %d, want 5", got)
 		}
-		appendN(t, l, 3, 10) // follows in a new segment
+		appendN(t, l, 3, 10) // These go to a new segment.
 		must(t, l.Close())
 		l, err = Open(testOptions(fs))
 		must(t, err)
@@ -223,8 +223,8 @@ func TestTornTail(t *testing.T) {
 	}
 }
 
-// TestTenantCannotForgeRecords: a value that holds a whole record of another log, which claims that
-// everything is fsynced, must not turn a torn tail into damage.
+// A tenant's value may contain a valid record of another log, which claims that everything is fsynced. Recovery must not believe it, and
+// report a torn tail as damage.
 func TestTenantCannotForgeRecords(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	forged := record(7, 1, "", nil)
@@ -243,7 +243,7 @@ func TestTenantCannotForgeRecords(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestCutIsCrashSafe: the rename decides. Files that the process had no time to remove are overridden.
+// The rename is the commit point of a truncation. The new segment overrides old segments that the process had no time to remove.
 func TestCutIsCrashSafe(t *testing.T) {
 	for _, to := range []uint64{1, 17, 30, 31, 59, 90} {
 		fs := vfs.NewCrashableMem()
@@ -268,7 +268,7 @@ func TestCutIsCrashSafe(t *testing.T) {
 			}
 		}
 		check("running", l)
-		// As if no file had been removed: all old ones, and the new one.
+		// Simulate a crash before any removal: all old segments, plus the new one.
 		name := segmentName(l.segs[len(l.segs)-1].seq)
 		must(t, vfs.Copy(fs, "log/"+name, "log/copy"))
 		from, err := fs.Open("log/" + name)
@@ -294,8 +294,7 @@ func TestCutIsCrashSafe(t *testing.T) {
 	}
 }
 
-// TestHistoryOfAReplica: entries are appended long before they are applied, so the log learns the
-// history from them.
+// A replica appends entries long before it applies them, so the log must learn the history from the entries themselves.
 func TestHistoryOfAReplica(t *testing.T) {
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
@@ -358,8 +357,8 @@ func TestRetention(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestReadersAgainstRetention: a segment closed under a reader is ErrGone, never damage. On disk, since
-// there a closed file is an error of its own.
+// If retention closes a segment under a reader, the reader gets ErrGone, never ErrDamaged. The test uses a real disk, where reading a
+// closed file has its own error.
 func TestReadersAgainstRetention(t *testing.T) {
 	o := testOptions(vfs.Default)
 	o.Dir, o.RetainBytes = t.TempDir(), 16<<10
@@ -384,7 +383,7 @@ func TestReadersAgainstRetention(t *testing.T) {
 	must(t, l.Close())
 }
 
-// follow reads from the oldest entry on, and again whenever retention overtakes it.
+// follow tails the log from its oldest entry, and starts again whenever retention overtakes it.
 func follow(ctx context.Context, l *Log) error {
 	for {
 		r, err := l.NewReader(l.State().First)

@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// model is what a log must hold: the bodies of its entries, how many of them are surely fsynced, and
-// how many retention may have dropped.
+// model is the expected state of a log: the bodies of its entries, how many are certainly fsynced, and how many retention may have
+// dropped.
 type model struct {
 	bodies  [][]byte
 	epochs  []uint64
@@ -44,7 +44,7 @@ func (m *model) truncate(n int) {
 	m.synced = min(m.synced, n)
 }
 
-// next makes the record of the entry that follows.
+// next returns a random record for the next entry.
 func (m *model) next(rng *rand.Rand) (rec []byte, epoch uint64, history string) {
 	epoch = m.epoch()
 	startsEpoch := ""
@@ -72,7 +72,7 @@ func (m *model) add(rec []byte, epoch uint64, history string) {
 	m.history = append(m.history, history)
 }
 
-// check compares the log's ends, and its entries from a random place on.
+// check compares the log's first and last index with the model, and its entries after index from.
 func (m *model) check(t *testing.T, l *Log, from int) {
 	t.Helper()
 	st := l.State()
@@ -102,7 +102,8 @@ func (m *model) check(t *testing.T, l *Log, from int) {
 	}
 }
 
-// shortFS fails the next write to a log segment but for some, after so many percent of its bytes, when armed.
+// shortFS simulates a full disk. When armed, it allows as many writes as the field but says. The next write fails with ENOSPC after the
+// given percentage of its bytes.
 type shortFS struct {
 	vfs.FS
 	armed   bool
@@ -136,13 +137,10 @@ func (f *shortFile) WriteAt(b []byte, off int64) (int, error) {
 	return f.File.WriteAt(b, off)
 }
 
-// TestModel runs random operations on a crashable filesystem. After a crash every fsynced entry is
-// there, what follows is a prefix of what was appended, and nothing else.
-//
-// Seen to fail when SyncTo leaves out the fsync of the directory or of a segment before the current one,
-// when recovery believes the headers of overridden segments or does not fsync what a killed process left
-// to the kernel, when Retire leaves only a segment whose header is not fsynced, and when a failed write is
-// not taken back. The search behind a torn place is about damage: without it TestTornTail fails.
+// TestModel runs random operations on a crashable filesystem. After a crash the log must be a prefix of the appended entries that includes
+// every fsynced entry. It catches these seeded bugs: SyncTo skips the fsync of the directory or of an earlier segment; recovery trusts the
+// headers of overridden segments, or doesn't fsync what a killed process left in the page cache; Retire leaves only a segment whose header
+// isn't fsynced; a failed write isn't rolled back. TestTornTail covers the search for records after a torn one, which detects damage.
 func TestModel(t *testing.T) {
 	first := seedtest.Seed(t)
 	for seed := first; seed != first+6; seed++ {
@@ -200,7 +198,7 @@ func runModel(t *testing.T, rng *rand.Rand) {
 	must(t, l.Close())
 }
 
-// crash goes on with what a power cut may leave.
+// crash simulates a power failure, and reopens the log.
 func (m *model) crash(t *testing.T, l *Log, mem **vfs.MemFS, fs *shortFS, rng *rand.Rand) *Log {
 	t.Helper()
 	percent := []int{0, 50, 100}[rng.IntN(3)]
@@ -221,7 +219,7 @@ func (m *model) crash(t *testing.T, l *Log, mem **vfs.MemFS, fs *shortFS, rng *r
 	return l
 }
 
-// TestFailedSyncIsFinal: a second fsync would succeed for pages that the first one has lost.
+// A failed fsync is permanent, because a second fsync would report success for pages that the first one has lost.
 func TestFailedSyncIsFinal(t *testing.T) {
 	mem := vfs.NewMem()
 	makeDir(t, mem)
@@ -246,10 +244,10 @@ func TestFailedSyncIsFinal(t *testing.T) {
 	if err := l.Append(record(2, 1, "", nil)); !errors.Is(err, errorfs.ErrInjected) {
 		t.Errorf("append: %v", err)
 	}
-	_ = l.Close() // says the same
+	_ = l.Close() // It returns the same error.
 }
 
-// TestLargeEntry is written in steps. Where a later one fails, nothing of it is left.
+// A large entry is written in several steps. If any step fails, no part of the entry remains.
 func TestLargeEntry(t *testing.T) {
 	mem := vfs.NewMem()
 	fs := &shortFS{FS: mem}
@@ -280,7 +278,7 @@ func TestLargeEntry(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestFailedRetireIsFinal: after a removal whose fsync failed the next one could reach the disk first, and leave a gap.
+// A failed fsync in Retire is permanent. Otherwise a later removal could reach the disk before the earlier one, and leave a gap.
 func TestFailedRetireIsFinal(t *testing.T) {
 	mem := vfs.NewMem()
 	makeDir(t, mem)
@@ -308,10 +306,10 @@ func TestFailedRetireIsFinal(t *testing.T) {
 			t.Errorf("%s afterwards: %v", what, err)
 		}
 	}
-	_ = l.Close() // says the same
+	_ = l.Close() // It returns the same error.
 }
 
-// The fsync behind a removal may take long: nobody who appends waits for it.
+// Appends don't wait for the fsync that follows a segment's removal, which may be slow.
 func TestAppendPassesRetire(t *testing.T) {
 	mem := vfs.NewMem()
 	makeDir(t, mem)
@@ -334,7 +332,7 @@ func TestAppendPassesRetire(t *testing.T) {
 	go func() { done <- l.Retire(100) }()
 	<-begun
 	on.Off()
-	appendN(t, l, 20, 1000) // also to segments that it makes
+	appendN(t, l, 20, 1000) // This also creates new segments.
 	close(goOn)
 	must(t, <-done)
 	if st := l.State(); st.First == 1 || st.Last != 120 {
@@ -343,8 +341,8 @@ func TestAppendPassesRetire(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestErrorAtEveryOperation fails each file operation of a short life in turn. Then the process ends,
-// with or without a power cut, and the log must open and hold what was fsynced and nothing invented.
+// TestErrorAtEveryOperation fails each file operation of a short workload, one per round. Then the process ends, with or without a power
+// failure. The log must open, and hold every fsynced entry and no entry that wasn't appended.
 func TestErrorAtEveryOperation(t *testing.T) {
 	for k := 0; ; k++ {
 		for _, percent := range sizetest.Pick(t, []int{50}, []int{0, 50, 100}) {
@@ -387,13 +385,13 @@ func failAt(t *testing.T, k, percent int) (injected bool) {
 	return injected
 }
 
-// lifeWithErrors appends, syncs, cuts, retires and reopens until an error says that the process must end.
+// lifeWithErrors appends, syncs, truncates, retires and reopens until an error requires the process to exit.
 func lifeWithErrors(t *testing.T, fs vfs.FS, m *model, rng *rand.Rand) (created bool) {
 	l, err := Create(testOptions(fs), Start{History: "h"})
 	if err != nil {
 		return false
 	}
-	defer func() { _ = l.Close() }() // ends with the injected error, or another
+	defer func() { _ = l.Close() }() // Close may return the injected error, or another.
 	for step := range 120 {
 		switch {
 		case step%40 == 39:
@@ -409,7 +407,7 @@ func lifeWithErrors(t *testing.T, fs vfs.FS, m *model, rng *rand.Rand) (created 
 			m.synced = len(m.bodies)
 		case step == 60:
 			if l.Cut(uint64(len(m.bodies)-5)) != nil {
-				// Before or after the rename: both are whole logs, and nothing was promised since.
+				// The rename may or may not have happened. Both states are valid logs, and nothing was acknowledged since.
 				m.synced = min(m.synced, len(m.bodies)-5)
 				return true
 			}
@@ -418,7 +416,7 @@ func lifeWithErrors(t *testing.T, fs vfs.FS, m *model, rng *rand.Rand) (created 
 		case step%25 == 24:
 			l.opts.RetainBytes = 10 << 10
 			m.dropped = m.synced
-			_ = l.Retire(uint64(m.synced)) // reported, and tried again later
+			_ = l.Retire(uint64(m.synced)) // The real caller reports an error, and retries later.
 		case step%9 == 8:
 			if l.Sync() != nil {
 				return true

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestUncache: the kernel is told to forget nothing that somebody is about to read, or that isn't on the disk, and all else but the log's end.
+// Uncache evicts the log from the page cache, except for its end, entries that are about to be read, and data that isn't on disk yet.
 func TestUncache(t *testing.T) {
 	fs := vfs.NewMem()
 	makeDir(t, fs)
@@ -15,7 +15,7 @@ func TestUncache(t *testing.T) {
 	l, err := Create(o, Start{History: "h"})
 	must(t, err)
 	defer func() { must(t, l.Close()) }()
-	starts := []uint64{0} // of each entry, from index 1 on; then the log's end
+	starts := []uint64{0} // The offset of each entry, from index 1 on, then the log's end.
 	for index := range uint64(160) {
 		starts = append(starts, l.State().EndOffset)
 		must(t, l.Append(record(index+1, 1, "", make([]byte, markEvery))))

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestPinHoldsWithinItsBound: a pin keeps entries beyond the retention, but not without end.
+// A pin holds entries beyond the retention limit, but only up to a bound.
 func TestPinHoldsWithinItsBound(t *testing.T) {
 	fs := vfs.NewMem()
 	if err := fs.MkdirAll("log", 0o755); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestNoteAfterCut: one slot is of before the cut, at a higher offset of an older segment.
+// After a truncation, one watermark slot is stale: it has a higher offset, in an older segment.
 func TestNoteAfterCut(t *testing.T) {
 	fs := vfs.NewMem()
 	l := noted(t, fs, 20)
@@ -24,14 +24,14 @@ func TestNoteAfterCut(t *testing.T) {
 		t.Errorf("the last entry is %d", st.Last)
 	}
 	must(t, l.Close())
-	// The note of after the cut is the one that counts.
+	// The watermark from after the truncation is the one that counts.
 	newest := l.segs[len(l.segs)-1].path
 	if _, err := reopenWith(t, fs, fs.PathBase(newest), func(b []byte) []byte { return flip(len(b) - 2)(b) }); !errors.Is(err, ErrDamaged) {
 		t.Errorf("a flip in an entry noted after the cut: %v", err)
 	}
 }
 
-// oddFS can open no directory, or fails the fsync of notes, while told to.
+// oddFS fails on demand to open directories, or to fsync the watermark file.
 type oddFS struct {
 	vfs.FS
 	noDir   bool
@@ -84,7 +84,7 @@ func oddLog(t *testing.T) (*oddFS, *Log) {
 	return f, l
 }
 
-// TestNoDirectory: a directory that can't be opened is no failed fsync. What was to be done is done later.
+// Failing to open the directory is not a failed fsync, so it isn't permanent. The postponed work is done later.
 func TestNoDirectory(t *testing.T) {
 	f, l := oddLog(t)
 	f.noDir = true
@@ -112,8 +112,7 @@ func TestNoDirectory(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestNoteSyncFails: a failed fsync of the note is final, also one that says that there is no room, of its file's
-// making and of the next note.
+// A failed fsync of the watermark file is permanent, even with ENOSPC. This holds when the file is created, and when it is updated.
 func TestNoteSyncFails(t *testing.T) {
 	for _, first := range []bool{true, false} {
 		f, l := oddLog(t)

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// noted returns a log of one segment whose n entries are fsynced, by a note alone: no record knows.
+// noted returns a log with n fsynced entries. Only the watermark records that fsync; no record does.
 func noted(t *testing.T, fs *vfs.MemFS, n int) *Log {
 	t.Helper()
 	l := newTestLog(t, fs)
@@ -21,7 +21,7 @@ func noted(t *testing.T, fs *vfs.MemFS, n int) *Log {
 	return l
 }
 
-// TestNoteTellsDamage: what breaks below the note is damage, and behind it a torn tail.
+// Corruption below the watermark is reported as damage. Beyond the watermark it is a torn tail.
 func TestNoteTellsDamage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -46,7 +46,7 @@ func TestNoteTellsDamage(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()
 			l := noted(t, fs, 3)
-			appendN(t, l, 1, 100) // nobody knows that it is fsynced
+			appendN(t, l, 1, 100) // Neither a record nor the watermark covers this entry.
 			must(t, l.Close())
 			l, err := reopenWith(t, fs, c.file, c.change)
 			if !errors.Is(err, c.want) || c.want == nil && err != nil {
@@ -63,7 +63,7 @@ func TestNoteTellsDamage(t *testing.T) {
 	}
 }
 
-// TestNoteOutlivesNoCut: after a cut the offsets are given again, and the note says nothing about them.
+// After a truncation the offsets are reused, and the old watermark must not apply to them.
 func TestNoteOutlivesNoCut(t *testing.T) {
 	fs := vfs.NewMem()
 	l := noted(t, fs, 5)
@@ -83,7 +83,7 @@ func TestNoteOutlivesNoCut(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestLostSegment: a last segment that is gone is missed if the note knows of it.
+// A missing last segment is reported as damage if the watermark refers to it.
 func TestLostSegment(t *testing.T) {
 	fs := vfs.NewMem()
 	l := noted(t, fs, 40)
@@ -98,7 +98,7 @@ func TestLostSegment(t *testing.T) {
 	}
 }
 
-// fullFS has too many open files, and no room for what is written to notes.
+// While full is set, fullFS fails to create files (EMFILE), and has no space for writes to the watermark file.
 type fullFS struct {
 	vfs.FS
 	full *bool
@@ -131,7 +131,7 @@ func (f fullFile) WriteAt(b []byte, at int64) (int, error) {
 	return f.File.WriteAt(b, at)
 }
 
-// TestNoteOnFullDisk: a note that finds no room is made later, and the log goes on.
+// If the disk is too full for the watermark, the log keeps working and writes the watermark later.
 func TestNoteOnFullDisk(t *testing.T) {
 	full := true
 	mem := vfs.NewMem()
@@ -140,7 +140,7 @@ func TestNoteOnFullDisk(t *testing.T) {
 	full = false
 	l, err := Create(o, Start{History: "h"})
 	must(t, err)
-	for range 2 { // the first note makes the file
+	for range 2 { // The first round creates the file, and the second updates it.
 		appendN(t, l, 2, 10)
 		must(t, l.Sync())
 		full = true
@@ -157,15 +157,15 @@ func TestNoteOnFullDisk(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestNoteOfUnsyncedSegment: a segment that no fsync has covered may be lost in a power cut, and its number given
-// again by a cut. A note that was made meanwhile must not be about the new one.
+// A segment that was never fsynced may be lost in a power failure, and a truncation may then reuse its number. A watermark written before
+// the failure must not apply to the new segment.
 func TestNoteOfUnsyncedSegment(t *testing.T) {
 	fs := vfs.NewCrashableMem()
 	l := newTestLog(t, fs)
 	appendN(t, l, 5, 100)
 	must(t, l.Sync())
 	l.opts.SegmentBytes = 1
-	appendN(t, l, 1, 10) // rolls
+	appendN(t, l, 1, 10) // This starts a new segment.
 	must(t, l.NoteSynced())
 	fs = fs.CrashClone(vfs.CrashCloneCfg{})
 	must(t, l.Close())
@@ -182,14 +182,14 @@ func TestNoteOfUnsyncedSegment(t *testing.T) {
 	must(t, l.Close())
 }
 
-// TestLostCut: what a cut dropped is still in the file before it, and reaches further than the noted offset. It must
-// not come back when the segment that overrides it is lost or broken.
+// Truncated entries remain in the old segment, beyond the watermark's offset. They must not reappear if the segment that overrides them is
+// lost or corrupt.
 func TestLostCut(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		harm func(t *testing.T, fs *vfs.MemFS, path string)
-		more bool // whether entries follow the cut
-		roll bool // whether another segment stands behind
+		more bool // Whether entries are appended after the truncation.
+		roll bool // Whether another segment follows.
 	}{
 		{"lost", removeFile, true, false},
 		{"lost at once", removeFile, false, false},

@@ -7,7 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestGrown: a follower that waits at the end is woken by the append, not by its own clock.
+// A follower that waits at the end of the log is woken by the append, and needs no polling.
 func TestGrown(t *testing.T) {
 	fs := vfs.NewMem()
 	if err := fs.MkdirAll("log", 0o755); err != nil {
