@@ -28,7 +28,7 @@ const (
 	dir    = "to"
 )
 
-// crashes takes copies of a disk, as crashes would leave it, before random changes of files.
+// crashes is an errorfs.Injector that takes crash images of a disk, before randomly chosen write operations.
 type crashes struct {
 	mu   sync.Mutex
 	disk *vfs.MemFS
@@ -37,7 +37,7 @@ type crashes struct {
 	left []*vfs.MemFS
 }
 
-// MaybeError is errorfs.Injector.
+// MaybeError implements errorfs.Injector.
 func (c *crashes) MaybeError(op errorfs.Op) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -47,7 +47,7 @@ func (c *crashes) MaybeError(op errorfs.Op) error {
 	return nil
 }
 
-// String is errorfs.Injector.
+// String implements errorfs.Injector.
 func (c *crashes) String() string { return "crashes" }
 
 func (c *crashes) set(on bool) {
@@ -87,7 +87,8 @@ func read(s *store.Store, namespace uint64) map[string]string {
 	return all
 }
 
-// TestCrashes ends a restore at random places: the namespace has what it had, or all of what is restored, and nothing is left of a half.
+// TestCrashes crashes a restore at random points. The namespace must have either its old data or all of the restored data, and no staged
+// rows may remain.
 func TestCrashes(t *testing.T) {
 	seed := seedtest.Seed(t)
 	from := storetest.Open(t)
@@ -123,7 +124,7 @@ func TestCrashes(t *testing.T) {
 	}
 }
 
-// afterCrash opens what a crash has left, and reports whether the namespace has what was restored.
+// afterCrash opens a crash image, and reports whether the namespace has the restored data.
 func afterCrash(t *testing.T, disk *vfs.MemFS, was, is map[string]string) (restored bool) {
 	t.Helper()
 	o := storetest.Options(t, disk, dir)
@@ -140,7 +141,7 @@ func afterCrash(t *testing.T, disk *vfs.MemFS, was, is map[string]string) (resto
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	later = 3 * time.Hour // the stage's time is over
+	later = 3 * time.Hour // The staged keyspaces have expired by then.
 	if s, err = store.Open(o); err != nil {
 		t.Fatal(err)
 	}
@@ -155,13 +156,14 @@ func afterCrash(t *testing.T, disk *vfs.MemFS, was, is map[string]string) (resto
 	}
 	check := store.Check{Say: func(f replog.Finding) { t.Errorf("after a crash: %s", f.What) }}
 	sum, err := store.Verify(t.Context(), o, check)
-	if err != nil || sum.Rows > uint64(len(got)+50) { // the node's own are few
+	if err != nil || sum.Rows > uint64(len(got)+50) { // The node has a few rows of its own.
 		t.Errorf("there are %d rows for %d keys, %v", sum.Rows, len(got), err)
 	}
 	return restored
 }
 
-// TestFullDisk has the disk full from each write of a restore to the log on: the namespace has what it had, and nothing is left of a half.
+// TestFullDisk fills the disk at each log write of a restore, one per round. The namespace must keep its old data, and no staged rows may
+// remain.
 func TestFullDisk(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 300)
@@ -197,7 +199,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// A save or a backup may be taken at any step of a restore. Its half-filled stage isn't damage.
+// A save or a backup may be taken at any step of a restore, so Verify must not report a half-filled staged keyspace as damage.
 func TestVerifyDuringRestore(t *testing.T) {
 	from := storetest.Open(t)
 	var tx store.Tx

@@ -23,7 +23,7 @@ func viewOf(t *testing.T, namespaces ...*atollpb.Namespace) *tenant.View {
 	return c.View()
 }
 
-// TestNameGivenAgain: the data of a deleted tenant never goes to the one that has its name now, unless that is asked for.
+// A deleted tenant's data is never restored into a new namespace with the same name, unless the caller explicitly asks for that.
 func TestNameGivenAgain(t *testing.T) {
 	shop := func(id uint64, createdMS int64) *atollpb.Namespace {
 		return &atollpb.Namespace{Id: id, Name: "shop", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, CreatedMs: createdMS}
@@ -38,7 +38,7 @@ func TestNameGivenAgain(t *testing.T) {
 		{400, now.Namespace(target), target, codes.OK},
 		{200, now.Namespace(target), 0, codes.FailedPrecondition},
 		{200, &tenant.Namespace{ID: 10, Name: "copy"}, source, codes.OK},
-		{200, nil, source, codes.OK}, // it is to be made
+		{200, nil, source, codes.OK}, // The target is yet to be created.
 	} {
 		o := &restoreJob{view: now, request: &atollpb.RestoreRequest{Source: "shop"}, at: time.UnixMilli(c.at), target: c.into}
 		if id, err := o.sourceID(then); id != c.id || status.Code(err) != c.code {

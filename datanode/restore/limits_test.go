@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// writeLibrary stores a library of functions of so many bytes, and returns what it counts for.
+// writeLibrary stores a function library of the given size, and returns the bytes that it adds to the namespace's usage.
 func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint64 {
 	t.Helper()
 	in := s.Enter()
@@ -26,7 +26,8 @@ func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint
 	return uint64(bytes)
 }
 
-// The limits hold for what the target has afterwards: the restored keys, its own functions, and for a copy the source's functions too.
+// The limits apply to the target's content after the restore: the restored keys, its own functions, and for a copy the source's functions
+// too.
 func TestRestoreAsksTheLimits(t *testing.T) {
 	from, to := storetest.Open(t), storetest.Open(t)
 	write(t, from, source, 0, 100)

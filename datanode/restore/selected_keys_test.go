@@ -19,7 +19,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// keysJob returns a job for all keys one by one, whose third write is refused with a text.
+// keysJob returns a job that restores all keys one by one. Its third write is refused with the given error text.
 func keysJob(refused string) *restoreJob {
 	writes := 0
 	jobs := New(Config{Now: time.Now, Logger: slog.New(slog.DiscardHandler), Write: func(context.Context, *atollpb.LostValue) (atollpb.PutBackResult, string) {
@@ -32,7 +32,7 @@ func keysJob(refused string) *restoreJob {
 	return &restoreJob{jobs: jobs, request: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
 }
 
-// A key that a limit refuses is counted. Where the node takes no writes any more, the restore has failed.
+// A key that a limit refuses is counted, and the restore continues. If the node no longer accepts writes, the restore fails.
 func TestRefusedKeys(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 100)
@@ -49,7 +49,7 @@ func TestRefusedKeys(t *testing.T) {
 	}
 }
 
-// The progress of a restore of some keys counts those that are looked at: all that begin with the pattern's literal prefix.
+// The progress of a restore of selected keys counts the scanned keys: all that begin with the pattern's literal prefix.
 func TestKeysProgress(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 2500)
@@ -65,7 +65,7 @@ func TestKeysProgress(t *testing.T) {
 	}
 }
 
-// A block of the save that can't be read ends the restore, and not the process.
+// An unreadable block in the save fails the restore, but doesn't crash the process.
 func TestUnreadableSave(t *testing.T) {
 	var broken atomic.Bool
 	o := storetest.Options(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -74,7 +74,7 @@ func TestUnreadableSave(t *testing.T) {
 		}
 		return nil
 	})), dir)
-	o.BlockCache = pebble.NewCache(0) // the build of the store's filter would fill a larger cache in the background
+	o.BlockCache = pebble.NewCache(0) // Otherwise building the key filter would fill the cache in the background.
 	defer o.BlockCache.Unref()
 	from, err := store.Create(o, replog.Start{})
 	if err == nil {
@@ -86,7 +86,7 @@ func TestUnreadableSave(t *testing.T) {
 	write(t, from, source, 0, 1000)
 	_, err = from.Flush(t.Context())
 	if err = errors.Join(err, from.Close()); err == nil {
-		from, err = store.Open(o) // with nothing in its caches
+		from, err = store.Open(o) // Reopen it with empty caches.
 	}
 	if err != nil {
 		t.Fatal(err)
