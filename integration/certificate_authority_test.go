@@ -162,7 +162,7 @@ func knock(addr string, cert tls.Certificate, proto string) (*tls.Conn, error) {
 	return conn, nil
 }
 
-// callsAs returns a call on one connection to this metadata node, with the certificate that a data node has now.
+// callsAs returns a function that calls metadata node p, always on the same connection, with data node d's current certificate.
 func callsAs(p *cluster.Process, d *cluster.Process, id string) func() error {
 	p.T.Helper()
 	dir := filepath.Join(p.T.TempDir(), "tls")

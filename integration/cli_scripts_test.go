@@ -225,7 +225,7 @@ func watch(ctx context.Context, ts *testscript.TestScript, out *watched, args []
 	for _, name := range []string{"ATOLL_ADMIN_ADDR", "ATOLL_DATA_DIR"} {
 		cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
 	}
-	// Without these a command would connect to the default ports, where somebody else's server may listen.
+	// Without these variables a command would connect to the default ports, where an unrelated server may listen.
 	for _, kind := range []string{"RESP", "HTTP"} {
 		name := "ATOLL_" + kind + "_ADDR"
 		cmd.Env = append(cmd.Env, name+"="+cmp.Or(ts.Getenv(name), ts.Getenv(kind)))

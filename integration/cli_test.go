@@ -213,8 +213,8 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 	}
 	replies := bufio.NewReader(out)
 	ping := func(when string) {
-		for range 100 { // a signal takes effect asynchronously
-			_, _ = io.WriteString(in, "PING\n") // a failure shows in the reply
+		for range 100 { // A signal takes effect asynchronously.
+			_, _ = io.WriteString(in, "PING\n") // A write error shows as a missing reply.
 			if line, err := replies.ReadString('\n'); line != "PONG\n" {
 				t.Fatalf("%s: %q, %v", when, line, err)
 			}
@@ -284,7 +284,7 @@ func TestCLIInANamespace(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		_, _ = io.WriteString(in, "PING\n") // a failure shows in the reply
+		_, _ = io.WriteString(in, "PING\n") // A write error shows as a missing reply.
 		if line, err := bufio.NewReader(out).ReadString('\n'); line != "PONG\n" || cmd.Process.Signal(signal) != nil {
 			t.Fatalf("%q, %v", line, err)
 		}

@@ -25,13 +25,13 @@ func TestLostDirectory(t *testing.T) {
 	t.Parallel()
 	for part, healthy := range map[string]string{"": "", "data": "meta", "meta": "data"} {
 		t.Run("all/"+part, func(t *testing.T) {
-			s := cluster.StartServer(t, "--auto-saves-every", "0s") // a save would move the key into a table, which may be removed before it is opened
+			s := cluster.StartServer(t, "--auto-saves-every", "0s") // A save would flush the key to an sstable that the test may remove.
 			ctx := t.Context()
 			if _, err := s.Do(ctx, "", "SET", "k", "v"); err != nil {
 				t.Fatal(err)
 			}
 			token := s.AdminToken()
-			// This fails if the server creates a file at the same moment.
+			// RemoveAll fails if the server creates a file concurrently, so retry it.
 			s.Until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
 			for _, kind := range []string{"data", "meta"} {
 				health := func(context.Context) error {
@@ -96,7 +96,7 @@ func TestIgnoredSignal(t *testing.T) {
 	case <-time.After(cluster.StopWait):
 		t.Fatal("a second signal has done nothing")
 	}
-	// Any other code means that the stop has completed.
+	// Any other exit code means that the graceful shutdown ran to completion.
 	if code := s.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("it ended with %d", code)
 	}

@@ -16,13 +16,13 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// increments is what a client knows of its counter.
+// increments counts a client's INCR commands: those that were acknowledged (done), and those that failed with MAYBE.
 type increments struct {
 	done, maybe int64
-	err         error // any other error
+	err         error // The first error other than MAYBE.
 }
 
-// add increments the counter until n increments are certain.
+// add increments the counter until n increments have been acknowledged.
 func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int64) {
 	incr := func() error { return c.Incr(ctx, key).Err() }
 	for ; i.done < n; i.done++ {
@@ -78,10 +78,10 @@ func TestSilentPrimary(t *testing.T) {
 	for i, n := range replicas {
 		silent.Go(func() {
 			c := n.Redis(token)
-			cluster.WaitFor(t, func() bool { // or there is another primary already
+			cluster.WaitFor(t, func() bool { // Wait until the replica considers the primary silent, or has a new primary.
 				info := c.Info(t.Context(), "replication").Val()
 				_, since, _ := strings.Cut(info, "master_last_io_seconds_ago:")
-				var seconds int // A replica takes its primary for silent after one second times the scale.
+				var seconds int // A replica considers its primary silent after TimeoutScale seconds.
 				_, err := fmt.Sscanf(since, "%d", &seconds)
 				return !strings.Contains(info, "master_port:"+oldPort+"\r\n") || err != nil || seconds < 0 || seconds > cluster.TimeoutScale
 			})
@@ -95,7 +95,7 @@ func TestSilentPrimary(t *testing.T) {
 
 	for what, all := range map[string][]increments{"early": early, "late": late} {
 		for i, known := range all {
-			n, err := replicas[i].Redis(token).IncrBy(t.Context(), fmt.Sprint(what, ":", i), 0).Result() // at the primary
+			n, err := replicas[i].Redis(token).IncrBy(t.Context(), fmt.Sprint(what, ":", i), 0).Result() // A write, so the primary answers.
 			cluster.Must(t, err)
 			if known.err != nil || known.maybe > 1 || what == "late" && known.maybe > 0 || n < known.done || n > known.done+known.maybe {
 				t.Errorf("%s:%d is %d after %d certain and %d uncertain increments: %v", what, i, n, known.done, known.maybe, known.err)

@@ -40,7 +40,7 @@ func awaitReply(p *cluster.Process, token, text string, args ...any) {
 	})
 }
 
-// beyondSilence is longer than a replica waits for a primary that shows no sign of life.
+// beyondSilence is longer than a replica waits for an unresponsive primary.
 const beyondSilence = 7 * time.Second
 
 // TestSlowForwardedWrites checks that a replica waits for a forwarded write for as long as the primary is alive.
@@ -165,7 +165,8 @@ func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error) {
 	return errs
 }
 
-// addWrites empties the namespace, and adds writes of one key each: for a cross-connection batch, for a batch of its own, and in a transaction.
+// addWrites empties the namespace, and adds three writes of one key each to writes: one that runs in a cross-connection batch, one that
+// runs in its own batch, and one in a transaction.
 func addWrites(t *testing.T, writes map[string]func() error, name string, p *cluster.Process, token string) {
 	ctx := t.Context()
 	for way, write := range map[string]func(c *redis.Client, key string) error{

@@ -84,7 +84,7 @@ func (c *pushedClient) run(lines ...string) (reply string) {
 	return reply
 }
 
-// heard waits until node p has applied all of the primary's writes, and returns the pushes since the last call, sorted.
+// heard waits until node p has applied all of the primary's writes, and returns the pushes received since the last call, sorted.
 func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
 	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
@@ -140,7 +140,7 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 			writer.run("MSET a 0 b 0", "XADD s * f v")
 			c := dialPushed(t, p, token)
 			c.heard(primary, p, token)
-			session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.Kind, i)) // a script that no node has seen
+			session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.Kind, i)) // The # makes the script new to every node.
 			c.run(strings.Split("CLIENT TRACKING "+session, "; ")...)
 			own := c.heard(primary, p, token)
 			writer.run("SET a 2", "SET b 2", "XADD s * f v")

@@ -266,9 +266,9 @@ func (in *syncCase) check(during func()) {
 	}
 }
 
-// TestFullSync is the case that Atoll exists for. A node holds 17 namespaces, and a second, empty node takes a full
-// sync. From the second node's first answer that isn't LOADING, every namespace is listed, every token works, every
-// DBSIZE equals the primary's, and keys have the right values, whatever fails in the meantime.
+// TestFullSync is the case that Atoll exists for. A node holds 17 namespaces, and a second, empty node takes a full sync. From the second
+// node's first reply that isn't LOADING, every namespace is listed, every token works, every DBSIZE equals the primary's, and keys have
+// the right values. The subtests inject different failures during the sync.
 func TestFullSync(t *testing.T) {
 	t.Parallel()
 	t.Run("plain", func(t *testing.T) {
@@ -309,7 +309,7 @@ func TestFullSync(t *testing.T) {
 		in.fill(0, tenants)
 		in.follower.Start()
 		in.follower.WaitLog("joined the cluster")
-		in.waitView(in.primary) // the primary refuses a follower that its view lacks
+		in.waitView(in.primary) // The primary refuses a follower that isn't in its view.
 		in.meta.Kill()
 		for range 6 {
 			time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // A random delay hits a random step of the sync.
@@ -341,8 +341,8 @@ func testCutSync(t *testing.T) {
 	}
 }
 
-// startCutter starts that proxy. After n cuts, it breaks a connection after 500<<n bytes. The returned function counts
-// the cuts. Connections that end by themselves, such as the metadata leader's probes, don't count.
+// startCutter starts the proxy of testCutSync. After n cuts, it breaks a connection after 500<<n bytes. The returned function counts the
+// cuts. Connections that end by themselves, such as the metadata leader's probes, don't count.
 func startCutter(t *testing.T, from, to string) (cuts func() int) {
 	l, err := net.Listen("tcp", from)
 	if err != nil {

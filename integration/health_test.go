@@ -32,7 +32,7 @@ func refusesWrites(p *cluster.Process, reason string) {
 	if err != nil || out != "ok\n" || !strings.Contains(errs, "writes are refused: ") || strings.Count(errs, "\n") != 1 {
 		p.T.Errorf("health where writes get %q: %v, %q, %q", reason, err, out, errs)
 	}
-	p.Until("naming the reason: "+reason, func(context.Context) error { // while the primary pauses, a replica names the silence instead
+	p.Until("naming the reason: "+reason, func(context.Context) error { // While the primary stalls, a replica reports that instead.
 		out, errs, err := healthOf(p, "--writes")
 		if err == nil || out != "" {
 			p.T.Fatalf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
@@ -74,7 +74,7 @@ func TestP8HealthOfWrites(t *testing.T) {
 	if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
 		t.Errorf("it doesn't name the way out: %s", errs)
 	}
-	server.Args = append(server.Args, "--disk-reserve", "1TiB") // no test machine has as much free
+	server.Args = append(server.Args, "--disk-reserve", "1TiB") // No test machine has this much free space.
 	server.Restart()
 	refusesWrites(server, "MISCONF the disk is full")
 	refusesWrites(replica, "MISCONF the disk is full")

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// relayCommands passes clients' commands on to a server, and returns its address. A command is dropped, with all that follow on its connection, if
-// pass returns false for it.
+// relayCommands starts a proxy that forwards commands to server, and returns the proxy's address. If pass returns false for a command, the
+// proxy drops it and all later commands of that connection.
 func relayCommands(t *testing.T, server string, pass func(redcon.Command) bool) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -57,8 +57,8 @@ func relayCommands(t *testing.T, server string, pass func(redcon.Command) bool) 
 	return l.Addr().String()
 }
 
-// TestImportFencesLateBatch kills an importer while a batch is on its way. The batch reaches the node when the next importer has read the position and
-// is about to send its own.
+// TestImportFencesLateBatch kills an importer while one of its batches is in flight. The batch reaches the node after the next importer
+// has read the import position, just before that importer sends the same commands.
 func TestImportFencesLateBatch(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")

@@ -142,7 +142,8 @@ func TestImportLargeTransaction(t *testing.T) {
 	}
 }
 
-// TestImportWithSentinel takes the steps of docs/moving.md with a source that a Sentinel watches: the import finishes, and the Sentinel doesn't fail over.
+// TestImportWithSentinel follows the steps of docs/moving.md with a source that Sentinels monitor. The import must finish, and the
+// Sentinels must not start a failover.
 func TestImportWithSentinel(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")

@@ -39,14 +39,14 @@ func startImport(t *testing.T, server *cluster.Process, args ...string) *backgro
 	}
 	go func() {
 		defer close(r.done)
-		_ = r.cmd.Wait() // expect looks at the exit code
+		_ = r.cmd.Wait() // expect checks the exit code.
 	}()
 	t.Cleanup(r.kill)
 	return r
 }
 
 func (r *backgroundImport) kill() {
-	_ = r.cmd.Process.Kill() // it may have ended
+	_ = r.cmd.Process.Kill() // The process may have exited already.
 	<-r.done
 }
 
@@ -139,7 +139,7 @@ func (r plainReader) keys() []string {
 	}
 }
 
-// plainCommands has the command that reads a value of each TYPE.
+// plainCommands maps each TYPE to the command that reads its value.
 var plainCommands = map[string]string{
 	"string": "GET KEY", "bitmap": "GET KEY", "ReJSON-RL": "JSON.GET KEY", "list": "LRANGE KEY 0 -1", "set": "SMEMBERS KEY", "hash": "HGETALL KEY",
 	"sortedint": "SIRANGEBYVALUE KEY -inf +inf LIMIT 0 1000", "zset": "ZRANGE KEY 0 -1 WITHSCORES", "stream": "XRANGE KEY - + COUNT 1000",
@@ -188,7 +188,7 @@ func (r plainReader) values(keys []string) (values []string) {
 	return values
 }
 
-// sameAsKvrocks checks that a token leads to the same data in Kvrocks and in Atoll, and returns the number of keys.
+// sameAsKvrocks checks that a token gives access to the same data in Kvrocks and in Atoll, and returns the number of keys.
 func sameAsKvrocks(t *testing.T, name, kvrocksAddr, atollAddr, token string) int {
 	t.Helper()
 	source, target := openPlain(t, kvrocksAddr, token), openPlain(t, atollAddr, token)

@@ -11,7 +11,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll. replicated is the value of repl-namespace-enabled.
+// kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll server. replicated is the value of
+// repl-namespace-enabled.
 func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest.Instance, server *cluster.Process) {
 	t.Parallel()
 	primary = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{"repl-namespace-enabled": replicated}})
@@ -65,7 +66,7 @@ func TestKvrocksReplica(t *testing.T) {
 	answers(server, "ta", "MGET k gone", "[008 <nil>]")
 }
 
-// TestKvrocksReplicaWithoutNamespaces: by default a replica has the keys of its primary's namespaces, but doesn't list those namespaces.
+// By default a Kvrocks replica has the keys of its primary's namespaces, but doesn't list those namespaces.
 func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
 	sizetest.LongOnly(t)
 	_, replica, server := kvrocksPair(t, "no")

@@ -61,7 +61,7 @@ func kvrocksKey(n int) []string {
 	return lines
 }
 
-// kvrocksTraffic returns what clients do during the copy: they delete and rewrite keys, and use queues that run empty.
+// kvrocksTraffic returns the commands that clients send during the copy. They delete and rewrite keys, and use queues that become empty.
 func kvrocksTraffic(rng *rand.Rand, keys int) (lines []string) {
 	for range 10 {
 		n, queue := rng.IntN(keys), fmt.Sprint("queue:", rng.IntN(12))
@@ -138,7 +138,7 @@ func TestFromKvrocks(t *testing.T) {
 		tokens["late"], tokens["tenant-16"], tokens[kvrockstest.Default] = "tlate", "replaced", "admin"
 	}()
 	rng, writes := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 0
-	for copied := false; !copied; time.Sleep(5 * time.Millisecond) { // the pause limits the rate
+	for copied := false; !copied; time.Sleep(5 * time.Millisecond) { // The sleep limits the write rate.
 		gate.Lock()
 		if copied = run.ended() || strings.Contains(run.output(), "all namespaces are copied"); !copied {
 			lines := kvrocksTraffic(rng, each)

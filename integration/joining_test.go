@@ -120,7 +120,7 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	stranger.Start()
 	stranger.WaitLog("the peer is not of this cluster")
 	wantLoading(stranger)
-	// The node has rejected the server's certificate. This client doesn't check, so the server has to reject it.
+	// The node rejected the server's certificate first. This client skips verification, so the server has to do the rejecting.
 	cert, err := tls.LoadX509KeyPair(filepath.Join(stranger.Dir, "tls", "node.crt"), filepath.Join(stranger.Dir, "tls", "node.key"))
 	if err != nil {
 		t.Fatal(err)

@@ -35,9 +35,9 @@ const (
 	kill9Verify  = 5  // rounds between two checks of the directory
 )
 
-// TestKill9 kills the server at random times while clients write to `async` and `local` namespaces. After each restart
-// it compares the data with a model: every acknowledged write is there, and so at most is each client's one command in
-// flight. Every few rounds `debug verify` checks the directory before the restart.
+// TestKill9 kills the server at random times while clients write to `async` and `local` namespaces. After each restart it compares the
+// data with a model: every acknowledged write must be there, and nothing else except each client's one command in flight. Every few rounds
+// `debug verify` checks the directory before the restart.
 func TestKill9(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -54,7 +54,7 @@ func TestCloneLargeValues(t *testing.T) {
 	}
 }
 
-// A worker that is blocked on an empty queue gets the job that a restore of its namespace brings back.
+// A client that is blocked on an empty list is woken when a restore of its namespace fills the list.
 func TestRestoreWakesBlockedClient(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

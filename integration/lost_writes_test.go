@@ -29,7 +29,7 @@ func lostShown(p *cluster.Process, node string) (list []string) {
 	return list
 }
 
-// checkLostValues shows the values that TestLostWrites has lost in acme, and copies them into another namespace.
+// checkLostValues checks that `atoll lost` shows the values that TestLostWrites lost in acme, and copies them into another namespace.
 func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) {
 	t.Helper()
 	shown := meta.MustCLI("lost", "show", "data-1", "--namespace", "acme", "--values")
@@ -111,7 +111,7 @@ func TestLostWrites(t *testing.T) {
 	run(a, shop, "SET order lost", "SET taken lost")
 	a.Kill()
 	b.Start()
-	// An earlier attempt may have succeeded without an answer.
+	// An earlier attempt may have succeeded although its response was lost.
 	meta.Until("led by the other node", func(ctx context.Context) error {
 		if g, _, err := meta.GroupOf(ctx); err != nil || g.Primary == "data-2" {
 			return err

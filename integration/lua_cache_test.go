@@ -89,7 +89,7 @@ func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 	}
 }
 
-// A reply that names one string or table many times is refused with an error, and the script's writes are dropped.
+// A reply that references one string or table so often that it becomes huge is refused, and the script's writes are discarded.
 func TestScriptReplyIsBounded(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

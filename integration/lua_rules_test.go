@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// commandSender is a client of go-redis, or one of its connections.
+// commandSender is a go-redis client, or one of its connections.
 type commandSender interface {
 	Do(ctx context.Context, args ...any) *redis.Cmd
 }
@@ -87,7 +87,7 @@ func TestScriptExpectationsHoldForRedis(t *testing.T) {
 	checkScriptIsShown(t, "unix", socket.String(), "")
 }
 
-// checkScriptIsShown runs a script on a server where every command is slow.
+// checkScriptIsShown checks how MONITOR and SLOWLOG show a script. The server must log every command as slow.
 func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	t.Helper()
 	c := redis.NewClient(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: cluster.ReadyWait})
@@ -129,7 +129,7 @@ func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	}
 }
 
-// checkPauseHoldsScript pauses the writes of the primary, and sends a transaction with a script to a node.
+// checkPauseHoldsScript pauses writes on the primary, and checks that a transaction with a script, sent to node, waits.
 func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token string) {
 	t.Helper()
 	pauser, c := primary.Redis(token), node.Redis(token).Conn()

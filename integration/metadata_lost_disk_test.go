@@ -54,7 +54,8 @@ func TestLostMetadataDisk(t *testing.T) {
 	}
 }
 
-// removeVoter takes a stopped metadata node out of the cluster. If an election interrupts a request, the node may be gone in spite of the error.
+// removeVoter removes a stopped metadata node from the cluster. If an election interrupts a request, the removal may succeed in spite of
+// the error.
 func removeVoter(p *cluster.Process, id string) {
 	p.T.Helper()
 	admin, asked := p.Admin(), false

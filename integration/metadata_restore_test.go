@@ -163,7 +163,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 		return err
 	})
 	has(a, "newest")
-	floor := number(t, b, meta.AdminToken(), "view_revision") + 100 // changes of the in-sync set may reach the nodes before the kill
+	floor := number(t, b, meta.AdminToken(), "view_revision") + 100 // In-sync set changes may add revisions before the kill.
 	for _, p := range []*cluster.Process{a, b, meta} {
 		p.Kill()
 	}

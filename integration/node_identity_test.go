@@ -60,7 +60,7 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	}
 }
 
-// outlives waits until a process that runs on a copy of a live node's data has exited.
+// outlives waits until double, a process that runs on a copy of live node p's data directory, has exited with the expected error.
 func outlives(p *cluster.Process, double *cluster.Process) {
 	p.T.Helper()
 	select {
@@ -76,9 +76,9 @@ func outlives(p *cluster.Process, double *cluster.Process) {
 	}
 }
 
-// TestCopyOfADataDirectory: a process on a copy of a living primary's data takes no write, with the metadata service and
-// without it, and ends once that tells it of the other. A node that comes back at another address is no copy. Where a copy has got
-// the place of a node that had halted, that one ends.
+// TestCopyOfADataDirectory starts a second process on a copy of a live primary's data directory. The copy accepts no write, whether the
+// metadata service is up or down, and exits once the service reports the original. A node that restarts at another address isn't mistaken
+// for a copy. If a copy has replaced a paused node, the original exits when it resumes.
 func TestCopyOfADataDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -128,7 +128,7 @@ func TestCopyOfADataDirectory(t *testing.T) {
 	holds(node, "6")
 
 	double = copied()
-	set(node, "6") // it leads again
+	set(node, "6") // Waits until the node is the primary again.
 	if err := node.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -142,8 +142,8 @@ func TestCopyOfADataDirectory(t *testing.T) {
 	set(double, "8")
 }
 
-// TestLostDataDirectory checks that a server whose data is not mounted doesn't start over with an empty directory, so
-// that the data can come back. Its metadata node keeps running.
+// TestLostDataDirectory checks that a server whose data volume isn't mounted doesn't start over with an empty directory, so that the
+// volume can still be mounted later. Its metadata node keeps running.
 func TestLostDataDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -53,7 +53,7 @@ func randomCommand(rnd *rand.Rand) (db int, words []any) {
 		return db, []any{"SET", kind("s"), value, "PXAT", 4_000_000_000_000 + int64(n)}
 	case x < 65:
 		words = []any{"HSET", kind("h")}
-		for i := range 1 + n*n { // some are large
+		for i := range 1 + n*n { // Some hashes are large.
 			words = append(words, fmt.Sprintf("f%d", i), value)
 		}
 		return db, words
@@ -144,7 +144,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 	var sent history
 	send := func(n int) {
 		for i := range n {
-			if i%10 == 0 { // Times are in milliseconds, so this leaves a moment between two commands.
+			if i%10 == 0 { // Times are in milliseconds, so this leaves a restore point between two commands.
 				time.Sleep(3 * time.Millisecond)
 			}
 			db, words := randomCommand(rnd)
@@ -210,7 +210,7 @@ func (h history) replay(p *cluster.Process, namespace string) [2]*redis.Client {
 	return databases(p, token)
 }
 
-// between picks a point in time at which no command was in flight, and returns how many commands had been sent by then.
+// between picks a time at which no command was in flight, and returns it with the number of commands sent by then.
 func (h history) between(rnd *rand.Rand) (at int64, sent int) {
 	for {
 		i := rnd.IntN(len(h) - 1)
@@ -252,7 +252,7 @@ func TestRestoreFromBackups(t *testing.T) {
 	s.MustCLI("backup", "schedule", "--to", store, "--every", "1h")
 	s.MustCLI("backup", "run")
 	write(20, 40)
-	time.Sleep(5 * time.Millisecond) // the point in time lies between two writes
+	time.Sleep(5 * time.Millisecond) // The restore point must lie strictly between two writes.
 	at := time.Now().UTC().Format(time.RFC3339Nano)
 	time.Sleep(5 * time.Millisecond)
 	_, err := s.Do(ctx, acme, "FLUSHALL")
@@ -326,17 +326,17 @@ func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
 func TestStatusShowsRecovery(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
-	place := t.TempDir() // removed after the server has ended
+	place := t.TempDir() // Created first, so that it is removed after the server has stopped.
 	metrics := porttest.Addr(t)
 	s := cluster.StartServer(t, "--metrics-addr", metrics)
 	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
 	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
-	// The printed point in time may be up to a second in the future.
+	// The printed time may be up to a second in the future.
 	s.Until("a restore takes the printed point in time", func(context.Context) error {
 		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
 		return err
 	})
-	// On the wire, 0 means now.
+	// In the API, time 0 means now. The start of Unix time must not be mistaken for it.
 	if _, stderr, err := s.CLI("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil {
 		t.Errorf("a restore to the start of Unix time succeeded: %s", stderr)
 	}

@@ -20,7 +20,7 @@ func forcePromotion(p *cluster.Process, id string) {
 	}
 }
 
-// A replica that lacks replicated writes is refused while the one that has them is silent.
+// Promoting a replica that lacks replicated writes is refused while the replica that has them is unresponsive.
 func TestPromoteBesideASilentReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestPromoteLosesNothing moves the primary back and forth under writers on both nodes; every write that
-// was acknowledged is there in the end, on both.
+// TestPromoteLosesNothing switches the primary back and forth while clients write through both nodes. In the end both nodes must have
+// every acknowledged write.
 func TestPromoteLosesNothing(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)
@@ -45,7 +45,7 @@ func TestPromoteLosesNothing(t *testing.T) {
 		cluster.WaitFor(t, func() bool { return writers[0].Count() > before+20 })
 		meta.Promote(target)
 		before = writers[0].Count()
-		cluster.WaitFor(t, func() bool { return writers[0].Count() > before+20 }) // writes go on
+		cluster.WaitFor(t, func() bool { return writers[0].Count() > before+20 }) // Writes continue.
 	}
 	cancel()
 	wg.Wait()
@@ -100,7 +100,7 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	cluster.WaitFor(t, func() bool { return cb.Set(ctx, "after", "2", 0).Err() == nil })
 	a.Start()
 	cluster.WaitFor(t, func() bool { return ca.Get(ctx, "after").Val() == "2" && ca.Get(ctx, "before").Val() == "1" })
-	// Its writes go to the new primary.
+	// The old primary forwards writes to the new one.
 	cluster.WaitFor(t, func() bool { return ca.Set(ctx, "through", "3", 0).Err() == nil })
 	cluster.WaitFor(t, func() bool { return cb.Get(ctx, "through").Val() == "3" })
 }

@@ -20,7 +20,7 @@ func TestNodesBypassTheProxy(t *testing.T) {
 	}
 	defer proxy.Close()
 	var asked atomic.Int64
-	go func() { // ends with the listener
+	go func() { // Closing the listener ends this goroutine.
 		for {
 			conn, err := proxy.Accept()
 			if err != nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// awkwardTexts are strings that an encoding may take for something else: numbers in other spellings, the bounds of the integer forms of RDB, and
-// bytes that mean something in RESP or in a pattern.
+// awkwardTexts are strings that an encoding may misinterpret: numbers in non-canonical form, the bounds of RDB's integer encodings, and
+// bytes that are special in RESP or in a glob pattern.
 var awkwardTexts = []string{
 	"", "0", "-0", "00", "007", "7", "01", "1", "+5", " 5", "5 ", "0612345678", "1.0", "1e3", "0x10", "inf", "nan",
 	"127", "128", "-128", "-129", "32767", "32768", "2147483647", "2147483648", "-2147483649", "9223372036854775807", "9223372036854775808", "-9223372036854775808",
@@ -129,7 +129,7 @@ func applyWrites(t *testing.T, c *redis.Client, commands [][]string) {
 	cluster.Must(t, err)
 }
 
-// contentsOf reads every key of a database by its type's own commands, which share no code with an import.
+// contentsOf reads every key of a database with the ordinary commands of its type, which share no code with an import.
 func contentsOf(t *testing.T, c *redis.Client) map[string]string {
 	t.Helper()
 	contents := map[string]string{}
@@ -167,7 +167,7 @@ func valueText(t *testing.T, c *redis.Client, key string) string {
 	return fmt.Sprintf("%s %#v", kind, value)
 }
 
-// streamText has a stream's entries, last id, groups, consumers and pending entries.
+// streamText returns a stream's entries, last id, groups, consumers and pending entries as text.
 func streamText(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()

@@ -25,9 +25,9 @@ import (
 
 var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip sends through each way")
 
-// TestRoundTrip sends random data with awkward values through each way into and out of Atoll. The result must have the same keys, namespaces and
-// tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll can't hold, so that
-// both halves of that rule are exercised.
+// TestRoundTrip sends random data with awkward values through each import, export and restore path. The result must have the same keys,
+// namespaces and tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll
+// can't hold, so that both halves of that rule are exercised.
 func TestRoundTrip(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -65,7 +65,7 @@ func TestRoundTrip(t *testing.T) {
 type tripTenant struct {
 	name, token string
 	db          int
-	// before is written before the copy or the backup is made, and after follows it.
+	// The commands to send before and after the copy or the backup is made.
 	before, after [][]string
 }
 
@@ -127,7 +127,8 @@ func (r *trip) writeBefore(to clients) {
 	}
 }
 
-// writeAfter begins in the database of the last write, so that a replication stream goes on without a SELECT.
+// writeAfter sends each tenant's later writes. It begins in the database of the last write, so that a replication stream continues without
+// a SELECT.
 func (r *trip) writeAfter(to clients) {
 	for _, n := range slices.Backward(r.tenants) {
 		applyWrites(r.T, to(n), n.after)
@@ -195,7 +196,7 @@ func (r *trip) follow(run *importRun, source clients, write func()) {
 	await("copied")
 	write()
 	cluster.Must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
-	await("followed") // otherwise the second command might copy everything again, and no write would have come through the stream
+	await("followed") // Otherwise the second import might copy everything again, and the replication stream would go untested.
 	run.kill()
 	run.out.Reset()
 	r.finish(run, "--finish")
@@ -295,8 +296,8 @@ func (r *trip) throughExport() {
 	})
 }
 
-// throughBackup restores a point in time between two rounds of changes to data, namespaces and tokens, both made after the backup. A redis-server that
-// gets the writes up to that point is the reference.
+// throughBackup makes a backup, then two rounds of changes to data, namespaces and tokens, and restores to a time between the rounds. The
+// reference is a redis-server that gets the writes up to that time.
 func (r *trip) throughBackup() {
 	b := &backedUp{Process: r.server, t: r.T, place: r.TempDir()}
 	_, reference := r.startRedis()
@@ -319,7 +320,7 @@ func (r *trip) throughBackup() {
 	r.server.CreateNamespace("too-late")
 	r.server.MustCLI("token", "revoke", "acme", revokedAfter)
 	cluster.Must(r.T, source(late).FlushAll(r.Context()).Err())
-	b.fetchAt(cluster.MomentBetween()) // the later changes are stored too
+	b.fetchAt(cluster.MomentBetween()) // Waits until the later changes are archived too.
 	restored := cluster.StartServer(r.T, "--from", b.fetchAt(moment).Directory)
 	r.writeBefore(reference)
 	r.writeAfter(reference)

@@ -121,7 +121,7 @@ func TestSave(t *testing.T) {
 		}
 	}
 	again := p.CreateNamespace("gone")
-	if id := number(t, p, again, "namespace_id"); id <= ids["gone"] || id <= floor-2 { // the save's view is a little older
+	if id := number(t, p, again, "namespace_id"); id <= ids["gone"] || id <= floor-2 { // The save's view is slightly older.
 		t.Errorf("id %d, when %d and revision %d were handed out", id, ids["gone"], floor)
 	}
 	if got, err := p.Do(ctx, again, "DBSIZE"); err != nil || got != int64(0) {
@@ -256,12 +256,12 @@ func TestSaveIsChecked(t *testing.T) {
 	s.Stop()
 	refuses(s, t, "holds a node already", "--from", dir)
 
-	// If the server is killed at any moment, it starts over or continues with a complete restore.
+	// Whenever the server is killed, its next start either begins the restore again or finds it complete.
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	for range 8 {
 		p.Args = []string{"--from", dir}
 		p.Start()
-		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Any moment will do.
+		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Kill it at a random step.
 		p.Kill()
 	}
 	p.Start()

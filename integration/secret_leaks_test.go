@@ -186,7 +186,7 @@ func startMonitor(t *testing.T, s *cluster.Process) func() string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = conn.Close() }) // it is closed with the server, if not before
+	t.Cleanup(func() { _ = conn.Close() }) // The server may have closed it already.
 	if err := conn.SetDeadline(time.Now().Add(2 * cluster.ReadyWait)); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func apiGet(t *testing.T, s *cluster.Process, path string) []byte {
 	return body
 }
 
-// checkFiles looks into every file of the data directory: Raft's log and store, views, rows, the replicated log.
+// checkFiles searches every file of the data directory for secrets: Raft's log and store, views, sstables and the replication log.
 func checkFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 	t.Helper()
 	var names []string

@@ -60,7 +60,7 @@ func TestServerLifecycle(t *testing.T) {
 	}
 }
 
-// TestKilledServer kills a server under writes: everything that it acknowledged is there afterwards.
+// TestKilledServer kills a server under write load. Every acknowledged write must be there after the restart.
 func TestKilledServer(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)

@@ -19,19 +19,19 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// untilProblem waits until atoll status lists a problem whose line matches a pattern, with what to do.
+// untilProblem waits until `atoll status` lists a problem that matches pattern, followed by advice.
 func untilProblem(p *cluster.Process, pattern string) {
 	p.T.Helper()
 	untilOutput(p, `(?m)^- `+pattern+`.*\n  what to do: \S`, "status")
 }
 
-// untilHealthy waits until atoll status finds nothing, and its check passes.
+// untilHealthy waits until `atoll status --check` reports no problems.
 func untilHealthy(p *cluster.Process) {
 	p.T.Helper()
 	untilOutput(p, `^OK: no problems\n\nCLUSTER `, "status", "--check")
 }
 
-// createReplicated makes a replicated namespace, and returns its token.
+// createReplicated creates a namespace with `replicated` durability, and returns its token.
 func createReplicated(p *cluster.Process, name string) string {
 	p.T.Helper()
 	secret := "secret-of-the-namespace-" + name
@@ -42,7 +42,7 @@ func createReplicated(p *cluster.Process, name string) string {
 	return secret
 }
 
-// With one of two data nodes dead, replicated writes are refused, and every view says so.
+// With one of two data nodes dead, replicated writes are refused, and every status output reports it.
 func TestStatusOfRefusedWrites(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -106,7 +106,7 @@ func TestStatusOfMetadataNodes(t *testing.T) {
 	}
 	untilHealthy(others[0])
 	others[1].Kill()
-	for _, p := range []*cluster.Process{s, others[0]} { // a follower says the same as the leader
+	for _, p := range []*cluster.Process{s, others[0]} { // A follower reports the same as the leader.
 		untilProblem(p, `metadata_node_down \(warning\) metadata node meta-3`)
 	}
 	others[0].Kill()
@@ -188,7 +188,7 @@ func TestStatusOfDisks(t *testing.T) {
 	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
 	const written = 8 << 20
 	c := s.Redis("")
-	for range written >> 16 { // like a queue: much is written, and little stays
+	for range written >> 16 { // Like a queue: many bytes are written, but little data remains.
 		cluster.Must(t, c.Set(t.Context(), "k", strings.Repeat("v", 1<<16), 0).Err())
 	}
 	row := regexp.MustCompile(`DISK +DATA +LOG +SAVES +LOST WRITES +OTHER +FREE +CAPACITY\none +(\d+) +(\d+) +\d+ +0 +\d+ +[1-9]\d* +[1-9]\d*\n`)
@@ -205,7 +205,7 @@ func TestStatusOfDisks(t *testing.T) {
 	wantMetric(s, metrics, `atoll_disk_used_bytes\{part="log"\} [1-9].*e\+0[67]`)
 
 	s.Stop()
-	s.Args = append(s.Args, "--disk-reserve", "1TiB") // no test machine has as much free
+	s.Args = append(s.Args, "--disk-reserve", "1TiB") // No test machine has this much free space.
 	s.Restart()
 	untilProblem(s, `disk_full \(critical\) node one`)
 }

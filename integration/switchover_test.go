@@ -30,7 +30,7 @@ type workload struct {
 	pushed  atomic.Int64
 	sums    []atomic.Int64 // The transactions that were acknowledged to each node's client.
 	nils    atomic.Int64   // The transactions that WATCH aborted.
-	stopped atomic.Bool    // every push has been answered, and none follows
+	stopped atomic.Bool    // Set once every push has been answered and no more will be sent.
 }
 
 func (w *workload) failed(what string, err error) bool {
@@ -63,7 +63,7 @@ func (w *workload) count(i int, c *redis.Client) {
 	}
 }
 
-// transact adds to a key that all nodes' clients change, by reading it first.
+// transact increments a key that all nodes' clients share, by a read-modify-write under WATCH.
 func (w *workload) transact(i int, c *redis.Client) {
 	for w.ctx.Err() == nil {
 		err := c.Watch(w.ctx, func(tx *redis.Tx) error {
@@ -106,7 +106,7 @@ func (w *workload) push(i int, c *redis.Client) {
 	}
 }
 
-// pop takes elements until there is none for a while after the others have stopped.
+// pop pops elements until BLPOP times out after the pushing clients have stopped.
 func (w *workload) pop(c *redis.Client) {
 	for {
 		last := w.stopped.Load()
@@ -129,8 +129,8 @@ func (w *workload) pop(c *redis.Client) {
 	}
 }
 
-// awaitRare has a client of each node wait at an empty list of its own. The function that it returns pushes one element to each list, and waits until that
-// is popped. The busy queue is seldom empty at the moment of a promotion.
+// awaitRare blocks one client of each node on its own empty list. The returned function pushes one element to each list, and waits until
+// it is popped. This covers clients that are blocked during a promotion, which the busy queue seldom has.
 func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 	var waiting sync.WaitGroup
 	for i, c := range clients {
@@ -142,7 +142,7 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 		}
 		late := time.AfterFunc(cluster.ReadyWait, func() {
 			for _, c := range clients {
-				_ = c.Close() // which ends the pop with an error
+				_ = c.Close() // This makes the BLPOP fail.
 			}
 		})
 		defer late.Stop()
@@ -150,8 +150,9 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 	}
 }
 
-// TestSwitchovers moves the primary around a group of three while clients of all nodes write, pop and run transactions. None of them sees an
-// error, and nothing is executed twice or lost. It tells what a promotion costs a client: its slowest command.
+// TestSwitchovers rotates the primary around a group of three while clients of all nodes write, pop and run transactions. No client may
+// see an error, and no command may be lost or executed twice. The test logs the slowest command during a promotion, as its cost to
+// clients.
 func TestSwitchovers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -177,7 +178,7 @@ func TestSwitchovers(t *testing.T) {
 	var costs []time.Duration
 	for round := range *switchovers {
 		serve := w.awaitRare(clients)
-		time.Sleep(100 * time.Millisecond) // Let the clients work undisturbed for a moment.
+		time.Sleep(100 * time.Millisecond) // Let the clients run undisturbed briefly.
 		for i := range w.slowest {
 			w.slowest[i].Store(0)
 		}
@@ -196,7 +197,7 @@ func TestSwitchovers(t *testing.T) {
 	for _, err := range w.errors {
 		t.Error(err)
 	}
-	// A command that was under way at the end may have been executed.
+	// A transaction that was in flight at the end may have been executed.
 	sum, err := nodes[0].Redis(token).Get(t.Context(), "sum").Int64()
 	cluster.Must(t, err)
 	told := int64(0)

@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestTranscripts runs the commands' transcripts, which hold a real Redis' replies, against a whole node over TCP, each file in a
-// namespace of its own.
+// TestTranscripts runs the command transcripts, which contain the replies of a real Redis, against a whole node over TCP. Each file gets
+// its own namespace.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
@@ -35,7 +35,7 @@ func TestTranscriptsOnAReplica(t *testing.T) {
 
 func transcripts(t *testing.T, s, node *cluster.Process) {
 	admin := s.Admin()
-	// The transcripts have an empty slow log, and on a busy machine any command can be slow.
+	// The transcripts expect an empty slow log, but on a busy machine any command can be slow.
 	if _, err := node.Do(t.Context(), s.AdminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "-1"); err != nil {
 		t.Fatal(err)
 	}

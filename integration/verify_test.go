@@ -141,7 +141,7 @@ func TestDebugVerify(t *testing.T) {
 		t.Errorf("health says %v, %s", err, stderr)
 	}
 	server.WaitLog("a file of rows is damaged")
-	cluster.WaitFor(t, func() bool { return strings.Contains(server.MustCLI("node", "list"), "read-only") }) // with the node's next report
+	cluster.WaitFor(t, func() bool { return strings.Contains(server.MustCLI("node", "list"), "read-only") }) // after its next report
 	if info, err := server.Do(t.Context(), server.AdminToken(), "INFO", "node"); err != nil || !strings.Contains(fmt.Sprint(info), "node_damaged:1") {
 		t.Errorf("INFO says %v, %v", info, err)
 	}

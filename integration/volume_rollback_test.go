@@ -61,7 +61,7 @@ func TestVolumeRolledBack(t *testing.T) {
 	if got, err := b.Do(t.Context(), "", "EXISTS", "lost0", "common0", "new0"); err != nil || got != int64(2) {
 		t.Errorf("the replica has %v of the keys, %v", got, err)
 	}
-	if kept, err := filepath.Glob(filepath.Join(b.Dir, "data/saves/[dl]*-*")); err != nil || len(kept) != 1 { // a diverged-* save, or a list lost-*
+	if kept, err := filepath.Glob(filepath.Join(b.Dir, "data/saves/[dl]*-*")); err != nil || len(kept) != 1 { // diverged-* or lost-*
 		t.Errorf("the replica keeps %v, %v", kept, err)
 	}
 }
