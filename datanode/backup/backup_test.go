@@ -37,7 +37,7 @@ func must(tb testing.TB, err error) {
 	}
 }
 
-// server is an S3 server of the test's own, that fails as it is told to.
+// server is an in-process S3 server with injectable faults.
 type server struct {
 	url   string
 	fault atomic.Pointer[func(w http.ResponseWriter, r *http.Request, next http.Handler)]
@@ -87,7 +87,7 @@ func each(t *testing.T, run func(t *testing.T, r *Repo)) {
 	t.Run("S3 with a key", func(t *testing.T) { run(t, newRepo(t, newServer(t).url, key)) })
 }
 
-// fakeSave makes a directory like a save's, whose tables are those of numbers.
+// fakeSave creates a directory that looks like a save, with one sstable for each of numbers.
 func fakeSave(t *testing.T, numbers ...int) string {
 	dir := t.TempDir()
 	must(t, os.MkdirAll(filepath.Join(dir, "pebble"), 0o700))
@@ -123,7 +123,7 @@ func moment(i int) At {
 	return At{MadeMs: noon.Add(time.Duration(i) * time.Hour).UnixMilli(), ClusterID: "c", History: "h", Epoch: 1, Index: uint64(100 * i)}
 }
 
-// run makes the backup of a save, and checks that it comes back.
+// run backs up a save, and checks that a fetch returns the same files.
 func run(t *testing.T, r *Repo, i int, dir string) (*Manifest, Backup) {
 	t.Helper()
 	m, b, err := r.Run(t.Context(), dir, origin, moment(i), new(Progress))
@@ -137,7 +137,7 @@ func run(t *testing.T, r *Repo, i int, dir string) (*Manifest, Backup) {
 	return m, b
 }
 
-// A backup comes back as it was, and a later one sends what is new alone.
+// A fetched backup equals the original, and a later backup uploads only the new files.
 func TestBackups(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		if _, err := r.Find(t.Context(), ""); !errors.Is(err, ErrNotFound) {
@@ -162,7 +162,7 @@ func TestBackups(t *testing.T) {
 	})
 }
 
-// A bit that flips, a part that is missing, an object that is gone: each is found and named, and what has it isn't given out.
+// A flipped bit, a truncated object and a missing object are each detected and named, and the affected backup can't be fetched.
 func TestDamage(t *testing.T) {
 	key, err := NewKey()
 	must(t, err)
@@ -183,7 +183,7 @@ func TestDamage(t *testing.T) {
 			harms := map[string][]byte{"longer": append(slices.Clone(whole), 'x')}
 			if len(whole) > 0 {
 				flipped := slices.Clone(whole)
-				flipped[len(whole)/2] ^= 1 // not in a manifest's version, which is refused by another error
+				flipped[len(whole)/2] ^= 1 // This misses a manifest's version, which would cause another error.
 				harms["flipped"], harms["cut"] = flipped, whole[:len(whole)-1]
 			}
 			if object != b.object {
@@ -208,7 +208,8 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// Without the key nothing is read, and the error says so. Another key begins anew instead of counting on what it can't read.
+// Without the right key nothing can be read, and the error says so. A backup with another key uploads everything again, instead of reusing
+// objects that it can't read.
 func TestKeys(t *testing.T) {
 	one, err := NewKey()
 	must(t, err)
@@ -245,7 +246,8 @@ func TestKeys(t *testing.T) {
 	}
 }
 
-// Errors and cut transfers are tried again. Where nothing helps, the backup fails, nobody sees it, and the next attempt sends the rest.
+// Errors and interrupted transfers are retried. If all retries fail, the backup fails and isn't listed, and the next attempt uploads only
+// the rest.
 func TestFaults(t *testing.T) {
 	for _, kind := range []string{"error", "cut request", "cut answer"} {
 		t.Run(kind, func(t *testing.T) {
@@ -300,11 +302,11 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// What the rules want stays, with all that it needs; the rest goes once it is old enough.
+// Tidy retains the backups that the retention rules select, with all their objects. It deletes the rest after the grace period.
 func TestKeep(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	var names []string
-	for i := range 30 { // one each 12 hours
+	for i := range 30 { // One backup every 12 hours.
 		_, b, err := r.Run(t.Context(), fakeSave(t, i, i+1), origin, moment(12*i), new(Progress))
 		must(t, err)
 		names = append(names, b.Name)
@@ -322,7 +324,7 @@ func TestKeep(t *testing.T) {
 			t.Errorf("%s: %v, %v", b.Name, damaged, err)
 		}
 	}
-	// Monday 21 December at noon is the first; the last is Monday 4 January at midnight and a half... counted from the newest.
+	// Expect the last 2 backups, and the newest backup of each of the last 3 days and the last 2 weeks.
 	want := map[string]bool{names[29]: true, names[28]: true}
 	days, weeks := map[int]bool{}, map[int]bool{}
 	for i := 29; i >= 0; i-- {
@@ -343,7 +345,7 @@ func TestKeep(t *testing.T) {
 	}
 }
 
-// A storage that isn't there is said to be missing.
+// A missing directory or bucket is reported as missing, with advice.
 func TestPlaces(t *testing.T) {
 	r := newRepo(t, filepath.Join(t.TempDir(), "unmounted"), "")
 	if _, _, err := r.Run(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress)); err == nil || !strings.Contains(err.Error(), "mount") {
@@ -374,7 +376,7 @@ func add(t *testing.T, l *replog.Log, epoch, to uint64) {
 	must(t, l.Sync())
 }
 
-// stored returns the epochs of the entries behind an index that come back.
+// stored reads the archived log after an index, and returns the epoch of each entry.
 func stored(t *testing.T, r *Repo, after uint64) (epochs []uint64, err error) {
 	err = r.Read(t.Context(), after, func(body []byte) error {
 		if want := after + uint64(len(epochs)) + 1; replog.BodyIndex(body) != want {
@@ -393,23 +395,24 @@ func step(t *testing.T, s *Shipper, gap bool) {
 	}
 }
 
-// The log comes back without a gap, though another node goes on with it, and another primary with other entries. A gap is found and told.
+// The archived log reads back without a gap when another node takes over archiving, and when a new primary replaces the last entries. A
+// real gap is detected and reported.
 func TestEntries(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
 		add(t, a, 1, 50)
 		first := r.Ship(a, func() uint64 { return a.State().Last })
-		step(t, first, true) // the first backup comes after
+		step(t, first, true) // A gap, because there is no backup yet.
 		add(t, a, 1, 300)
 		step(t, first, false)
 		add(t, a, 1, 310)
 		step(t, first, false)
 		first.Close()
 
-		add(t, b, 1, 200) // a replica that lags
+		add(t, b, 1, 200) // A lagging replica.
 		second := r.Ship(b, func() uint64 { return b.State().Last })
 		step(t, second, false)
-		add(t, b, 1, 305) // and becomes the primary without the last entries
+		add(t, b, 1, 305) // It becomes the primary without the last entries.
 		add(t, b, 2, 400)
 		step(t, second, false)
 		second.Close()
@@ -444,7 +447,7 @@ func TestEntries(t *testing.T) {
 	})
 }
 
-// A damaged part of the log is named, and nothing of the entry in question is handed on.
+// The error for a damaged log part names that part, and the damaged entry isn't passed to the caller.
 func TestDamagedEntries(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	dir := t.TempDir()

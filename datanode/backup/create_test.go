@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// flipping is a storage that flips a bit of so many objects whose names contain a text.
+// flipping is a storage that flips a bit in uploads whose names contain text. The field times limits how often.
 type flipping struct {
 	Storage
 	text  string
@@ -39,7 +39,8 @@ func rot(t *testing.T, r *Repo, object string, size int64) {
 	must(t, in.Close())
 }
 
-// A table that Verify has named is sent again, however late the next backup is, which mends the earlier backups too.
+// An sstable that Verify has reported as damaged is uploaded again by the next backup, however late that is. This repairs the earlier
+// backups too.
 func TestDamagedTableIsSentAgain(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		save := fakeSave(t, 1, 2)
@@ -59,7 +60,7 @@ func TestDamagedTableIsSentAgain(t *testing.T) {
 	})
 }
 
-// A table that a backup has sent before it was cut short may never have been read back.
+// An sstable left by an interrupted backup may never have been verified, so the next backup reads it back.
 func TestLeftTableIsReadBack(t *testing.T) {
 	r, save := newRepo(t, t.TempDir(), ""), fakeSave(t, 1)
 	m, b := run(t, r, 1, save)
@@ -68,7 +69,7 @@ func TestLeftTableIsReadBack(t *testing.T) {
 	run(t, r, 2, save)
 }
 
-// A backup isn't good if the log after it is damaged or has a gap.
+// A backup fails verification if the archived log after it is damaged or has a gap.
 func TestVerifyReadsTheLog(t *testing.T) {
 	r, l := newRepo(t, t.TempDir(), ""), newLog(t, replog.Start{History: "h"})
 	s := r.Ship(l, func() uint64 { return l.State().Last })
@@ -91,7 +92,7 @@ func TestVerifyReadsTheLog(t *testing.T) {
 	}
 }
 
-// What arrives damaged is sent again. Where that doesn't help, there is no backup.
+// An object that is corrupted during upload is uploaded again. If that keeps failing, no backup is listed.
 func TestReadBack(t *testing.T) {
 	for _, dir := range []string{tablesDir, savesDir, manifestsDir} {
 		r, save := newRepo(t, t.TempDir(), ""), fakeSave(t, 1)

@@ -23,7 +23,7 @@ func (s hooked) Put(ctx context.Context, name string, r io.Reader, size int64) e
 	return s.Storage.Put(ctx, name, r, size)
 }
 
-// Clusters that have all found a destination unclaimed: exactly one gets it.
+// If several clusters find a destination unclaimed at the same time, exactly one claim succeeds.
 func TestClaimsAtOnce(t *testing.T) {
 	each(t, func(t *testing.T, destination *Repo) {
 		var errs [3]error
@@ -50,7 +50,8 @@ func TestClaimsAtOnce(t *testing.T) {
 	})
 }
 
-// A claim that was killed at any step leaves the destination to the same cluster at once, and to another one after a while.
+// After a claim is killed at any step, the same cluster can claim the destination immediately. Another cluster can do so after a while,
+// unless the first claim had completed.
 func TestClaimEndsAtEachStep(t *testing.T) {
 	for steps := 0; ; steps++ {
 		dir, second := t.TempDir(), t.TempDir()
@@ -80,7 +81,7 @@ func TestClaimOfBackupsWithoutOwner(t *testing.T) {
 
 func TestNoPlainTextBesideEncryptedBackups(t *testing.T) {
 	key, dir, save := newKey(t), t.TempDir(), fakeSave(t, 1)
-	run(t, newRepo(t, dir, ""), 1, save) // encryption may be turned on later
+	run(t, newRepo(t, dir, ""), 1, save) // Encryption may be turned on later.
 	run(t, newRepo(t, dir, key), 2, save)
 	before := len(files(t, dir))
 	if _, _, err := newRepo(t, dir, "").Run(t.Context(), fakeSave(t, 2), origin, moment(3), new(Progress)); !errors.Is(err, ErrKey) || len(files(t, dir)) != before {
@@ -88,7 +89,7 @@ func TestNoPlainTextBesideEncryptedBackups(t *testing.T) {
 	}
 }
 
-// An object that goes away while a backup counts on it fails that backup.
+// A backup fails if an object that it reuses is deleted while it runs.
 func TestObjectDisappearsDuringBackup(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	m, _ := run(t, r, 1, fakeSave(t, 1))
@@ -98,7 +99,7 @@ func TestObjectDisappearsDuringBackup(t *testing.T) {
 	}
 }
 
-// The volume is unmounted before each object of a backup in turn, and leaves an empty directory. No backup is made in that.
+// Each round unmounts the volume before another object of a backup, which leaves an empty mount point. No backup may be made there.
 func TestEmptyMountPoint(t *testing.T) {
 	for steps := range 4 {
 		dir := filepath.Join(t.TempDir(), "mnt")
@@ -123,7 +124,7 @@ func TestEmptyMountPoint(t *testing.T) {
 	}
 }
 
-// A node with any key may add to a destination. A node without one may not if the newest backup, or the log after it, is encrypted.
+// A node with any key may add to a destination. A node without a key may not, if the newest backup or the log after it is encrypted.
 func TestCheckRefusesOnlyPlainText(t *testing.T) {
 	dir, one, two := t.TempDir(), newKey(t), newKey(t)
 	must(t, newRepo(t, dir, "").Claim(t.Context(), "c"))

@@ -18,7 +18,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// faulty is a storage that asks before each Put, Get and Delete whether it fails. A Put fails in the middle of its object.
+// faulty is a storage that calls fault before each Put, Get and Delete, to decide whether it fails. A Put fails halfway through its
+// object.
 type faulty struct {
 	Storage
 	fault func(ctx context.Context, put bool) error
@@ -47,7 +48,8 @@ func (s faulty) Delete(ctx context.Context, name string) error {
 
 var errEnded = errors.New("the process has ended")
 
-// failFrom returns a repo of a directory where, after so many steps, every Put fails with ENOSPC, or everything with errEnded.
+// failFrom returns a Repo in dir that begins to fail after the given number of steps. If why is ENOSPC every Put fails, and if it is
+// errEnded every operation does.
 func failFrom(t *testing.T, dir string, steps int, why error) *Repo {
 	r := newRepo(t, dir, "")
 	r.Pause = 0
@@ -62,7 +64,8 @@ func failFrom(t *testing.T, dir string, steps int, why error) *Repo {
 	return r
 }
 
-// The process ends, or the storage is full, at each step of a backup and of the tidying after it. All backups that are listed are whole, and the next one succeeds.
+// The process dies, or the storage fills up, at each step of a backup and of the Tidy after it. Every listed backup must be complete, and
+// the next backup must succeed.
 func TestBackupEndsAtEachStep(t *testing.T) {
 	before, save := t.TempDir(), fakeSave(t, 2, 4)
 	run(t, newRepo(t, before, ""), 1, fakeSave(t, 1, 2))
@@ -96,7 +99,7 @@ func TestBackupEndsAtEachStep(t *testing.T) {
 	}
 }
 
-// A fetch that ends at any step leaves no save, and the next one finishes it.
+// A fetch that is interrupted at any step leaves no valid save, and the next fetch completes it.
 func TestFetchEndsAtEachStep(t *testing.T) {
 	dir, save := t.TempDir(), fakeSave(t, 1, 2)
 	r := newRepo(t, dir, "")
@@ -117,7 +120,7 @@ type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-// A full disk under a fetch isn't taken for damage of the backup.
+// A full local disk during a fetch isn't reported as damage to the backup.
 func TestFetchToAFullDisk(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		m, _ := run(t, r, 1, fakeSave(t, 1))
@@ -127,7 +130,7 @@ func TestFetchToAFullDisk(t *testing.T) {
 	})
 }
 
-// Entries that a full storage has refused are stored once it has room.
+// Entries that a full storage has refused are archived once it has space.
 func TestEntriesOnAFullDisk(t *testing.T) {
 	dir, l := t.TempDir(), newLog(t, replog.Start{History: "h"})
 	r := failFrom(t, dir, 0, syscall.ENOSPC)
@@ -145,7 +148,7 @@ func TestEntriesOnAFullDisk(t *testing.T) {
 	}
 }
 
-// A stalled transfer is ended and tried again. The test's clock stands still during the healthy ones.
+// A stalled transfer is cancelled and retried. The fake clock doesn't advance during healthy transfers, so they never time out.
 func TestStalls(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r, calls := newRepo(t, t.TempDir(), ""), 0
@@ -159,7 +162,7 @@ func TestStalls(t *testing.T) {
 	})
 }
 
-// Nothing waits for ever for an S3 server that doesn't answer.
+// Every operation times out if the S3 server doesn't answer.
 func TestSilentServer(t *testing.T) {
 	s := newServer(t)
 	silent := func(_ http.ResponseWriter, req *http.Request, _ http.Handler) {

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// A step ends though there are new entries whenever it looks.
+// Step returns even if new entries keep arriving.
 func TestStepUnderSteadyWrites(t *testing.T) {
 	l, applied := newLog(t, replog.Start{History: "h"}), uint64(0)
 	add(t, l, 1, 20)
@@ -21,12 +21,12 @@ func TestStepUnderSteadyWrites(t *testing.T) {
 	}
 }
 
-// Whichever of two nodes stores its entries last, the log that comes back is the one that has got furthest, whole.
+// Two nodes archive concurrently. Whichever writes last, reading returns the most advanced log in full.
 func TestTwoShippers(t *testing.T) {
 	type turn struct{ node, epoch, to uint64 }
 	for name, c := range map[string]struct {
 		turns []turn
-		want  []turn // of the entries behind 10
+		want  []turn // The expected entries after index 10.
 	}{
 		"one lags":              {[]turn{{1, 1, 12}, {0, 1, 30}, {1, 1, 15}, {0, 1, 40}}, []turn{{0, 1, 40}}},
 		"they overtake":         {[]turn{{0, 1, 15}, {1, 1, 20}, {0, 1, 25}, {1, 1, 30}, {0, 1, 27}}, []turn{{0, 1, 30}}},
@@ -60,7 +60,7 @@ func TestTwoShippers(t *testing.T) {
 	}
 }
 
-// Entries that a failover has lost don't fill a gap in the log of the next primary.
+// Entries lost in a failover must not fill a gap in the next primary's archived log.
 func TestLostEntriesFillNoGap(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
@@ -100,10 +100,11 @@ func TestOverriddenBackupIsAGap(t *testing.T) {
 	}
 }
 
-// A data directory that was put back writes other entries under the same indexes, in the same epoch or a lower one.
+// A data directory that is rolled back to a copy writes different entries at the same indexes, in the same epoch or a lower one.
 func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
-	// life returns the shipper of a log that shares its first 10 entries with the others, and a function that writes up to an index.
+	// life simulates one run from the copy, which has 10 entries. It returns the log's shipper, and a function that appends up to an
+	// index.
 	life := func(name byte, epoch uint64) (*Shipper, func(to uint64)) {
 		l := newLog(t, replog.Start{History: "h"})
 		add(t, l, 1, 10)
@@ -133,7 +134,7 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 	write(40)
 	limit := uint64(20)
 	same.applied = func() uint64 { return limit }
-	step(t, same, true) // the backups may be of the first life, so another one is needed
+	step(t, same, true) // The existing backups may be from the first run, so a new one is needed.
 	limit = 40
 	step(t, same, false)
 	var names []byte

@@ -42,7 +42,7 @@ func TestSeries(t *testing.T) {
 	})
 }
 
-// A series goes with the log, once it ends before the oldest backup. Other objects stay, whatever their names look like.
+// A metadata series is pruned with the log, once it ends before the oldest backup. Foreign objects stay, whatever their names.
 func TestSeriesArePruned(t *testing.T) {
 	r, ctx := newRepo(t, t.TempDir(), ""), t.Context()
 	oldest := Backup{Made: r.Now().Add(-72 * time.Hour)}

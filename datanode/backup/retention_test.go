@@ -34,7 +34,7 @@ func verifyAll(t *testing.T, r *Repo, want int) {
 	}
 }
 
-// storeNumbered stores a backup with the object names of 8e4d95e, and returns these.
+// storeNumbered stores a backup with the object names that release 8e4d95e used, and returns those names.
 func storeNumbered(t *testing.T, dir string, of Store, at At, table int) (objects []string) {
 	m, name := &Manifest{Format: 1, Store: of, At: at}, nameOf(of, at)
 	for _, file := range []string{fmt.Sprintf("pebble/%06d.sst", table), "pebble/MANIFEST-000001", "pebble/OPTIONS-000003", "log/000000000000000a.log", "view.base", "save.json"} {
@@ -51,7 +51,7 @@ func storeNumbered(t *testing.T, dir string, of Store, at At, table int) (object
 	return objects
 }
 
-// A data directory that is put back from a copy gives the same table numbers to other rows, in tables of the same size or another.
+// A data directory that is rolled back to a copy reuses sstable numbers for other content, of the same or a different size.
 func TestRepeatedTableNumbers(t *testing.T) {
 	each(t, func(t *testing.T, r *Repo) {
 		for i, rows := range []string{"first", "other", "the third"} {
@@ -63,7 +63,7 @@ func TestRepeatedTableNumbers(t *testing.T) {
 	})
 }
 
-// A table is read again to compute its name only if the file has changed.
+// An sstable is hashed again for its object name only if its size or modification time has changed.
 func TestUnchangedTableIsNotRead(t *testing.T) {
 	r, save := newRepo(t, t.TempDir(), ""), fakeSave(t)
 	table := filepath.Join(save, "pebble/000007.sst")
@@ -72,7 +72,7 @@ func TestUnchangedTableIsNotRead(t *testing.T) {
 	info, err := os.Stat(table)
 	must(t, err)
 	writeFile(t, table, "other")
-	must(t, os.Chtimes(table, time.Time{}, info.ModTime())) // shows whether it is read
+	must(t, os.Chtimes(table, time.Time{}, info.ModTime())) // Hide the change, so that the hash shows a second read.
 	second, _, err := r.Run(t.Context(), save, origin, moment(2), new(Progress))
 	if must(t, err); second.Files[0] != first.Files[0] {
 		t.Errorf("the table was read again: %+v", second.Files[0])
@@ -91,7 +91,7 @@ func TestPutNeverReplaces(t *testing.T) {
 	})
 }
 
-// Foreign files, a destination inside this one, and a second cluster's backups stay, whatever their names.
+// Tidy leaves foreign files, a nested destination and another cluster's backups alone, whatever their names.
 func TestTidyLeavesForeignFiles(t *testing.T) {
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")
@@ -132,7 +132,8 @@ func TestTidyLeavesForeignFiles(t *testing.T) {
 	verifyAll(t, r, 2)
 }
 
-// Backups with the names of 8e4d95e are listed, verified, fetched and pruned beside new ones, also those of a disk that makes no more backups.
+// Backups with the object names of release 8e4d95e are listed, verified, fetched and pruned alongside new ones. This includes backups from
+// a disk that no longer makes any.
 func TestNumberedBackups(t *testing.T) {
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")
@@ -157,7 +158,7 @@ func TestNumberedBackups(t *testing.T) {
 	}
 }
 
-// After a clock was set back, the new backup isn't the newest by its name, and stays all the same.
+// After the clock is set back, the new backup isn't the newest by name. Tidy must retain it anyway.
 func TestTidyKeepsTheBackupJustMade(t *testing.T) {
 	r := newRepo(t, t.TempDir(), "")
 	run(t, r, 100, fakeSave(t, 1))
@@ -167,7 +168,8 @@ func TestTidyKeepsTheBackupJustMade(t *testing.T) {
 	verifyAll(t, r, 2)
 }
 
-// Backups with a key that the node no longer has keep their objects, and don't keep those of the current key from being swept.
+// Backups made with a key that the node no longer has retain their objects. They don't prevent the removal of the current key's unused
+// objects.
 func TestTidyWithAnEarlierKey(t *testing.T) {
 	dir := t.TempDir()
 	repos := [...]*Repo{newRepo(t, dir, newKey(t)), newRepo(t, dir, newKey(t))}
@@ -185,8 +187,8 @@ func TestTidyWithAnEarlierKey(t *testing.T) {
 	}
 }
 
-// After a change of the key another node makes the backups. Those with the old key are pruned if their disk is known to be the cluster's. If not they stay,
-// and the log is pruned all the same.
+// After a key change, another node makes the backups. Backups with the old key are pruned only if their disk is known to belong to the
+// cluster. The log is pruned in either case.
 func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
 	dir, other := t.TempDir(), Store{NodeID: "b", Incarnation: "KLMNOPQRST"}
 	_, first, err := newRepo(t, dir, newKey(t)).Run(t.Context(), fakeSave(t, 1), other, moment(1), new(Progress))
@@ -208,7 +210,8 @@ func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
 	}
 }
 
-// Files follow the group permissions of the destination, so that nodes with different user ids can share it. A default mode doesn't publish them.
+// Files get the group permissions of the destination directory, so that nodes with different user ids can share it. The default mode 0755
+// doesn't make them world-readable.
 func TestFileModes(t *testing.T) {
 	for root, want := range map[fs.FileMode]fs.FileMode{0o700: 0o700, 0o755: 0o750, 0o770 | fs.ModeSetgid: 0o770, 0o777: 0o777} {
 		dir := t.TempDir()

@@ -38,7 +38,7 @@ func lockedBucket(t *testing.T) *Repo {
 	return newRepo(t, s.url, "")
 }
 
-// A bucket with object locks takes a claim, small objects and multipart uploads, and old backups are pruned.
+// In a bucket with object locks, claims, small objects and multipart uploads work, and old backups are pruned.
 func TestObjectLocks(t *testing.T) {
 	sizetest.LongOnly(t)
 	r, save := lockedBucket(t), fakeSave(t, 1)
@@ -53,7 +53,7 @@ func TestObjectLocks(t *testing.T) {
 	verifyAll(t, r, 1)
 }
 
-// The uploads of a killed process are aborted once they are old. Foreign ones stay.
+// A killed process's multipart uploads are aborted once they are old. Foreign uploads stay.
 func TestKilledUploads(t *testing.T) {
 	r := lockedBucket(t)
 	m, _ := run(t, r, 1, fakeSave(t, 1))
@@ -74,7 +74,7 @@ func TestKilledUploads(t *testing.T) {
 	}
 }
 
-// The client knows the region without a request.
+// The client derives the region from the destination's URL, without a request.
 func TestRegionOfHost(t *testing.T) {
 	for destination, want := range map[string]string{
 		"s3://s3.eu-central-1.amazonaws.com/bucket":                  "eu-central-1",
@@ -87,7 +87,7 @@ func TestRegionOfHost(t *testing.T) {
 	} {
 		b := newRepo(t, destination, "").Storage.(*bucket)
 		ctx, cancel := context.WithCancel(t.Context())
-		cancel() // no request can leave
+		cancel() // This prevents any request.
 		region, err := b.client.GetBucketLocation(ctx, b.name)
 		if err != nil || region != want {
 			t.Errorf("%s is in %q, want %s: %v", destination, region, want, err)
@@ -95,7 +95,8 @@ func TestRegionOfHost(t *testing.T) {
 	}
 }
 
-// A lifecycle rule has moved a table to cold storage. The next backup stores another copy and can be fetched; the earlier one says why it can't.
+// A lifecycle rule has moved an sstable to cold storage. The next backup uploads another copy and can be fetched. Fetching the earlier
+// backup fails with the reason.
 func TestObjectsInColdStorage(t *testing.T) {
 	for _, class := range []string{"GLACIER", "DEEP_ARCHIVE", "INTELLIGENT_TIERING"} {
 		s, save := newServer(t), fakeSave(t, 1)

@@ -17,7 +17,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// slowLink hands requests to a handler, at 64 KiB a second.
+// slowLink is a RoundTripper that passes requests to a handler at 64 KiB per second.
 type slowLink struct{ next http.Handler }
 
 func (l slowLink) RoundTrip(req *http.Request) (*http.Response, error) {
@@ -38,7 +38,7 @@ func (l slowLink) RoundTrip(req *http.Request) (*http.Response, error) {
 	return rec.Result(), nil
 }
 
-// A part takes over four minutes of the test's clock, and is no stall.
+// A slow upload isn't a stall, even if one part takes over four minutes on the fake clock.
 func TestSlowLink(t *testing.T) {
 	sizetest.LongOnly(t)
 	bubbletest.Run(t, func(t *testing.T) {
