@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// seen is a step of a series: a view whose only namespace was last changed at a revision.
+// seen is one step of a metadata series: a view at revision, whose only namespace was last modified at revision changed.
 type seen struct {
 	sinceMS, atMS     int64
 	revision, changed uint64
@@ -28,7 +28,7 @@ func (s seen) step(t *testing.T) tenant.Step {
 	return tenant.Step{SinceMS: s.sinceMS, AtMS: s.atMS, Changes: []*tenant.Change{change}}
 }
 
-// The backup has revision 10 and was made at 100. The point in time is 500.
+// In all cases the backup has revision 10 and was made at time 100, and the restore targets time 500.
 func TestViewAtPointInTime(t *testing.T) {
 	type series struct {
 		untilMS int64

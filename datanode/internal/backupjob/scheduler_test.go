@@ -69,7 +69,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	return b
 }
 
-// watchedStorage calls a function before each manifest that is about to be stored.
+// watchedStorage calls a function before it stores each manifest.
 type watchedStorage struct {
 	backup.Storage
 	manifest func()
@@ -103,7 +103,7 @@ func TestBackupRequestedDuringBackup(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { b.makeBackups(t.Context()) })
 	t.Cleanup(work.Wait)
-	for s := b.State(); s.Running || s.LastMs == 0; s = b.State() { // as atoll backup run waits
+	for s := b.State(); s.Running || s.LastMs == 0; s = b.State() { // Poll as `atoll backup run` does.
 		if s.Error != "" {
 			t.Fatal(s.Error)
 		}
@@ -134,7 +134,7 @@ func TestVerify(t *testing.T) {
 	}
 }
 
-// A failure of the log is reported until the log is stored again, whatever the backups do.
+// An error in archiving the log is reported until archiving succeeds again. A successful backup doesn't clear it.
 func TestLogErrorOutlastsBackup(t *testing.T) {
 	b := newScheduler(t)
 	b.logFailed("", io.ErrShortWrite)
@@ -148,7 +148,7 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 	}
 }
 
-// A node claims a destination by itself only just after a cluster below format version 3 has scheduled it.
+// A node claims an unclaimed destination itself only if the schedule is recent and the cluster's format version is below 3.
 func TestLateClaim(t *testing.T) {
 	b := newScheduler(t)
 	for _, c := range []struct {
