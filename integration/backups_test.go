@@ -60,7 +60,7 @@ func TestBackups(t *testing.T) {
 		}
 		return err
 	})
-	p.IDOf(replica) // the leader chooses among the nodes that have reported that they serve
+	p.IDOf(replica) // The leader picks the backup node among the nodes that report as serving.
 	p.MustCLI("backup", "schedule", "--to", place, "--every", "24h")
 	p.MustCLI("backup", "run")
 	set(1000, 1100)
@@ -73,7 +73,7 @@ func TestBackups(t *testing.T) {
 	if len(all.Backups) < 2 || all.Backups[0].KeyID == "" || all.State.Node == primary {
 		t.Errorf("the replica has made %+v", all)
 	}
-	for tries := 3; ; tries-- { // a compaction between two backups leaves them no table in common
+	for tries := 3; ; tries-- { // Retry, because after a compaction two backups share no sstable.
 		last, err := p.Admin().ShowBackup(ctx, "latest")
 		if err == nil && last.NewBytes < last.Bytes && last.NewBytes > 0 {
 			break

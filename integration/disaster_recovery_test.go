@@ -25,7 +25,7 @@ type backedUp struct {
 	t     *testing.T
 	place string
 	keys  []string // The flags that are needed to read the backups.
-	acme  string   // token of a namespace that the backup has, with the key "before"
+	acme  string   // The token of a namespace that is in the backup, with the key "before".
 }
 
 func startBackedUp(t *testing.T) *backedUp {
@@ -87,7 +87,7 @@ func (b *backedUp) fetch(args ...string) fetched {
 	return fetchBackup(b.t, b.place, append(args, b.keys...)...)
 }
 
-// fetchAt repeats a fetch of a point in time until the cluster has stored its log that far.
+// fetchAt retries a fetch of a point in time until the cluster has archived its log that far.
 func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	b.t.Helper()
 	b.Until("archiving the point in time", func(context.Context) error {
@@ -163,7 +163,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	}
 }
 
-// A node that takes over the backups also stores the metadata changes from the time when no node made backups.
+// A node that takes over the backups also archives the metadata changes from the period when no node made backups.
 func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -183,7 +183,7 @@ func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	if all, err := b.Admin().Backups(t.Context()); err != nil || all.State.Node != id {
 		t.Fatalf("the replica doesn't make the backups: %+v, %v", all.State, err)
 	}
-	b.fetchAt(cluster.MomentBetween()) // a replica knows that the cluster is idle
+	b.fetchAt(cluster.MomentBetween()) // This works on a replica too, which knows that the cluster is idle.
 	replica.Kill()
 	_, _, _ = b.CLI("token", "revoke", "acme", token.ID, "--wait", "0s")
 	cluster.WaitFor(t, func() bool {
@@ -208,7 +208,7 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 	b.MustCLI("ns", "delete", "gone", "--now", "--wait", "30s")
 	b.WaitLog("purged a deleted namespace")
 	var moments []time.Time
-	for i := range 3 { // one part of the log for each
+	for i := range 3 { // Each round archives one log part.
 		b.set(b.acme, fmt.Sprint("k", i))
 		moments = append(moments, cluster.MomentBetween())
 		b.fetchAt(moments[i])
