@@ -26,26 +26,6 @@ const (
 	metadataTimeout = 2 * time.Second // Timeout of a call to the metadata service.
 )
 
-// broadcast wakes the goroutines that wait for a change. Its owner's mutex guards it. The zero value is ready to use.
-type broadcast struct {
-	c chan struct{} // Nil while nothing waits.
-}
-
-// next returns a channel that the next call of wake closes.
-func (b *broadcast) next() <-chan struct{} {
-	if b.c == nil {
-		b.c = make(chan struct{})
-	}
-	return b.c
-}
-
-func (b *broadcast) wake() {
-	if b.c != nil {
-		close(b.c)
-		b.c = nil
-	}
-}
-
 // leaderState is the state of this node as the primary of one epoch, in a group with an in-sync set. It feeds the
 // replicas' acknowledgements and lease grants into group.Primary, the protocol's state machine. That state machine
 // determines which replies may be sent. leaderState is the store's CommitWaiter.

@@ -3,6 +3,8 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // addTimes checks the rows that store the expiry times of a hash's fields. Each expiring field must exist, and must
@@ -17,14 +19,17 @@ func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	prefix := appendSubPrefix(nil, a.ks.prefix, kindTime, key, r.Version)
 	members := appendSubPrefix(nil, a.ks.prefix, kindMember, key, r.Version)
 	n := len(prefix)
+	at := append(prefix[:n:n], TimeAt)
+	it, err := a.v.store.db.NewIter(&pebble.IterOptions{LowerBound: at, UpperBound: prefixEnd(at)})
+	if err != nil {
+		return
+	}
+	defer func() { _ = it.Close() }() // The main scan in walkRange reports read errors.
 	var first, last int64
-	for row := range a.subs(kindTime, key, r.Version) {
-		name, ok := bytes.CutPrefix(row, []byte{TimeAt})
-		if !ok {
-			continue
-		}
+	for ok := it.First(); ok; ok = it.Next() {
+		name := it.Key()[n+1:]
 		if len(name) < 8 {
-			a.report("%s has a field expiry row that can't be read: %x%x", quote(key), prefix, row)
+			a.report("%s has a field expiry row that can't be read: %x", quote(key), it.Key())
 			return
 		}
 		ms, field := name[:8], name[8:]
