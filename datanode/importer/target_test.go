@@ -27,6 +27,7 @@ type node struct {
 	mu     sync.Mutex // Guards the fields below, which abandoned connections also use.
 	rand   *rand.Rand
 	breaks int // Faults have probability 1/breaks, or never occur if it is 0.
+	draws  int
 	broken int
 }
 
@@ -41,7 +42,10 @@ func (n *node) draw(below int) int {
 func (n *node) fails() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.breaks == 0 || n.rand.IntN(n.breaks) != 0 {
+	// A short import may see no random fault at all, so one is forced at the third command.
+	n.draws++
+	forced := n.broken == 0 && n.draws == 5
+	if n.breaks == 0 || !forced && n.rand.IntN(n.breaks) != 0 {
 		return false
 	}
 	n.broken++
