@@ -378,17 +378,21 @@ func TestAlerts(t *testing.T) {
 func TestMetricsAreOptIn(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.NeedProgram(t, "ss")
 	addr := porttest.Addr(t)
 	s := cluster.StartServer(t)
-	if _, err := cluster.HTTPGet(t.Context(), "http://"+addr+"/metrics"); err == nil {
-		t.Error("metrics without metrics-addr")
+	listeners := func() int {
+		out, err := exec.Command("ss", "--listening", "--tcp", "--numeric", "--processes").Output()
+		cluster.Must(t, err)
+		return strings.Count(string(out), fmt.Sprintf("pid=%d,", s.Cmd.Process.Pid))
 	}
-	if strings.Contains(s.Log(), "metrics") {
-		t.Errorf("the log tells of metrics:\n%s", cluster.Tail(s.Log()))
-	}
+	without := listeners()
 	s.Stop()
 	s.Args = []string{"--metrics-addr", addr}
 	s.Restart()
+	if with := listeners(); with != without+1 {
+		t.Errorf("the server listens on %d ports with --metrics-addr, and on %d without", with, without)
+	}
 	if code := cluster.HTTPStatus(t, "http://"+addr+"/debug/pprof/"); code != http.StatusNotFound {
 		t.Errorf("another path: %d", code)
 	}

@@ -219,11 +219,12 @@ func keysOf(t *testing.T, p *cluster.Process) []string {
 		for _, db := range releasedDatabases {
 			r := &keyReader{t: t, c: p.Redis(releasedTokens[name], func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
 			p.Until("serving", func(ctx context.Context) error { return r.c.Ping(ctx).Err() })
-			for keys := r.c.Scan(t.Context(), 0, "", 1000).Iterator(); keys.Next(t.Context()); {
+			keys := r.c.Scan(t.Context(), 0, "", 1000).Iterator()
+			for keys.Next(t.Context()) {
 				r.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())
 				r.key(keys.Val())
-				cluster.Must(t, keys.Err())
 			}
+			cluster.Must(t, keys.Err())
 			lines = append(lines, r.lines...)
 		}
 	}

@@ -203,7 +203,7 @@ func (l tenantLoad) syncRedis(primary string) float64 {
 	}
 	addr := porttest.Addr(l.t)
 	began := time.Now()
-	stop := cluster.StartRedisAt(l.t, addr, "--databases", strconv.Itoa(len(l.enter)), "--replicaof", host+" "+port,
+	stop := cluster.StartRedisAt(l.t, *speedRedis, addr, "--databases", strconv.Itoa(len(l.enter)), "--replicaof", host+" "+port,
 		"--repl-diskless-load", *speedRedisLoad)
 	l.awaitSizes(addr)
 	took := time.Since(began)
