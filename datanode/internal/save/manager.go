@@ -226,7 +226,7 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 		began := m.cfg.Now()
 		name, man, err := m.writeSave(ctx, s, frozen)
 		if err == nil && m.cfg.FS.PathBase(dir) != temporaryDir { // A backup logs its own result.
-			m.cfg.Logger.Info("made an automatic save", "dir", m.cfg.FS.PathJoin(dir, name), "index", man.To,
+			m.cfg.Logger.Info("made a scheduled save", "dir", m.cfg.FS.PathJoin(dir, name), "index", man.To,
 				"files", len(man.Files), "took", m.cfg.Now().Sub(began))
 		}
 		return err

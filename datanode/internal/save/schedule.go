@@ -90,7 +90,7 @@ func (d disk) scheduledSaves() ([]ScheduledSet, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list automatic saves: %w", err)
+		return nil, fmt.Errorf("list scheduled saves: %w", err)
 	}
 	var list []ScheduledSet
 	for _, name := range names {
@@ -136,7 +136,7 @@ func (m *Manager) RunSchedule(ctx context.Context) {
 	for range retry.Ticks(ctx, scheduleTick) {
 		err := a.step()
 		if err != nil && !a.failing {
-			a.m.cfg.Logger.Warn("can't make or keep automatic saves; retrying", "err", err)
+			a.m.cfg.Logger.Warn("can't make or keep scheduled saves; retrying", "err", err)
 		}
 		a.failing = err != nil
 	}
@@ -276,7 +276,7 @@ func (a *scheduler) freeSpace(list []ScheduledSet) error {
 			return err
 		}
 	}
-	a.m.cfg.Logger.Warn("removed automatic saves: disk space is low", "removed", had-left, "left", left)
+	a.m.cfg.Logger.Warn("removed scheduled saves: disk space is low", "removed", had-left, "left", left)
 	return nil
 }
 

@@ -49,7 +49,7 @@ func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool,
 	}
 	limit, saves := int64(u.TotalBytes/sizeLimitShare), countSaves(list)
 	if taken > limit && saves > 1 {
-		a.m.cfg.Logger.Info("removing the oldest automatic save: the saves exceed their part of the disk", "bytes", taken, "limit", limit)
+		a.m.cfg.Logger.Info("removing the oldest scheduled save: the saves exceed their part of the disk", "bytes", taken, "limit", limit)
 		a.belowHalf = true // The remaining saves may trigger another early save.
 		return true, a.prune(saves - 1)
 	}
@@ -85,7 +85,7 @@ func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 			for dir, files := range map[string]sizes{store.PebbleDir(live, a.m.cfg.FS.PathJoin): tables, a.m.cfg.FS.PathJoin(live, "log"): segments} {
 				names, err := a.m.cfg.FS.List(dir)
 				if err != nil {
-					return 0, fmt.Errorf("size of automatic saves: %w", err)
+					return 0, fmt.Errorf("size of scheduled saves: %w", err)
 				}
 				for _, name := range names {
 					delete(files, name)
@@ -101,7 +101,7 @@ func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 func (a *scheduler) add(to sizes, dir string) error {
 	names, err := a.m.cfg.FS.List(dir)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("size of automatic saves: %w", err)
+		return fmt.Errorf("size of scheduled saves: %w", err)
 	}
 	for _, name := range names {
 		info, err := a.m.cfg.FS.Stat(a.m.cfg.FS.PathJoin(dir, name))
@@ -109,7 +109,7 @@ func (a *scheduler) add(to sizes, dir string) error {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("size of automatic saves: %w", err)
+			return fmt.Errorf("size of scheduled saves: %w", err)
 		}
 		to[name] = info.Size()
 	}
