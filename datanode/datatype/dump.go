@@ -282,8 +282,8 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 // restore writes the unexpired items of a dump to a key that doesn't exist.
 func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err error) {
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
-	// Lists and streams choose their layout as they grow. Members are added without a lookup, because measure has ruled
-	// out duplicates.
+	// Lists and streams choose their layout as they grow. In the spread layout, members are added without a lookup,
+	// because measure has ruled out duplicates. A packed hash or sorted set still looks each member up.
 	hasMembers := d.kind == store.TypeSet || d.kind == store.TypeHash || d.kind == store.TypeZSet
 	if hasMembers && !c.fits(size.items, packedHeader+size.bytes) {
 		c.startSpread()

@@ -101,6 +101,8 @@ func (s *streamDump) visit(p rdb.StreamPart) {
 			g.owner.SeenMS, g.owner.active = p.MS, p.ActiveMS+1
 		}
 	case rdb.StreamOwnedList:
+		// The consumer's rows are charged here rather than at StreamConsumer, because the decoder has now checked the
+		// count of its pending entries. A bad count thus gives ErrDump, and not errDumpTooLarge.
 		s.addRows(2, 2*len(s.consumerName.text)+consumerRowsBytes)
 	case rdb.StreamOwned:
 		s.assign(StreamID(p.ID))

@@ -32,6 +32,9 @@ const (
 )
 
 // StreamPart is one part of a stream. Times are in Unix milliseconds.
+//
+// The bytes of Text are reliable only when the decoder reads an in-memory payload. A file's buffer is reused by the next
+// read, which for some kinds happens before the part is visited.
 type StreamPart struct {
 	Kind           StreamPartKind
 	Text           EncodedString

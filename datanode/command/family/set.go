@@ -188,6 +188,8 @@ func srandmemberCommand(c *Ctx, w *dataCall) {
 		c.fail(ErrSyntax)
 		return
 	}
+	// SRANDMEMBER has no option like WITHVALUES. Without the length check above, parseRandom would accept an empty
+	// argument as that option.
 	o, ok := parseRandom(c, "")
 	if !ok {
 		return
