@@ -3,6 +3,7 @@ package raftfsm
 import (
 	"bytes"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -170,15 +171,14 @@ func TestAuditOfADeletionNamesTheNamespace(t *testing.T) {
 	}
 }
 
-// An audit record that was tampered with is rejected when it is decoded from a snapshot.
+// Restore rejects a snapshot with an audit record that was tampered with, even though the snapshot's checksum is valid.
 func TestRestoreChecksTheAudit(t *testing.T) {
-	record := records(newCluster(t).State())[0]
-	for _, actor := range []string{record.Actor, "somebody else"} {
-		record.Actor = actor
-		f := &fields{}
-		auditRow{&record}.fields(f)
-		if err := decodeOwn(f.buf, auditRow{&audit.Record{}}); (err != nil) != (actor == "somebody else") {
-			t.Errorf("by %q: %v", actor, err)
-		}
+	state := newCluster(t).State()
+	if err := newMachine(t).Restore(bytes.NewReader(dump(t, state))); err != nil {
+		t.Fatal(err)
+	}
+	slices.Collect(state.Audit(0))[0].Actor = "somebody else"
+	if err := newMachine(t).Restore(bytes.NewReader(dump(t, state))); !errors.Is(err, ErrSnapshotCorrupt) {
+		t.Errorf("Restore returns %v, want %v", err, ErrSnapshotCorrupt)
 	}
 }

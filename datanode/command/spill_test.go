@@ -21,8 +21,9 @@ func TestRemovedAgainInOneTransaction(t *testing.T) {
 	for _, line := range []string{"RENAME s t", "XTRIM t MAXLEN 0", "XSETID t 0-1", "XADD t 1-5 f v", "SET large " + strings.Repeat("w", 3<<20), "APPEND large x", "COPY large copy", "SETRANGE large 5 yy"} {
 		b.Do(t, s, strings.Fields(line)...)
 	}
-	if got := b.Do(t, s, "EXEC"); strings.Contains(got, "-") && !strings.Contains(got, "1-5") {
-		t.Fatalf("got %.200q", got)
+	const want = "*8\r\n+OK\r\n:300\r\n+OK\r\n$3\r\n1-5\r\n+OK\r\n:3145729\r\n:1\r\n:3145729\r\n"
+	if got := b.Do(t, s, "EXEC"); got != want {
+		t.Fatalf("got %.200q, want %q", got, want)
 	}
 	expect(t, b, s, "XLEN t", ":1", "XRANGE t - +", "*1\r\n", "GETRANGE large 3 8", "$6\r\nwwyyww", "GETRANGE copy -2 -1", "$2\r\nwx", "STRLEN large", ":3145729")
 	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {

@@ -49,6 +49,23 @@ func (u *uses) collect() (tokens, namespaces int) {
 	return len(ts), len(ns)
 }
 
+// addNamespaces creates n namespaces, each with one token, one session and one key. Namespace 1000+i has the token "t<i>".
+func (u *uses) addNamespaces(n int) {
+	t, b := u.t, u.b
+	t.Helper()
+	v := b.Node.Views.Current()
+	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}
+	for i := range n {
+		id := uint64(1000 + i)
+		f.Namespaces = append(f.Namespaces, &atollpb.Namespace{Id: id, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
+		f.Tokens = append(f.Tokens, commandtest.Token(fmt.Sprint("t", i), id, fmt.Sprint("secret", i), atollpb.Role_ROLE_READ_WRITE))
+	}
+	b.Install(t, f)
+	for i := range n {
+		expect(t, b, b.Session(t, fmt.Sprint("secret", i)), "SET k v", "+OK")
+	}
+}
+
 func TestUsageReportsChanges(t *testing.T) {
 	u := newUses(t)
 	b := u.b
@@ -96,22 +113,38 @@ func TestUsageOfIdleNamespaces(t *testing.T) {
 	}
 }
 
-// A new metadata leader, or one that has missed a report, gets everything again.
+// Unchanged usage is reported again. A new metadata leader, which Usage isn't told about, gets it from the rotation over
+// several reports. After a lost report, Again speeds the rotation up.
 func TestUsageIsReportedAgain(t *testing.T) {
+	const n = 500 // The rotation covers 200 namespaces per report, or 1,000 after Again.
 	u := newUses(t)
-	b := u.b
-	s := b.Session(t, commandtest.AWriteSecret)
-	expect(t, b, s, "SET k v", "+OK")
-	u.collect()
-	u.collect()
-	for what, lose := range map[string]func(){"a new leader": func() {}, "an error": u.u.Again} {
+	u.addNamespaces(n)
+	for range 3 { // The rates drop to zero, and then nothing changes any more.
+		u.collect()
+	}
+	// heardIn simulates a receiver that knows nothing, and returns how many namespaces it knows after some reports.
+	heardIn := func(reports int) (heard int) {
 		clear(u.spaces)
 		clear(u.tokens)
-		lose()
-		u.collect()
-		if a := u.spaces[commandtest.AID]; a.GetKeys() != 1 || a.GetConnections() != 1 || u.tokens["t-a-rw"].GetConnections() != 1 {
-			t.Errorf("%s hears %v, %v", what, u.spaces, u.tokens)
+		for range reports {
+			u.collect()
 		}
+		for i := range uint64(n) {
+			if a := u.spaces[1000+i]; a.GetKeys() == 1 && a.GetConnections() == 1 && u.tokens[fmt.Sprint("t", i)].GetConnections() == 1 {
+				heard++
+			}
+		}
+		return heard
+	}
+	if got := heardIn(1); got == n {
+		t.Fatal("one report repeats all namespaces, so the test can't see the effect of Again")
+	}
+	if got := heardIn(3); got != n {
+		t.Errorf("a new leader hears of %d of %d namespaces in a full rotation", got, n)
+	}
+	u.u.Again()
+	if got := heardIn(1); got != n {
+		t.Errorf("the report after Again has %d of %d namespaces", got, n)
 	}
 }
 
@@ -149,18 +182,7 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 func TestUsageIsBounded(t *testing.T) {
 	const n = 2500
 	u := newUses(t)
-	b := u.b
-	v := b.Node.Views.Current()
-	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}
-	for i := range n {
-		id := uint64(1000 + i)
-		f.Namespaces = append(f.Namespaces, &atollpb.Namespace{Id: id, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
-		f.Tokens = append(f.Tokens, commandtest.Token(fmt.Sprint("t", i), id, fmt.Sprint("secret", i), atollpb.Role_ROLE_READ_WRITE))
-	}
-	b.Install(t, f)
-	for i := range n {
-		expect(t, b, b.Session(t, fmt.Sprint("secret", i)), "SET k v", "+OK")
-	}
+	u.addNamespaces(n)
 	reports := 0
 	for ; len(u.spaces) < n || len(u.tokens) < n; reports++ {
 		if u.collect(); reports > 20 {

@@ -268,12 +268,23 @@ func TestPeersAreThoseOfTheView(t *testing.T) {
 	eventually(t, "both peers", func() bool { return strings.Count(nodes[0].sendsTo(), "n") == 2 })
 	nodes[0].show(4, nodes[0], nodes[2])
 	eventually(t, "one peer", func() bool { return nodes[0].sendsTo() == "n3 " })
-	nodes[0].show(5, nodes[0])
-	eventually(t, "no peer", func() bool { return nodes[0].peers.Load() == nil })
-	nodes[0].say(1, "to nobody", 0)
-	nodes[0].show(6, nodes[1], nodes[2])
-	nodes[0].show(7, nodes...)
+	nodes[0].say(1, "to n3", 0)
+	nodes[2].hears("1 to n3")
+
+	nodes[0].show(5, nodes[1], nodes[2])
+	eventually(t, "no peer outside the group", func() bool { return nodes[0].peers.Load() == nil })
+	nodes[0].say(1, "from outside", 0)
+
+	// This message is the next one that both nodes hear, so n2 got neither of the earlier ones, and n3 only the first.
+	nodes[0].show(6, nodes...)
 	eventually(t, "both peers", func() bool { return strings.Count(nodes[0].sendsTo(), "n") == 2 })
+	nodes[0].say(1, "to both", 0)
+	nodes[1].hears("1 to both")
+	nodes[2].hears("1 to both")
+
+	nodes[0].show(7, nodes[0])
+	eventually(t, "no peer in a group of one", func() bool { return nodes[0].peers.Load() == nil })
+	nodes[0].say(1, "to nobody", 0)
 }
 
 // publishStream is a fake stream that delivers one request to a server.

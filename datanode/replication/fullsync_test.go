@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"os"
 	"path/filepath"
@@ -96,10 +97,11 @@ func TestSnapshotCutAtEveryFrame(t *testing.T) {
 	}
 }
 
-// A corrupt staged snapshot isn't fatal: the node discards it and downloads another.
-func TestDamagedStagingIsTakenAgain(t *testing.T) {
+// A corrupt staged snapshot isn't fatal: the node tries to open it, and discards it. This replica's own data is intact, so
+// it then resumes from the log.
+func TestDamagedStagingIsDiscarded(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := newLegacyPair(t)
+		_, a, b := newLegacyPair(t)
 		want := b.member.number
 		b.stop()
 		stage := b.member.disk.Generation(want + 1)
@@ -124,9 +126,20 @@ func TestDamagedStagingIsTakenAgain(t *testing.T) {
 			t.Fatal("the damaged snapshot opens")
 		}
 		a.put(100, 200)
+		var logged strings.Builder
+		b.log = slog.New(slog.NewTextHandler(&logged, nil))
 		b.start()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		_ = c
+		if _, err := fs.Stat(stage); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the staged snapshot was not removed: %v", err)
+		}
+		if b.member.number != want {
+			t.Errorf("the replica serves generation %d, want %d", b.member.number, want)
+		}
+		b.stop() // Nothing may write to the log while it is read.
+		if n := strings.Count(logged.String(), "the snapshot can't be opened"); n != 1 {
+			t.Errorf("%d attempts to open the staged snapshot, want 1:\n%s", n, &logged)
+		}
 	})
 }
 

@@ -114,7 +114,8 @@ func TestPrimaryAfterARestore(t *testing.T) {
 }
 
 // A restarted primary continues its epoch if the machine hasn't rebooted. After a reboot or with a torn log it requests a
-// new epoch, and its replica follows it there.
+// new epoch, and its replica follows it there. The primary loses no entries here, so the replica is never ahead of it.
+// TestPrimaryLostEntries and TestForkInOneEpoch cover a replica that is ahead.
 func TestRestartedPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)

@@ -14,15 +14,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// Transactions with thousands of tiny rows keep all of them: a later transaction must not reuse memory that still holds an
-// earlier one's rows.
+// Transactions with thousands of tiny rows keep all of them: after several such transactions, each key has exactly the rows
+// that were written to it.
 func TestManySmallRows(t *testing.T) {
 	s := storetest.Open(t)
 	put := func(key string) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			row := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion()}
 			for i := range 4000 {
-				f := fmt.Appendf(nil, "%s%d", key, i)
+				f := fmt.Appendf(nil, "%s%04d", key, i)
 				tx.PutSub(tx.DB(0), []byte(key), row.Version, store.SubMember, f, nil)
 				row.Count++
 				row.Bytes += store.SubSize(f, nil)
@@ -40,7 +40,11 @@ func TestManySmallRows(t *testing.T) {
 		read(s, tenant, func(tx *store.Tx) {
 			r, ok := tx.Get(tx.DB(0), []byte(key))
 			n := 0
-			for range tx.Subs(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
+			for name := range tx.Subs(tx.DB(0), []byte(key), r.Version, store.SubMember, store.Bounds{}) {
+				if want := fmt.Sprintf("%s%04d", key, n); string(name) != want {
+					t.Errorf("sub row %d of %s is %q, want %q", n, key, name, want)
+					return
+				}
 				n++
 			}
 			if !ok || n != 4000 {

@@ -244,6 +244,14 @@ func (s *Store) Ranked() (sets, bytes, limit int) {
 	return len(s.ranks.sets), s.ranks.bytes, s.ranks.limit
 }
 
+// RankCached reports whether the rank cache has an index of a sorted set. It doesn't count as a use of the index.
+func (tx *Tx) RankCached(db DB, key []byte, version uint64) bool {
+	c := &tx.store.ranks
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.sets[string(appendSubPrefix(nil, db.ks.prefix, SubScore.kind(), key, version))] != nil
+}
+
 // BuildFilter rebuilds the key filter.
 func (s *Store) BuildFilter(ctx context.Context) error { return s.buildFilter(ctx) }
 

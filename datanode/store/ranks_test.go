@@ -181,7 +181,7 @@ func TestConcurrentRanks(t *testing.T) {
 	readers.Wait()
 }
 
-// The rank cache stays within its memory limit by evicting some sets, but not all of them.
+// The rank cache stays within its memory limit by evicting the least recently used sets.
 func TestRankCacheEvicts(t *testing.T) {
 	const rows = 1500
 	sets := sizetest.Pick(t, 25, 200)
@@ -195,16 +195,33 @@ func TestRankCacheEvicts(t *testing.T) {
 			}
 		})
 	}
+	query := func(set int) {
+		read(s, tenant, func(tx *store.Tx) {
+			if n := tx.Ranks(tx.DB(0), rankedKey, uint64(set), store.SubScore, nil, rows).Below([]byte("001000")); n != 1000 {
+				t.Fatalf("set %d: %d rows", set, n)
+			}
+		})
+	}
+	cached := func(set int) (ok bool) {
+		read(s, tenant, func(tx *store.Tx) { ok = tx.RankCached(tx.DB(0), rankedKey, uint64(set)) })
+		return ok
+	}
 	for round := range 3 {
-		for version := range uint64(sets) {
-			read(s, tenant, func(tx *store.Tx) {
-				if n := tx.Ranks(tx.DB(0), rankedKey, version, store.SubScore, nil, rows).Below([]byte("001000")); n != 1000 {
-					t.Fatalf("round %d, set %d: %d rows", round, version, n)
-				}
-			})
+		for set := 1; set < sets; set++ {
+			query(0) // Set 0 is the oldest in the cache, but is in constant use.
+			query(set)
+			if !cached(0) {
+				t.Fatalf("round %d: set %d has evicted set 0", round, set)
+			}
 		}
-		if kept, bytes, limit := s.Ranked(); kept == 0 || kept == sets || bytes > limit || bytes < limit/2 {
+		kept, bytes, limit := s.Ranked()
+		if kept == 0 || kept == sets || bytes > limit || bytes < limit/2 {
 			t.Fatalf("%d of %d sets have fences, which take %d of %d bytes", kept, sets, bytes, limit)
+		}
+		for set := 1; set < sets; set++ {
+			if got, want := cached(set), set > sets-kept; got != want {
+				t.Errorf("round %d, with %d of %d sets cached: set %d is cached: %v, want %v", round, kept, sets, set, got, want)
+			}
 		}
 	}
 }

@@ -486,7 +486,7 @@ func TestEndsWhatHasBegunToEnd(t *testing.T) {
 	w.compare()
 }
 
-// If a target namespace already has keys, the whole import fails, and those keys are unchanged.
+// If a target namespace already has keys, the whole import fails: those keys are unchanged, and no namespace gets new ones.
 func TestKeepsWhatIsThere(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
@@ -498,5 +498,10 @@ func TestKeepsWhatIsThere(t *testing.T) {
 	}
 	if got := w.node.Do(t, s, "GET", "mine"); got != "$1\r\n1\r\n" {
 		t.Errorf("the key is %q", got)
+	}
+	for name, want := range map[string]string{kvrockstest.Default: ":0\r\n", "a": ":0\r\n", "b": ":1\r\n"} {
+		if got := w.node.Do(t, w.node.Session(t, secrets[name]), "DBSIZE"); got != want {
+			t.Errorf("DBSIZE of %s is %q, want %q", name, got, want)
+		}
 	}
 }

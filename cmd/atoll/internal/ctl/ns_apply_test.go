@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 const declaredNamespaces = `namespaces:
@@ -100,25 +101,40 @@ func named(line string) string {
 // The error is that of the first failed element in list order, whatever the scheduling, and no call starts after an
 // error.
 func TestForEachParallelReturnsFirstError(t *testing.T) {
-	list := make([]int, 3*parallelRequests)
-	for i := range list {
-		list[i] = i
-	}
-	var begun atomic.Int64
-	all := make(chan struct{})
-	done, err := forEachParallel(list, func(i int) error {
-		if begun.Add(1) == parallelRequests {
-			close(all)
+	bubbletest.Run(t, func(t *testing.T) {
+		list := make([]int, 3*parallelRequests)
+		for i := range list {
+			list[i] = i
 		}
-		<-all
-		if i == 3 || i == 7 {
+		// Once all slots are taken, element 7 fails, then element 3 fails, and then the other calls succeed.
+		fail7, fail3, succeed := make(chan struct{}), make(chan struct{}), make(chan struct{})
+		go func() {
+			for _, step := range []chan struct{}{fail7, fail3, succeed} {
+				bubbletest.Wait()
+				close(step)
+			}
+		}()
+		var begun atomic.Int64
+		done, err := forEachParallel(list, func(i int) error {
+			begun.Add(1)
+			switch i {
+			case 3:
+				<-fail3
+			case 7:
+				<-fail7
+			default:
+				<-succeed
+				return nil
+			}
 			return fmt.Errorf("%d fails", i)
+		})
+		if err == nil || err.Error() != "3 fails" {
+			t.Errorf("the error is %v, want that of element 3", err)
 		}
-		return nil
+		if begun.Load() != parallelRequests || done != parallelRequests-2 {
+			t.Errorf("%d calls began and %d succeeded, want %d and %d", begun.Load(), done, parallelRequests, parallelRequests-2)
+		}
 	})
-	if err == nil || err.Error() != "3 fails" || done != int(begun.Load())-2 {
-		t.Errorf("%d of %d that began were done, %v", done, begun.Load(), err)
-	}
 }
 
 func TestApplyNothing(t *testing.T) {
