@@ -226,12 +226,16 @@ func TestACLShowsTokens(t *testing.T) {
 	if got := b.Do(t, admin, "ACL", "LIST"); !strings.Contains(got, "user t-admin on ~* &* +@all") {
 		t.Errorf("an admin sees %q", got)
 	}
-	frame := commandtest.FullView(20)
-	frame.Tokens = append(frame.Tokens, commandtest.Token("t-viewer", commandtest.DefaultID, "a viewer's secret", atollpb.Role_ROLE_VIEWER),
-		commandtest.Token("t-operator", commandtest.DefaultID, "an operator's secret", atollpb.Role_ROLE_OPERATOR))
-	b.Install(t, frame)
+	const viewerSecret, operatorSecret = "a-viewer", "an-operator"
+	frame := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
+	frame.Tokens = append(frame.Tokens, commandtest.Token("t-viewer", commandtest.DefaultID, viewerSecret, atollpb.Role_ROLE_VIEWER),
+		commandtest.Token("t-operator", commandtest.DefaultID, operatorSecret, atollpb.Role_ROLE_OPERATOR))
+	if b.Install(t, frame).Token("t-operator") == nil {
+		t.Fatal("the view with the new tokens was not installed")
+	}
 	// Viewer and operator tokens are only for the admin API. AUTH doesn't accept them.
-	play(t, b, admin, []exchange{{"AUTH an-operator", "-WRONGPASS…"}, {"ACL USERS", "*3\r\n$7\r\ndefault\r\n$7\r\nt-admin\r\n$9\r\nt-default\r\n"},
+	play(t, b, admin, []exchange{{"AUTH " + viewerSecret, "-WRONGPASS…"}, {"AUTH " + operatorSecret, "-WRONGPASS…"},
+		{"ACL USERS", "*3\r\n$7\r\ndefault\r\n$7\r\nt-admin\r\n$9\r\nt-default\r\n"},
 		{"ACL GETUSER t-viewer", "$-1\r\n"}, {"ACL DRYRUN t-operator get k", "-ERR User 't-operator' not found\r\n"}})
 	if got := b.Do(t, s, "ACL", "CAT", "admin"); !strings.Contains(got, "$7\r\nmonitor\r\n") || strings.Contains(got, "$3\r\nget\r\n") {
 		t.Errorf("CAT admin is %q", got)
