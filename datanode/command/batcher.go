@@ -351,7 +351,7 @@ func (b *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 	}
 }
 
-// rangeEnd returns the index to such that g.parts[from:to] is executed before any replies are sent. For reads, the
+// rangeEnd returns the end of the range g.parts[from:end] that is executed before any replies are sent. For reads, the
 // range ends after a session whose last replies were large. That session's next replies are likely to be large too, and
 // should be sent while they are still in the CPU's cache.
 func (g *batchGroup) rangeEnd(from int) int {

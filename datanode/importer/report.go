@@ -79,11 +79,12 @@ func ReportOf(targets []*Target) (sum Report) {
 	return sum
 }
 
-// NoteLeftOut adds an item that is not imported to the report. The name may be empty.
+// NoteLeftOut records in the import's report that an item is not imported. The name may be empty.
 //
-// The report is stored with the next position. A source that resumes from an earlier point must repeat its Note calls
-// from there, just as it repeats its values and commands. The Target ignores the calls that it has already counted.
-// Begin in the Hold mode clears the report. Begin in another mode keeps the report, and expects no repeated calls.
+// The report is saved whenever the import saves its resume position. A source that resumes from an earlier point must
+// repeat its Note calls from there, just as it repeats its values and commands. The Target ignores the calls that it has
+// already counted. Calling [Target.Begin] with the mode [Hold] clears the report. With another mode, the report is kept,
+// and no repeated calls are expected.
 func (t *Target) NoteLeftOut(kind, name string) { t.note(LeftOut, kind, name) }
 
 // NoteConverted adds an item that is imported in another form to the report. As with NoteLeftOut, a source that resumes

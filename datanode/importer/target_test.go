@@ -42,7 +42,7 @@ func (n *node) draw(below int) int {
 func (n *node) fails() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	// A short import may see no random fault at all, so one is forced at the third command.
+	// A short import may see no random fault at all, so one is forced at the third command. Each command draws twice.
 	n.draws++
 	forced := n.broken == 0 && n.draws == 5
 	if n.breaks == 0 || !forced && n.rand.IntN(n.breaks) != 0 {

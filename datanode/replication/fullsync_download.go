@@ -112,7 +112,7 @@ func (f *follower) openStaged() error {
 	}
 	if err != nil {
 		// The snapshot can be downloaded again, so discard this copy.
-		f.m.cfg.Logger.Error("the snapshot can't be opened; taking another", "err", err)
+		f.m.cfg.Logger.Error("the snapshot can't be opened; discarding it", "err", err)
 		if gone := f.removeStaged(); gone != nil {
 			return gone
 		}

@@ -250,9 +250,9 @@ func (r Record) Switch(on bool, revision uint64) Record {
 	return r
 }
 
-// Marked reports whether m is not the current registration of its node, typically because the machine has rebooted. A
-// marked member of the in-sync set may have lost unsynced entries, so it is not trusted until the primary adds it
-// again.
+// Marked reports whether m is stale. A Member names one boot of a node, and is stale if the node is no longer registered
+// with that identity, typically because the machine has rebooted. A stale member of the in-sync set may have lost
+// unsynced entries, so it is not trusted until the primary adds it again.
 func (r Record) Marked(m Member) bool {
 	return !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m })
 }

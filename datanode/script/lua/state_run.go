@@ -43,7 +43,7 @@ func (s *State) begin(limits Limits) {
 	if limits.Steps > 0 {
 		s.stepsLeft = limits.Steps
 	}
-	s.steps = 0 // This makes the first instruction check the stop flag.
+	s.steps = 0 // If the stop flag is already set, this makes the first instruction notice it.
 	if s.stopped.Load() == nil {
 		s.steps = min(s.stepsLeft, stepsPerCheck)
 		s.stepsLeft -= s.steps
