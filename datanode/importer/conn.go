@@ -45,11 +45,6 @@ func NewConn(c net.Conn) *Conn {
 	return &Conn{Conn: c, R: bufio.NewReaderSize(w, connBuffer), W: bufio.NewWriterSize(w, connBuffer), watchdog: w}
 }
 
-// appendCommand appends a command in RESP encoding.
-func appendCommand(b []byte, args ...string) []byte {
-	return appendWords(redcon.AppendArray(b, len(args)), args...)
-}
-
 func appendWords(b []byte, args ...string) []byte {
 	for _, a := range args {
 		b = redcon.AppendBulkString(b, a)
@@ -59,7 +54,7 @@ func appendWords(b []byte, args ...string) []byte {
 
 // Send writes a command, which goes out with the next Flush or Do.
 func (c *Conn) Send(args ...string) error {
-	_, err := c.W.Write(appendCommand(nil, args...))
+	_, err := c.W.Write(respclient.AppendCommand(nil, args...))
 	return err
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/respclient"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -21,7 +22,7 @@ func TestFileOnce(t *testing.T) {
 	n := &node{tb: t, bench: commandtest.New(t), rand: rand.New(rand.NewPCG(seed, 0)), breaks: 5}
 	const commands = 20000
 	var log strings.Builder
-	line := func(words ...string) { log.Write(appendCommand(nil, words...)) }
+	line := func(words ...string) { log.Write(respclient.AppendCommand(nil, words...)) }
 	line("SELECT", "3")
 	line("SET", "runs out", "early", "PXAT", "1000")
 	line("APPEND", "runs out", " and late")

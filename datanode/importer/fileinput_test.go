@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/respclient"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/klauspost/compress/zstd"
 )
@@ -32,7 +33,7 @@ func logOf(lines ...string) string {
 		for i := range words {
 			words[i] = strings.ReplaceAll(words[i], "_", " ")
 		}
-		log = appendCommand(log, words...)
+		log = respclient.AppendCommand(log, words...)
 	}
 	return string(log)
 }

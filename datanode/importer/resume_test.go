@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // If the import is stuck at a command that it can't apply, Replace restarts it from the beginning.
@@ -34,8 +36,8 @@ func TestOtherRoutes(t *testing.T) {
 
 // A position in a file counts imported commands and values, so it is valid only while the same commands are skipped.
 func TestFileWithOtherSkip(t *testing.T) {
-	log := appendCommand(nil, "SET", "a", string(make([]byte, batchBytes))) // This fills a batch by itself.
-	log = appendCommand(appendCommand(log, "INCR", "n"), "SET", "a", "b", "NOSUCH")
+	log := respclient.AppendCommand(nil, "SET", "a", string(make([]byte, batchBytes))) // This fills a batch by itself.
+	log = respclient.AppendCommand(respclient.AppendCommand(log, "INCR", "n"), "SET", "a", "b", "NOSUCH")
 	path := filepath.Join(t.TempDir(), "appendonly.aof")
 	if err := os.WriteFile(path, log, 0o600); err != nil {
 		t.Fatal(err)

@@ -8,6 +8,8 @@ import (
 	"math"
 	"strconv"
 	"time"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // content is a fingerprint of a key's value. DUMP payloads can't be compared, because their encodings differ between
@@ -61,7 +63,7 @@ func (in *inspector) run(ctx context.Context) error {
 		var text []byte
 		n := 0
 		for ; n < len(in.queue) && len(text) < pipelineBytes; n++ {
-			text = appendCommand(text, in.queue[n].args...)
+			text = respclient.AppendCommand(text, in.queue[n].args...)
 		}
 		sent := in.queue[:n]
 		in.queue = in.queue[n:]
