@@ -91,6 +91,10 @@ func (c *cluster) record() group.Record {
 // up starts a node and registers it with the metadata service. The method down stops it.
 func (c *cluster) up(n *node) {
 	n.start()
+	c.register(n)
+}
+
+func (c *cluster) register(n *node) {
 	c.mu.Lock()
 	c.records.up[n] = true
 	c.mu.Unlock()

@@ -26,7 +26,7 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 			return nil
 		}
 		m.stopFollowing() // The record names this node, but with an earlier boot or another data directory.
-		m.serveAsReplica("the group is about to choose a primary")
+		m.awaitPrimary(r)
 		return nil
 	}
 	m.stopFollowing()
@@ -45,14 +45,26 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 	return m.becomePrimary(ctx, p.Group, r, v)
 }
 
-// serveAsReplica serves the node's data, if it has any, as a replica that has no primary.
-func (m *Member) serveAsReplica(why string) {
-	if m.current.Load() == nil {
-		m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
+const reasonNoPrimary = "the group is about to choose a primary"
+
+// awaitPrimary serves the node's data, if it has any, as a replica that has no primary.
+//
+// The exception is a restarted node that is certain to lead again, because it is the only member of the in-sync set. Its
+// clients expect a primary's answers, so it goes on answering LOADING while its log has entries that aren't applied.
+// Those may be acknowledged writes.
+func (m *Member) awaitPrimary(r group.Record) {
+	s := m.current.Load()
+	loading := s == nil
+	if !loading && m.blocked.Load() == &m.starting && len(r.InSync) == 1 && r.InSync[0].Node == m.cfg.NodeID {
+		log := s.Log().Summary()
+		loading = log.History == r.History && s.Applied().Index < log.Last
+	}
+	if loading {
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, reasonNoPrimary)
 		return
 	}
 	m.blocked.CompareAndSwap(&m.starting, nil)
-	m.setState(atollpb.NodeState_NODE_STATE_SERVING, why)
+	m.setState(atollpb.NodeState_NODE_STATE_SERVING, reasonNoPrimary)
 }
 
 // becomePrimary makes this node the primary of the record's epoch. It begins the epoch, or resumes it if the log
@@ -85,7 +97,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		}
 	}
 	if !ok {
-		m.serveAsReplica("the group is about to choose a primary")
+		m.awaitPrimary(r)
 		return nil
 	}
 	if err := s.Log().Reign(); err != nil {
