@@ -46,6 +46,7 @@ type cluster struct {
 	metadata string            // History id of the metadata service. Empty means "m".
 	records  *fakeMetadata     // nil for a legacy group.
 	disks    map[string]string // Overrides incarnations by node id. "" means a removed node. The default is the node's id.
+	noEpochs atomic.Bool       // Makes beginEpoch refuse.
 }
 
 // node is one member, which can be stopped and started again on the same directory.
@@ -251,7 +252,7 @@ func (n *node) conn(addr string) (grpc.ClientConnInterface, error) {
 // beginEpoch implements Config.BeginEpoch, as the metadata service does.
 func (c *cluster) beginEpoch(_ context.Context, r *atollpb.BeginEpochRequest) error {
 	c.mu.Lock()
-	if c.group.GetPrimary() != r.GetNodeId() || c.group.GetEpoch() != r.GetEpoch() {
+	if c.noEpochs.Load() || c.group.GetPrimary() != r.GetNodeId() || c.group.GetEpoch() != r.GetEpoch() {
 		c.mu.Unlock()
 		return fmt.Errorf("conflict")
 	}

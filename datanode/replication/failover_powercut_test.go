@@ -31,30 +31,49 @@ func TestGroupPowerCuts(t *testing.T) {
 // After a power cut, the only node of a group needs a new epoch before it applies the end of its log. Until then it must not
 // answer reads, which would miss acknowledged writes.
 func TestOnlyMemberLoadsUntilItLeads(t *testing.T) {
-	inParallel(t, func(t *testing.T) {
-		c, nodes := newGroupOn(t, func() vfs.FS { return vfs.NewCrashableMem() }, "a")
-		n := nodes[0]
-		index, err := n.write("k", "acknowledged", store.Durable)
-		must(t, err)
-		disk := n.fs.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
-		c.down(n)
-		n.fs, n.boot = disk, "second"
-		n.start()
-		eventually(t, "the node to wait for a new epoch", func() bool { return n.member.Status().Note == reasonNoPrimary })
-		if applied := n.member.Store().Applied().Index; applied >= index {
-			t.Fatalf("entry %d is already applied, so the test shows nothing", index)
-		}
-		if n.member.Blocked() == nil {
-			t.Error("the node serves its data without an acknowledged write")
-		}
+	for _, restored := range []bool{false, true} {
+		t.Run(fmt.Sprint("metadata restored=", restored), func(t *testing.T) {
+			inParallel(t, func(t *testing.T) { checkLoadsUntilItLeads(t, restored) })
+		})
+	}
+}
 
+func checkLoadsUntilItLeads(t *testing.T, metadataRestored bool) {
+	c, nodes := newGroupOn(t, func() vfs.FS { return vfs.NewCrashableMem() }, "a")
+	n := nodes[0]
+	index, err := n.write("k", "acknowledged", store.Durable)
+	must(t, err)
+	disk := n.fs.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
+	c.down(n)
+	n.fs, n.boot = disk, "second"
+	waiting := reasonNoPrimary
+	if metadataRestored { // A restore drops the group's record, which makes it a legacy group.
+		c.change(func() { c.group.Record, c.group.ModifiedRevision = nil, c.revision })
+		c.noEpochs.Store(true)
+		waiting = "asking for a new epoch"
+	}
+	n.start()
+	if metadataRestored {
+		n.installView()
+	}
+	eventually(t, "the node to wait for a new epoch", func() bool { return n.member.Status().Note == waiting })
+	if applied := n.member.Store().Applied().Index; applied >= index {
+		t.Fatalf("entry %d is already applied, so the test shows nothing", index)
+	}
+	if n.member.Blocked() == nil {
+		t.Error("the node serves its data without an acknowledged write")
+	}
+
+	if metadataRestored {
+		c.noEpochs.Store(false)
+	} else {
 		c.register(n)
 		c.failover(nil, n)
-		eventually(t, "the node to serve", func() bool { return n.member.Blocked() == nil })
-		if got, err := n.read("k", store.Durable); got != "acknowledged" {
-			t.Errorf("k is %q, %v", got, err)
-		}
-	})
+	}
+	eventually(t, "the node to serve", func() bool { return n.member.Blocked() == nil })
+	if got, err := n.read("k", store.Durable); got != "acknowledged" {
+		t.Errorf("k is %q, %v", got, err)
+	}
 }
 
 const (

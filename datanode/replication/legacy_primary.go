@@ -102,7 +102,11 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 // legacyStayPrimary keeps this node the primary of a group without automatic failover. The node accepts writes, except
 // while another node is being promoted.
 func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atollpb.Group, v *tenant.View) error {
-	m.blocked.Store(nil)
+	// A restarted node may have acknowledged entries that it hasn't applied yet, if the group had a record before the
+	// metadata was restored. It must not answer reads without them.
+	if s.Role() != store.Replica || s.Applied().Index >= s.Log().State().Last {
+		m.blocked.Store(nil)
+	}
 	p := g.GetPromotion()
 	if s.Role() == store.Replica {
 		// The process has restarted.
@@ -116,6 +120,7 @@ func (m *Member) legacyStayPrimary(ctx context.Context, s *store.Store, g *atoll
 		if err := m.applyRemaining(ctx, s); err != nil {
 			return err
 		}
+		m.blocked.Store(nil)
 		if err := m.dropStaged(ctx); err != nil { // The previous process may have exited before this step.
 			return err
 		}
