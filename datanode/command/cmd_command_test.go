@@ -125,11 +125,11 @@ func TestArguments(t *testing.T) {
 	}
 	for _, s := range command.All() {
 		if len(s.Subs) == 0 && s.Name != "cluster" && s.Arity != -1 && (s.Arity != 1) != (s.Args != "") {
-			t.Errorf("%s takes %d arguments, and syntax.txt has %q", s.Name, s.Arity, s.Args)
+			t.Errorf("%s takes %d arguments, and its syntax is %q", s.Name, s.Arity, s.Args)
 		}
 		for _, sub := range s.Subs {
 			if sub.Arity > 0 && (sub.Arity != 2) != (sub.Args != "") {
-				t.Errorf("%s %s takes %d arguments, and syntax.txt has %q", s.Name, sub.Name, sub.Arity, sub.Args)
+				t.Errorf("%s %s takes %d arguments, and its syntax is %q", s.Name, sub.Name, sub.Arity, sub.Args)
 			}
 		}
 	}

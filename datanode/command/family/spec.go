@@ -102,7 +102,7 @@ type Spec struct {
 	Group   string // The group in COMMAND DOCS, such as string, sorted-set or server.
 	Since   string // The first Redis version that has the command.
 	Summary string // A one-line description.
-	Args    string // The syntax of the arguments, from syntax.txt.
+	Args    string // The syntax of the arguments, from the syntax files of package reference.
 	// Run executes the command. It is nil for a command that only groups subcommands, and for the subcommand HELP.
 	Run func(*Ctx)
 	// Unsent is for commands that can store more than the size of their arguments. It returns the additional bytes, for

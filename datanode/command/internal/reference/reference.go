@@ -1,5 +1,5 @@
 // Package reference describes commands to clients: the replies of COMMAND INFO, COMMAND DOCS and COMMAND GETKEYS, and
-// the ACL categories. Most of it is derived from a command's family.Spec. The argument syntax is in syntax.txt, and the
+// the ACL categories. Most of it is derived from a command's family.Spec. The argument syntax is in syntax/, and the
 // remaining flags and tips are listed by command name in categories.go.
 //
 // Tests in package command compare the descriptions with those of redis-server.

@@ -1,27 +1,39 @@
 package reference
 
 import (
-	_ "embed"
+	"embed"
+	"io/fs"
 	"reflect"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// syntaxes has one line for each command that takes arguments, with the command's name followed by its syntax. A word
-// in capitals is a literal keyword, and any other word stands for a value. [x] is optional, [x ...] may occur any
-// number of times, and (x|y) is a required choice.
+// syntaxFiles has one file for each group of commands, with one line for each command that takes arguments: the
+// command's name followed by its syntax. A word in capitals is a literal keyword, and any other word stands for a
+// value. [x] is optional, [x ...] may occur any number of times, and (x|y) is a required choice.
 //
-//go:embed syntax.txt
-var syntaxes string
+//go:embed syntax/*.txt
+var syntaxFiles embed.FS
 
-// WithArgs sets the Args field of the specs and their subcommands from syntax.txt, and returns specs.
-func WithArgs(specs []family.Spec) []family.Spec {
+// syntaxByCommand returns the lines of the syntax files by command name, without that name. A command with subcommands
+// has one line for each.
+func syntaxByCommand() map[string]string {
 	args := make(map[string]string)
-	for line := range strings.Lines(syntaxes) {
-		name, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-		args[name] += rest + "\n" // A command with subcommands has one line for each.
+	paths, _ := fs.Glob(syntaxFiles, "syntax/*.txt") // The pattern is valid, and embedded files can always be read.
+	for _, path := range paths {
+		text, _ := syntaxFiles.ReadFile(path)
+		for line := range strings.Lines(string(text)) {
+			name, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
+			args[name] += rest + "\n"
+		}
 	}
+	return args
+}
+
+// WithArgs sets the Args field of the specs and their subcommands from the syntax files, and returns specs.
+func WithArgs(specs []family.Spec) []family.Spec {
+	args := syntaxByCommand()
 	for i := range specs {
 		s := &specs[i]
 		if len(s.Subs) == 0 {
@@ -56,7 +68,7 @@ const (
 	kindBlock = "block"
 )
 
-// syntaxReader parses the part of a line of syntax.txt that follows the command's name. It panics on malformed input,
+// syntaxReader parses the part of a syntax line that follows the command's name. It panics on malformed input,
 // because the file is compiled into the program.
 type syntaxReader struct{ text string }
 
