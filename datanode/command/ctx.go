@@ -77,7 +77,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 // bindSession sets the session on whose behalf the following commands are called.
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
-	c.Bounded, c.Longest = s.ns.rules != nil, s.ns.rules.valueMax()
+	c.Bounded, c.Longest, c.Format = s.ns.rules != nil, s.ns.rules.valueMax(), s.ns.format
 }
 
 // Fail writes err as the command's only reply. ErrorText determines the text.

@@ -21,6 +21,7 @@ type boundNamespace struct {
 	notify       keyevent.Classes        // The keyspace events to publish; 0 for none.
 	wantsEvent   func(event string) bool // Reports whether an event is in notify.
 	ignoreSelect bool
+	format       uint64 // The cluster's format version.
 	countedIn    uint64 // The namespace that last counted this connection.
 }
 
@@ -101,6 +102,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.auth.grant, s.auth.view = g, v
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
+	s.ns.format = v.Format()
 	e.publishGrant(s, g, ns.Name)
 	e.moveTracking(s, tracked)
 }

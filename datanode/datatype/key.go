@@ -86,8 +86,8 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if !ok {
 		return false
 	}
-	if row.Spread && row.Type == store.TypeString && !s.spreads(to, int64(row.Length), 0) {
-		row = store.Row{Type: store.TypeString, ExpireMS: row.ExpireMS, Data: s.assemble(from, &row)}
+	if row.Spread && (row.Type == store.TypeString || row.Type == store.TypeJSON) && !s.spreads(to, int64(row.Length), 0) {
+		row = store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.assemble(from, &row)}
 	}
 	s.copySubs(s, from, &row, db, to)
 	s.notifyWrite(db, to, true)
@@ -158,25 +158,6 @@ func subsOf(t store.Type) []store.Sub {
 	return []store.Sub{store.SubMember}
 }
 
-// TypeName is what TYPE answers.
-func TypeName(t store.Type) string {
-	switch t {
-	case store.TypeString:
-		return "string"
-	case store.TypeHash:
-		return "hash"
-	case store.TypeZSet:
-		return "zset"
-	case store.TypeList:
-		return "list"
-	case store.TypeSet:
-		return "set"
-	case store.TypeStream:
-		return "stream"
-	}
-	return "none"
-}
-
 // embeddedMax is the longest string that Redis calls "embstr".
 const embeddedMax = 44
 
@@ -222,6 +203,8 @@ func Encoding(row store.Row) string {
 		return "listpack"
 	case store.TypeStream:
 		return "stream"
+	case store.TypeJSON, store.TypeBloom:
+		return "raw" // As for every module type in Redis.
 	}
 	return "unknown"
 }

@@ -62,7 +62,7 @@ func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 		return
 	}
 	if s.spreads(key, int64(len(value)), s.Limits.string().Whole) {
-		s.setPieces(key, value, expireMS, lent)
+		s.setPieces(key, store.TypeString, value, expireMS, lent)
 		return
 	}
 	s.put(key, store.Row{Type: store.TypeString, ExpireMS: expireMS, Data: value})

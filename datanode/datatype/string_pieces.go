@@ -1,6 +1,7 @@
 package datatype
 
 import (
+	"cmp"
 	"encoding/binary"
 	"iter"
 
@@ -126,15 +127,15 @@ type pieces struct{ collection }
 func (s Space) pieces(key []byte, row store.Row) pieces {
 	p := pieces{collection{Space: s, key: key, row: row}}
 	if !row.Spread {
-		p.row.Type, p.row.Piece = store.TypeString, s.Limits.string().Piece
+		p.row.Type, p.row.Piece = cmp.Or(row.Type, store.TypeString), s.Limits.string().Piece
 		p.startSpread()
 	}
 	return p
 }
 
-// setPieces writes a long string as fixed-size pieces with a row each. If lent is set, value isn't copied.
-func (s Space) setPieces(key, value []byte, expireMS int64, lent bool) {
-	p := s.pieces(key, store.Row{ExpireMS: expireMS})
+// setPieces writes a long byte array of type t as fixed-size pieces with a row each. If lent is set, value isn't copied.
+func (s Space) setPieces(key []byte, t store.Type, value []byte, expireMS int64, lent bool) {
+	p := s.pieces(key, store.Row{Type: t, ExpireMS: expireMS})
 	p.row.Length = uint64(len(value))
 	for size := 1 << p.row.Piece; len(value) > 0; p.row.Count++ {
 		piece := value[:min(size, len(value))]

@@ -356,9 +356,7 @@ func typeName(k Key) string {
 	case k.What != Written:
 		return ""
 	}
-	return [store.TypesEnd]string{
-		store.TypeString: "string", store.TypeHash: "hash", store.TypeZSet: "zset", store.TypeList: "list", store.TypeSet: "set", store.TypeStream: "stream",
-	}[min(k.Type, uint8(store.TypesEnd-1))]
+	return store.Type(k.Type).Name()
 }
 
 // shownKey formats a key's name for display. It truncates a long name, and quotes an unprintable one in Go syntax.

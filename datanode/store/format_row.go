@@ -19,13 +19,39 @@ const (
 	TypeList   Type = 4
 	TypeSet    Type = 5
 	TypeStream Type = 6
+	TypeJSON   Type = 7
+	TypeBloom  Type = 8
 
-	TypesEnd = TypeStream + 1 // Not a type: one more than the highest type.
+	TypesEnd = TypeBloom + 1 // Not a type: one more than the highest type.
 )
+
+var typeNames = [TypesEnd]string{
+	TypeNone: "none", TypeString: "string", TypeHash: "hash", TypeZSet: "zset", TypeList: "list", TypeSet: "set",
+	TypeStream: "stream", TypeJSON: "ReJSON-RL", TypeBloom: "MBbloom--",
+}
+
+// Name returns the reply of TYPE for a value of this type, or "none" if the type is unknown.
+func (t Type) Name() string {
+	if t >= TypesEnd {
+		t = TypeNone
+	}
+	return typeNames[t]
+}
+
+// Format returns the lowest format version of the cluster at which every node reads values of this type.
+func (t Type) Format() uint64 {
+	if t >= TypeJSON {
+		return 3
+	}
+	return 1
+}
+
+// IsByteArray reports whether a value of this type is an array of bytes, which is split into pieces when it is spread.
+func (t Type) IsByteArray() bool { return t == TypeString || t == TypeJSON || t == TypeBloom }
 
 // Row is the decoded main row of a Redis key, called its key row. A small value is stored inline, in Data. If Spread is
 // set, the value is stored in separate rows, called sub rows, whose keys contain Version. A collection has one or more
-// sub rows per member, and a long string has one per piece. Package datatype maintains Data, the counts and sizes, and
+// sub rows per member, and a byte array has one per piece. Package datatype maintains Data, the counts and sizes, and
 // the expiry times of hash fields.
 type Row struct {
 	Type     Type
@@ -33,13 +59,13 @@ type Row struct {
 	ExpireMS int64  // When the key expires, in Unix milliseconds, or 0 for never.
 	NextMS   int64  // Hashes: when the next field expires, in Unix milliseconds, or 0 if no field has an expiry.
 	LastMS   int64  // Hashes in which every field has an expiry: when the last field, and thus the hash, expires. Otherwise 0.
-	Data     []byte // The string or packed collection if Spread isn't set. For a stream, its metadata.
+	Data     []byte // The value if Spread isn't set. Otherwise the metadata of a stream or a Bloom filter.
 	Version  uint64 // If Spread: the version in the keys of the sub rows.
 	Count    uint64 // If Spread: the number of members.
 	Bytes    uint64 // If Spread: the sum of SubSize over all sub rows.
 	Head     uint64 // Lists, if Spread: the index of the first element.
-	Length   uint64 // Strings, if Spread: the length in bytes.
-	Piece    uint8  // Strings, if Spread: each sub row holds up to 1<<Piece bytes.
+	Length   uint64 // Byte arrays, if Spread: the length in bytes.
+	Piece    uint8  // Byte arrays, if Spread: each sub row holds up to 1<<Piece bytes.
 	Groups   uint64 // Streams: the part of Bytes that belongs to consumer groups.
 	Timed    uint64 // Hashes, if Spread: the number of fields that have an expiry.
 }
@@ -52,8 +78,8 @@ type Row struct {
 //     0 if some fields never expire.
 //  4. Without tagSpread: Data, which ends the value.
 //  5. With tagSpread: Version (8 bytes), Count and Bytes (varints), and a part that depends on the type. A list has
-//     Head (8 bytes). A string has Piece (1 byte) and Length (varint). A stream, which always has tagSpread, has Groups
-//     (varint) and Data. A hash with tagTimed has Timed (varint).
+//     Head (8 bytes). A byte array has Piece (1 byte) and Length (varint), and a Bloom filter then has Data. A stream,
+//     which always has tagSpread, has Groups (varint) and Data. A hash with tagTimed has Timed (varint).
 const (
 	tagType   = 0x0f
 	tagSpread = 0x10
@@ -91,8 +117,10 @@ func appendRow(b []byte, r *Row) []byte {
 	b = binary.AppendUvarint(b, r.Count)
 	b = binary.AppendUvarint(b, r.Bytes)
 	switch r.Type {
-	case TypeString:
+	case TypeString, TypeJSON:
 		b = binary.AppendUvarint(append(b, r.Piece), r.Length)
+	case TypeBloom:
+		b = append(binary.AppendUvarint(append(b, r.Piece), r.Length), r.Data...)
 	case TypeList:
 		b = binary.BigEndian.AppendUint64(b, r.Head)
 	case TypeStream:
@@ -187,7 +215,7 @@ func (r *Row) decodeFlagged(v []byte) error {
 		return fmt.Errorf("%w: key row is cut short", ErrDamage)
 	}
 	b = b[n:]
-	if r.Type == TypeString {
+	if r.Type.IsByteArray() {
 		return r.readPieces(b)
 	}
 	if r.Type == TypeStream {
@@ -214,17 +242,23 @@ func (r *Row) decodeFlagged(v []byte) error {
 // pieceMax is the highest valid value of Row.Piece.
 const pieceMax = 20
 
-// readPieces decodes r.Piece and r.Length, the last two fields in the main row of a long string that is split into
-// several rows.
+// readPieces decodes the last fields in the key row of a spread byte array: r.Piece, r.Length, and the metadata of a
+// Bloom filter.
 func (r *Row) readPieces(b []byte) error {
 	if len(b) > 1 {
 		var n int
 		r.Piece = b[0]
-		if r.Length, n = binary.Uvarint(b[1:]); n == len(b)-1 && r.Piece <= pieceMax && r.Length <= math.MaxInt64 {
-			return nil
+		if r.Length, n = binary.Uvarint(b[1:]); n > 0 && r.Piece <= pieceMax && r.Length <= math.MaxInt64 {
+			if r.Type == TypeBloom {
+				r.Data = b[1+n:]
+				return nil
+			}
+			if n == len(b)-1 {
+				return nil
+			}
 		}
 	}
-	return fmt.Errorf("%w: key row of a string without its length", ErrDamage)
+	return fmt.Errorf("%w: key row of a byte array without its length", ErrDamage)
 }
 
 // expired reports whether the key, or every field of a hash, has expired at now, in Unix milliseconds.

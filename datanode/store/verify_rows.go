@@ -259,7 +259,7 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 
 func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 	r, err := decodeRow(value)
-	if err == nil && (!r.Spread || r.Type == TypeStream) && a.v.check.Row != nil {
+	if err == nil && (!r.Spread || r.Type == TypeStream || r.Type == TypeBloom) && a.v.check.Row != nil {
 		err = a.v.check.Row(r)
 	}
 	if err != nil {
@@ -347,11 +347,11 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {
 		a.report("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
 	}
-	switch r.Type {
-	case TypeList:
+	switch {
+	case r.Type == TypeList:
 		a.addList(key, r)
-	case TypeString:
-		a.addString(key, r)
+	case r.Type.IsByteArray():
+		a.addPieces(key, r)
 	}
 }
 
@@ -367,9 +367,9 @@ func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	}
 }
 
-// addString checks that each piece of a long string has a valid number and size, and doesn't extend past the end of the
-// string.
-func (a *keyspaceAudit) addString(key []byte, r Row) {
+// addPieces checks that each piece of a byte array has a valid number and size, and doesn't extend past the end of the
+// array.
+func (a *keyspaceAudit) addPieces(key []byte, r Row) {
 	most := (r.Length + 1<<r.Piece - 1) >> r.Piece
 	for name, piece := range a.subs(kindMember, key, r.Version) {
 		size := uint64(len(piece))

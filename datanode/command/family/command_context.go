@@ -31,6 +31,8 @@ type Ctx struct {
 	// or 0 if only Redis' limit applies.
 	Bounded bool
 	Longest int64
+	// Format is the cluster's format version. See MayStore.
+	Format uint64
 
 	// Scripted is true if a script calls the command.
 	Scripted bool
@@ -111,6 +113,16 @@ func (c *Ctx) Fail(err error) {
 		c.Limited++
 	}
 	c.Out.Error(ErrorText(err))
+}
+
+// MayStore returns an error reply unless every node of the cluster can read a value of type t. A command calls it before
+// it creates such a value.
+func (c *Ctx) MayStore(t store.Type) error {
+	if c.Format < t.Format() {
+		return Error("ERR values of the type " + t.Name() + " can be stored once every node of the cluster runs this version of Atoll: " +
+			"atoll status names those that don't")
+	}
+	return nil
 }
 
 // fail replies with a constant error.

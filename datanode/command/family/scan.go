@@ -3,6 +3,7 @@ package family
 import (
 	"bytes"
 	"math"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -72,7 +73,7 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 		case is(arg, "MATCH"):
 			o.Pattern = datatype.NewPattern(c.Args[at])
 		case kind == scanKeys && is(arg, "TYPE"):
-			o.ofType, o.hasType = string(bytes.ToLower(c.Args[at])), true
+			o.ofType, o.hasType = string(c.Args[at]), true
 		default:
 			c.fail(ErrSyntax)
 			return o, false
@@ -190,7 +191,7 @@ func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value
 		}
 		if match && o.hasType { // Redis looks the key up to check its type, which counts as a hit.
 			c.Looks.Hits++
-			match = datatype.TypeName(row.Type) == o.ofType
+			match = strings.EqualFold(row.Type.Name(), o.ofType)
 		}
 		if match {
 			if !c.collect(w, name) || pairs && !c.collect(w, value) {

@@ -53,7 +53,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 		if members != row.Count || sum != row.Bytes || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
-		if row.Count == 0 && row.Type != store.TypeString { // A string of only zero bytes may have no rows.
+		if row.Count == 0 && !row.Type.IsByteArray() { // An array of only zero bytes may have no rows.
 			return c, fmt.Errorf("%q is empty and there", key)
 		}
 	}
@@ -76,8 +76,8 @@ func rowSize(r store.Row) int {
 		return n + len(r.Data)
 	}
 	switch r.Type {
-	case store.TypeString:
-		n += 1 + len(binary.AppendUvarint(nil, r.Length))
+	case store.TypeString, store.TypeJSON, store.TypeBloom:
+		n += 1 + len(binary.AppendUvarint(nil, r.Length)) + len(r.Data)
 	case store.TypeList:
 		n += 8 // the index of the first element
 	case store.TypeStream:
