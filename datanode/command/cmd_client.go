@@ -41,7 +41,7 @@ func clientSpecs() []family.Spec {
 			{Name: "unpause", Arity: 2, Flags: conn | family.FlagAdmin | family.FlagShared, Scope: family.ScopeTenant, Since: "6.2.0",
 				Summary: "Ends a pause started by CLIENT PAUSE.", Run: onSession(clientUnpause)},
 			admins(sub("no-evict", 3, "7.0.0", "Sets whether the connection is exempt from eviction when memory is low.", clientNoEvict)),
-			sub("no-touch", 3, "7.2.0", "Accepted, but has no effect, because access times aren't tracked.", clientNoTouch),
+			sub("no-touch", 3, "7.2.0", "Sets whether the connection's commands count as accesses to their keys, for eviction.", clientNoTouch),
 			sub("reply", 3, "3.2.0", "Controls whether the server replies to this connection's commands.", clientReply),
 			sub("tracking", -3, "6.0.0", "Turns invalidation messages for client-side caching on or off.", clientTracking),
 			sub("trackinginfo", 2, "6.2.0", "Returns the connection's CLIENT TRACKING settings.", clientTrackingInfo),
@@ -267,7 +267,7 @@ func (s *Session) kind() string {
 	return "normal"
 }
 
-// flags returns the flags field of the session's line in CLIENT LIST.
+// flags returns the flags field of the session's line in CLIENT LIST. The caller must hold s.info.mu.
 func (s *Session) flags() (flags string) {
 	if s.push.monitoring.Load() {
 		flags = "O"
@@ -284,6 +284,12 @@ func (s *Session) flags() (flags string) {
 	flags += s.trackingFlags()
 	if s.Peer.Socket {
 		flags += "U"
+	}
+	if s.info.noEvict {
+		flags += "e"
+	}
+	if s.noTouch.Load() {
+		flags += "T"
 	}
 	if flags == "" {
 		return "N"
@@ -313,7 +319,8 @@ func clientNoEvict(c *Ctx) {
 }
 
 func clientNoTouch(c *Ctx) {
-	if _, ok := onOff(c); ok {
+	if on, ok := onOff(c); ok {
+		c.Session.noTouch.Store(on)
 		c.Out.OK()
 	}
 }

@@ -291,6 +291,7 @@ func reset(c *Ctx) {
 	s.selectDB(0)
 	s.setProto(2)
 	s.setName("")
+	s.noTouch.Store(false)
 	s.info.mu.Lock()
 	s.info.noEvict = false
 	s.info.mu.Unlock()

@@ -102,7 +102,7 @@ func (s *Session) forwardOrigin() ForwardOrigin {
 	return ForwardOrigin{NamespaceID: s.auth.grant.NamespaceID, TokenID: s.auth.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.auth.view.Revision()}
 }
 
-// clientOf returns the client's address, name and reply limit, which accompany a forwarded command. c is nil unless the
+// clientOf returns the client's address, name and settings, which accompany a forwarded command. c is nil unless the
 // command's keys are tracked for client-side caching.
 func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	replyMax := e.Edge().MemoryBytes.Load()
@@ -111,6 +111,7 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	}
 	return &atollpb.ForwardClient{
 		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
+		NoTouch:       s.noTouch.Load(),
 		ReplyBytesMax: uint64(replyMax - replyMax/8), // Reserve an eighth of the buffer for the batch's earlier replies.
 	}
 }

@@ -160,11 +160,12 @@ type forwardedState struct {
 	scriptCost ScriptCost    // The cost of the last command's scripts, to be sent to the replica.
 }
 
-// adoptClientState copies the client's address, name, reply limit and tracking requests into the session for the next
+// adoptClientState copies the client's address, name, settings and tracking requests into the session for the next
 // command. client is nil if the replica runs an earlier release.
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
+	s.noTouch.Store(client.GetNoTouch())
 	if limit := int(min(client.GetReplyBytesMax(), math.MaxInt)); limit != s.output.bytesMax {
 		proto := s.Out.Proto()
 		s.Out.ChargeTo(nil)

@@ -38,6 +38,7 @@ type Session struct {
 	tracking      trackingState
 	replconf      replconfOptions
 	askedSentinel atomic.Bool // The client has asked the Sentinel interface for the primary.
+	noTouch       atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.
 
 	// Replication.
 	writes      sessionWrites

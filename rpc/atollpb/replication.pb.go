@@ -2362,6 +2362,7 @@ type ForwardClient struct {
 	ReportReads   bool                   `protobuf:"varint,3,opt,name=report_reads,json=reportReads,proto3" json:"report_reads,omitempty"`         // the client tracks the keys that it reads
 	ReportWrites  bool                   `protobuf:"varint,4,opt,name=report_writes,json=reportWrites,proto3" json:"report_writes,omitempty"`      // the client has asked for NOLOOP
 	ReplyBytesMax uint64                 `protobuf:"varint,5,opt,name=reply_bytes_max,json=replyBytesMax,proto3" json:"reply_bytes_max,omitempty"` // the largest reply that the replica can hold; a command with a larger reply must write nothing. 0: no limit
+	NoTouch       bool                   `protobuf:"varint,6,opt,name=no_touch,json=noTouch,proto3" json:"no_touch,omitempty"`                     // CLIENT NO-TOUCH is on
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2429,6 +2430,13 @@ func (x *ForwardClient) GetReplyBytesMax() uint64 {
 		return x.ReplyBytesMax
 	}
 	return 0
+}
+
+func (x *ForwardClient) GetNoTouch() bool {
+	if x != nil {
+		return x.NoTouch
+	}
+	return false
 }
 
 // ForwardOutcome is what the primary knows about a forwarded command besides its reply. Earlier releases send none.
@@ -5277,13 +5285,14 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	" \x01(\rR\vwireVersion\x12\x19\n" +
 	"\bin_order\x18\f \x01(\bR\ainOrder\x12\x14\n" +
 	"\x05probe\x18\v \x01(\bR\x05probe\x12/\n" +
-	"\x06client\x18\r \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\xa7\x01\n" +
+	"\x06client\x18\r \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\xc2\x01\n" +
 	"\rForwardClient\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
 	"\freport_reads\x18\x03 \x01(\bR\vreportReads\x12#\n" +
 	"\rreport_writes\x18\x04 \x01(\bR\freportWrites\x12&\n" +
-	"\x0freply_bytes_max\x18\x05 \x01(\x04R\rreplyBytesMax\"\xcd\x01\n" +
+	"\x0freply_bytes_max\x18\x05 \x01(\x04R\rreplyBytesMax\x12\x19\n" +
+	"\bno_touch\x18\x06 \x01(\bR\anoTouch\"\xcd\x01\n" +
 	"\x0eForwardOutcome\x12\x17\n" +
 	"\atook_ns\x18\x01 \x01(\x03R\x06tookNs\x12'\n" +
 	"\x04keys\x18\x02 \x01(\v2\x13.atoll.v1.KeyReportR\x04keys\x12'\n" +
