@@ -25,6 +25,8 @@ type Namespace struct {
 	ReadOnly         bool     // writes are refused
 	Notify           keyevent.Classes
 	IgnoreSelect     bool // SELECT answers OK and changes nothing
+	// Eviction is the eviction policy. With any policy but noeviction, Limits has a hard limit on keys or bytes.
+	Eviction atollpb.EvictionPolicy
 
 	extras *namespaceExtras // Nil for most namespaces.
 }
@@ -87,6 +89,7 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 		ModifiedRevision: m.GetModifiedRevision(), CreatedMS: m.GetCreatedMs(), ModifiedMS: m.GetModifiedMs(),
 		DeletedRevision: m.GetDeletedRevision(), PurgedBy: m.GetPurgedBy(),
 		Limits: fromLimits(m.GetLimits()), Suspended: m.GetSuspended(), ReadOnly: m.GetReadOnly(), IgnoreSelect: m.GetIgnoreSelect(),
+		Eviction: m.GetEviction(),
 	}
 	n.Notify, _ = keyevent.Parse(m.GetNotifyEvents()) // The metadata service has validated the string.
 	if len(m.GetLabels()) > 0 || m.GetPurgeAtMs() != 0 {
@@ -102,6 +105,7 @@ func (n *Namespace) proto() *atollpb.Namespace {
 		ModifiedRevision: n.ModifiedRevision, CreatedMs: n.CreatedMS, ModifiedMs: n.ModifiedMS,
 		DeletedRevision: n.DeletedRevision, PurgedBy: n.PurgedBy,
 		Limits: n.Limits.proto(), Suspended: n.Suspended, ReadOnly: n.ReadOnly, NotifyEvents: n.Notify.String(), IgnoreSelect: n.IgnoreSelect,
+		Eviction: n.Eviction,
 	}
 	if n.extras != nil {
 		m.Labels, m.PurgeAtMs = n.extras.labels, n.extras.purgeAtMS

@@ -20,6 +20,7 @@ func TestSettingsSurvive(t *testing.T) {
 	}
 	a.Labels = []*atollpb.Label{{Key: "env", Value: "test"}, {Key: "team", Value: "x"}}
 	a.Suspended, a.ReadOnly, a.IgnoreSelect, a.NotifyEvents = true, true, true, "g$xKE"
+	a.Eviction = atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_TTL
 	b.State, b.PurgeAtMs = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE, 77
 	b.Limits = &atollpb.Limits{Keys: &atollpb.Limit{Soft: 5}}
 	token := tok("t5", 5, "five")

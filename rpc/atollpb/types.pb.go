@@ -134,6 +134,72 @@ func (Durability) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_types_proto_rawDescGZIP(), []int{1}
 }
 
+// EvictionPolicy says which keys a namespace deletes to stay within its hard limits on keys and bytes. The values are those
+// of Redis' maxmemory-policy. Every value but the first needs format version 3.
+type EvictionPolicy int32
+
+const (
+	EvictionPolicy_EVICTION_POLICY_NOEVICTION      EvictionPolicy = 0 // writes at the limit are refused
+	EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU     EvictionPolicy = 1
+	EvictionPolicy_EVICTION_POLICY_ALLKEYS_LFU     EvictionPolicy = 2
+	EvictionPolicy_EVICTION_POLICY_ALLKEYS_RANDOM  EvictionPolicy = 3
+	EvictionPolicy_EVICTION_POLICY_VOLATILE_LRU    EvictionPolicy = 4
+	EvictionPolicy_EVICTION_POLICY_VOLATILE_LFU    EvictionPolicy = 5
+	EvictionPolicy_EVICTION_POLICY_VOLATILE_RANDOM EvictionPolicy = 6
+	EvictionPolicy_EVICTION_POLICY_VOLATILE_TTL    EvictionPolicy = 7
+)
+
+// Enum value maps for EvictionPolicy.
+var (
+	EvictionPolicy_name = map[int32]string{
+		0: "EVICTION_POLICY_NOEVICTION",
+		1: "EVICTION_POLICY_ALLKEYS_LRU",
+		2: "EVICTION_POLICY_ALLKEYS_LFU",
+		3: "EVICTION_POLICY_ALLKEYS_RANDOM",
+		4: "EVICTION_POLICY_VOLATILE_LRU",
+		5: "EVICTION_POLICY_VOLATILE_LFU",
+		6: "EVICTION_POLICY_VOLATILE_RANDOM",
+		7: "EVICTION_POLICY_VOLATILE_TTL",
+	}
+	EvictionPolicy_value = map[string]int32{
+		"EVICTION_POLICY_NOEVICTION":      0,
+		"EVICTION_POLICY_ALLKEYS_LRU":     1,
+		"EVICTION_POLICY_ALLKEYS_LFU":     2,
+		"EVICTION_POLICY_ALLKEYS_RANDOM":  3,
+		"EVICTION_POLICY_VOLATILE_LRU":    4,
+		"EVICTION_POLICY_VOLATILE_LFU":    5,
+		"EVICTION_POLICY_VOLATILE_RANDOM": 6,
+		"EVICTION_POLICY_VOLATILE_TTL":    7,
+	}
+)
+
+func (x EvictionPolicy) Enum() *EvictionPolicy {
+	p := new(EvictionPolicy)
+	*p = x
+	return p
+}
+
+func (x EvictionPolicy) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (EvictionPolicy) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_types_proto_enumTypes[2].Descriptor()
+}
+
+func (EvictionPolicy) Type() protoreflect.EnumType {
+	return &file_atoll_v1_types_proto_enumTypes[2]
+}
+
+func (x EvictionPolicy) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use EvictionPolicy.Descriptor instead.
+func (EvictionPolicy) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{2}
+}
+
 type Role int32
 
 const (
@@ -177,11 +243,11 @@ func (x Role) String() string {
 }
 
 func (Role) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[2].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[3].Descriptor()
 }
 
 func (Role) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[2]
+	return &file_atoll_v1_types_proto_enumTypes[3]
 }
 
 func (x Role) Number() protoreflect.EnumNumber {
@@ -190,7 +256,7 @@ func (x Role) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Role.Descriptor instead.
 func (Role) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{2}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
 type Failover int32
@@ -226,11 +292,11 @@ func (x Failover) String() string {
 }
 
 func (Failover) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[3].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[4].Descriptor()
 }
 
 func (Failover) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[3]
+	return &file_atoll_v1_types_proto_enumTypes[4]
 }
 
 func (x Failover) Number() protoreflect.EnumNumber {
@@ -239,7 +305,7 @@ func (x Failover) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failover.Descriptor instead.
 func (Failover) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{3}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
 }
 
 // Limit is a namespace's quota for one resource. 0 means unlimited.
@@ -459,6 +525,7 @@ type Namespace struct {
 	PurgeAtMs        int64                  `protobuf:"varint,14,opt,name=purge_at_ms,json=purgeAtMs,proto3" json:"purge_at_ms,omitempty"`                // with NAMESPACE_STATE_IN_GRACE: when it becomes a tombstone
 	NotifyEvents     string                 `protobuf:"bytes,15,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"`          // the classes of keyspace notifications, in the letters of rpc/keyevent; empty: none
 	IgnoreSelect     bool                   `protobuf:"varint,16,opt,name=ignore_select,json=ignoreSelect,proto3" json:"ignore_select,omitempty"`         // SELECT answers OK and changes nothing: clients stay in database 0
+	Eviction         EvictionPolicy         `protobuf:"varint,17,opt,name=eviction,proto3,enum=atoll.v1.EvictionPolicy" json:"eviction,omitempty"`        // any but noeviction comes with a hard limit on keys or bytes
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -603,6 +670,13 @@ func (x *Namespace) GetIgnoreSelect() bool {
 		return x.IgnoreSelect
 	}
 	return false
+}
+
+func (x *Namespace) GetEviction() EvictionPolicy {
+	if x != nil {
+		return x.Eviction
+	}
+	return EvictionPolicy_EVICTION_POLICY_NOEVICTION
 }
 
 type Token struct {
@@ -1747,7 +1821,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"valueBytes\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xc2\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xf8\x04\n" +
 	"\tNamespace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12.\n" +
@@ -1769,7 +1843,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\tread_only\x18\r \x01(\bR\breadOnly\x12\x1e\n" +
 	"\vpurge_at_ms\x18\x0e \x01(\x03R\tpurgeAtMs\x12#\n" +
 	"\rnotify_events\x18\x0f \x01(\tR\fnotifyEvents\x12#\n" +
-	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\"\x94\x02\n" +
+	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
+	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\"\x94\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12\x12\n" +
@@ -1891,7 +1966,16 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x10DURABILITY_ASYNC\x10\x01\x12\x14\n" +
 	"\x10DURABILITY_LOCAL\x10\x02\x12\x19\n" +
 	"\x15DURABILITY_REPLICATED\x10\x03\x12\x16\n" +
-	"\x12DURABILITY_DURABLE\x10\x04*y\n" +
+	"\x12DURABILITY_DURABLE\x10\x04*\xa1\x02\n" +
+	"\x0eEvictionPolicy\x12\x1e\n" +
+	"\x1aEVICTION_POLICY_NOEVICTION\x10\x00\x12\x1f\n" +
+	"\x1bEVICTION_POLICY_ALLKEYS_LRU\x10\x01\x12\x1f\n" +
+	"\x1bEVICTION_POLICY_ALLKEYS_LFU\x10\x02\x12\"\n" +
+	"\x1eEVICTION_POLICY_ALLKEYS_RANDOM\x10\x03\x12 \n" +
+	"\x1cEVICTION_POLICY_VOLATILE_LRU\x10\x04\x12 \n" +
+	"\x1cEVICTION_POLICY_VOLATILE_LFU\x10\x05\x12#\n" +
+	"\x1fEVICTION_POLICY_VOLATILE_RANDOM\x10\x06\x12 \n" +
+	"\x1cEVICTION_POLICY_VOLATILE_TTL\x10\a*y\n" +
 	"\x04Role\x12\x14\n" +
 	"\x10ROLE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eROLE_READ_ONLY\x10\x01\x12\x13\n" +
@@ -1917,62 +2001,64 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_types_proto_rawDescData
 }
 
-var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),    // 0: atoll.v1.NamespaceState
 	(Durability)(0),        // 1: atoll.v1.Durability
-	(Role)(0),              // 2: atoll.v1.Role
-	(Failover)(0),          // 3: atoll.v1.Failover
-	(*Limit)(nil),          // 4: atoll.v1.Limit
-	(*Limits)(nil),         // 5: atoll.v1.Limits
-	(*Label)(nil),          // 6: atoll.v1.Label
-	(*Namespace)(nil),      // 7: atoll.v1.Namespace
-	(*Token)(nil),          // 8: atoll.v1.Token
-	(*Node)(nil),           // 9: atoll.v1.Node
-	(*EpochStart)(nil),     // 10: atoll.v1.EpochStart
-	(*Promotion)(nil),      // 11: atoll.v1.Promotion
-	(*Member)(nil),         // 12: atoll.v1.Member
-	(*GroupNode)(nil),      // 13: atoll.v1.GroupNode
-	(*GroupTerm)(nil),      // 14: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),    // 15: atoll.v1.GroupRecord
-	(*Group)(nil),          // 16: atoll.v1.Group
-	(*MetadataNode)(nil),   // 17: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),    // 18: atoll.v1.ClusterInfo
-	(*BackupSchedule)(nil), // 19: atoll.v1.BackupSchedule
-	(*Position)(nil),       // 20: atoll.v1.Position
+	(EvictionPolicy)(0),    // 2: atoll.v1.EvictionPolicy
+	(Role)(0),              // 3: atoll.v1.Role
+	(Failover)(0),          // 4: atoll.v1.Failover
+	(*Limit)(nil),          // 5: atoll.v1.Limit
+	(*Limits)(nil),         // 6: atoll.v1.Limits
+	(*Label)(nil),          // 7: atoll.v1.Label
+	(*Namespace)(nil),      // 8: atoll.v1.Namespace
+	(*Token)(nil),          // 9: atoll.v1.Token
+	(*Node)(nil),           // 10: atoll.v1.Node
+	(*EpochStart)(nil),     // 11: atoll.v1.EpochStart
+	(*Promotion)(nil),      // 12: atoll.v1.Promotion
+	(*Member)(nil),         // 13: atoll.v1.Member
+	(*GroupNode)(nil),      // 14: atoll.v1.GroupNode
+	(*GroupTerm)(nil),      // 15: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),    // 16: atoll.v1.GroupRecord
+	(*Group)(nil),          // 17: atoll.v1.Group
+	(*MetadataNode)(nil),   // 18: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),    // 19: atoll.v1.ClusterInfo
+	(*BackupSchedule)(nil), // 20: atoll.v1.BackupSchedule
+	(*Position)(nil),       // 21: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
-	4,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
-	4,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
-	4,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
-	4,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
-	4,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
-	4,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
-	4,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
+	5,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
+	5,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
+	5,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
+	5,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
+	5,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
+	5,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
+	5,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
 	0,  // 7: atoll.v1.Namespace.state:type_name -> atoll.v1.NamespaceState
 	1,  // 8: atoll.v1.Namespace.durability:type_name -> atoll.v1.Durability
-	6,  // 9: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
-	5,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
-	2,  // 11: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	12, // 12: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	12, // 13: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	12, // 14: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	14, // 15: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	12, // 16: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	3,  // 17: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	13, // 18: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	10, // 19: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	11, // 20: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	15, // 21: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	17, // 22: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 23: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	19, // 24: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	7,  // 9: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
+	6,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
+	2,  // 11: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
+	3,  // 12: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	13, // 13: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	13, // 14: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	13, // 15: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	15, // 16: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	13, // 17: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	4,  // 18: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	14, // 19: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	11, // 20: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	12, // 21: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	16, // 22: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	18, // 23: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 24: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	20, // 25: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -1985,7 +2071,7 @@ func file_atoll_v1_types_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   17,
 			NumExtensions: 0,
 			NumServices:   0,
