@@ -89,7 +89,11 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	if row.Spread && (row.Type == store.TypeString || row.Type == store.TypeJSON) && !s.spreads(to, int64(row.Length), 0) {
 		row = store.Row{Type: row.Type, ExpireMS: row.ExpireMS, Data: s.assemble(from, &row)}
 	}
-	s.copySubs(s, from, &row, db, to)
+	if row.Spread && row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1) {
+		row = s.copyBloom(from, &row, db, to)
+	} else {
+		s.copySubs(s, from, &row, db, to)
+	}
 	s.notifyWrite(db, to, true)
 	s.Tx.Put(db, to, row)
 	return true

@@ -83,6 +83,9 @@ func ErrorText(err error) string {
 	if e, ok := errors.AsType[Error](err); ok {
 		return string(e)
 	}
+	if e, ok := errors.AsType[datatype.BloomError](err); ok {
+		return "ERR " + string(e)
+	}
 	if refused, ok := errors.AsType[*budget.Error](err); ok {
 		return refused.Error()
 	}

@@ -26,6 +26,26 @@ func (a *Arena) Copy(b []byte) []byte {
 	return a.Buf[n:len(a.Buf):len(a.Buf)]
 }
 
+// Zeros returns n zero bytes.
+func (a *Arena) Zeros(n int) []byte {
+	a.Size += n
+	if n >= LargeBytes {
+		return make([]byte, n)
+	}
+	a.Reserve(n)
+	at := len(a.Buf)
+	a.Buf = append(a.Buf, make([]byte, n)...)
+	return a.Buf[at:len(a.Buf):len(a.Buf)]
+}
+
+// Drop frees b, which must be empty or the slice that the arena has returned last.
+func (a *Arena) Drop(b []byte) {
+	a.Size -= len(b)
+	if len(b) < LargeBytes {
+		a.Buf = a.Buf[:len(a.Buf)-len(b)]
+	}
+}
+
 // Reserve starts a larger buffer if n more bytes don't fit. Nothing is moved, so earlier slices stay valid.
 func (a *Arena) Reserve(n int) {
 	if c := cap(a.Buf); c > 0 && c-len(a.Buf) < n {
