@@ -3,13 +3,20 @@ package datatype
 import (
 	"fmt"
 
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CheckRow verifies that the data in a key's row decodes: the elements of a small collection, or a stream's metadata.
+// CheckRow verifies that the data in a key's row decodes: the elements of a small collection, a small JSON document, or a
+// stream's metadata.
 func CheckRow(r store.Row) error {
 	switch r.Type {
 	case store.TypeString:
+		return nil
+	case store.TypeJSON:
+		if err := jsondoc.Check(r.Data); err != nil {
+			return fmt.Errorf("%w: %w", errCorrupt, err)
+		}
 		return nil
 	case store.TypeHash:
 		if r.NextMS != 0 {

@@ -58,7 +58,9 @@ var layers = []layer{
 	{"datanode/store", []string{"datanode/internal/budget", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/internal/offline", []string{"datanode/store"}},
 	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/datatype", []string{"datanode/rdb", "datanode/store", "datanode/replog"}},
+	{"datanode/internal/jsondoc", nil},
+	{"datanode/internal/jsonpath", []string{"datanode/internal/jsondoc"}},
+	{"datanode/datatype", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/store", "datanode/replog"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // independent of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
@@ -76,7 +78,7 @@ var layers = []layer{
 	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	// Command families have no access to sessions, store handles or other tenants.
-	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/datatype", "datanode/store"}},
+	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
 	{"datanode/command", []string{
 		"rpc/...", "datanode/internal/budget", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",

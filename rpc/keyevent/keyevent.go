@@ -23,7 +23,7 @@ const (
 	Expired // an expired key was deleted
 	Evicted // never published, because Atoll doesn't evict keys
 	Stream
-	Module // never published, because Atoll has no modules
+	Module // JSON documents and Bloom filters, which are modules in Redis
 	Missed // a lookup found no key
 	New    // a key was added
 
@@ -105,6 +105,9 @@ func classOf(event string) Classes {
 		return Missed
 	case "new":
 		return New
+	}
+	if strings.HasPrefix(event, "json.") || strings.HasPrefix(event, "bf.") {
+		return Module
 	}
 	return 0
 }

@@ -51,7 +51,7 @@ func readsKeys(cmd Command) bool {
 // Categories returns the categories that ACL CAT lists, in Redis' order.
 func Categories() []string {
 	return strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
-		"blocking dangerous connection transaction scripting")
+		"blocking dangerous connection transaction scripting bloom json")
 }
 
 // ownCategories returns the command's ACL categories that don't follow from its flags, separated by spaces.
@@ -104,7 +104,7 @@ func CategoriesOf(cmd Command) []string {
 		case "fast":
 			return !has(family.FlagFast)
 		case "slow":
-			return has(family.FlagFast)
+			return has(family.FlagFast) || cmd.Group == "json" // Redis calls these commands neither fast nor slow.
 		case "blocking":
 			return !has(family.FlagBlocking)
 		case "admin", "dangerous":

@@ -1,0 +1,21 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+)
+
+// ACL CAT lists the categories of Redis 8, in its order, except those of the types that Atoll doesn't have.
+func TestACLCategories(t *testing.T) {
+	var got []string
+	for _, category := range answer(t, newMemoryServer(t, datatype.DefaultLimits), "ACL", "CAT").List {
+		got = append(got, category.Text)
+	}
+	const want = "keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow blocking " +
+		"dangerous connection transaction scripting bloom json"
+	if strings.Join(got, " ") != want {
+		t.Errorf("ACL CAT lists %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,297 @@
+package jsondoc
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+)
+
+const (
+	// DepthMax is the number of arrays and objects that may be nested in each other. Redis has the same limit.
+	DepthMax = 127
+	// BytesMax is the maximum size of a document's stored form.
+	BytesMax = 64 << 20
+	// CompactMemory is the most memory that Compact needs, its result included, as a multiple of its input's size.
+	CompactMemory = 6
+)
+
+var (
+	// ErrEncoding means that a text is not valid UTF-8.
+	ErrEncoding = errors.New("text is not UTF-8")
+	// ErrSize means that a document would be larger than BytesMax.
+	ErrSize = errors.New("document is larger than 64 MiB")
+	// ErrDepth means that an edit would nest more than DepthMax arrays and objects.
+	ErrDepth = errors.New("document is nested deeper than 127 levels")
+)
+
+// SyntaxError describes invalid JSON in the words that Redis uses.
+type SyntaxError struct {
+	Problem      string
+	Line, Column int
+}
+
+func (e *SyntaxError) Error() string {
+	return fmt.Sprintf("%s at line %d column %d", e.Problem, e.Line, e.Column)
+}
+
+// TooDeep is the Problem of a text that nests more than DepthMax arrays and objects.
+const TooDeep = "recursion limit exceeded"
+
+// Compact validates the JSON text src, and appends its stored form to dst. The stored form is never longer than src. Of
+// several members with one name, the first keeps its position and gets the value of the last. The error is a
+// *SyntaxError, ErrEncoding or ErrSize.
+func Compact(dst, src []byte) ([]byte, error) {
+	if !utf8.Valid(src) {
+		return dst, ErrEncoding
+	}
+	p := parser{src: src, out: slices.Grow(dst, min(len(src), BytesMax)), base: len(dst)}
+	if p.value(0) {
+		if _, more := p.peek(); more {
+			p.failNext("trailing characters")
+		} else if len(p.out)-p.base > BytesMax {
+			p.err = ErrSize
+		}
+	}
+	if p.err != nil {
+		return dst, p.err
+	}
+	return p.out, nil
+}
+
+// Check returns an error unless text is a document in its stored form.
+func Check(text []byte) error {
+	stored, err := Compact(nil, text)
+	if err == nil && !bytes.Equal(stored, text) {
+		return errors.New("document is not in its compact form")
+	}
+	return err
+}
+
+// parser is a recursive descent parser. Its methods return false after they have set err.
+type parser struct {
+	src     []byte
+	at      int // The number of bytes of src that have been consumed.
+	out     []byte
+	base    int            // Where the document starts in out.
+	members []parsedMember // The members of all objects that are open.
+	err     error
+}
+
+// parsedMember locates `"name":value` in the output, relative to the start of the document.
+type parsedMember struct{ name, value, end int32 }
+
+// fail reports a problem with the last byte that was consumed.
+func (p *parser) fail(problem string) bool {
+	read := p.src[:p.at]
+	p.err = &SyntaxError{problem, 1 + bytes.Count(read, []byte("\n")), len(read) - 1 - bytes.LastIndexByte(read, '\n')}
+	return false
+}
+
+// failNext reports a problem with the next byte, or with the end of the text.
+func (p *parser) failNext(problem string) bool {
+	p.at = min(p.at+1, len(p.src))
+	return p.fail(problem)
+}
+
+// failInValue is failNext within a number or a word, where the end of the text has its own message.
+func (p *parser) failInValue(problem string) bool {
+	if p.at == len(p.src) {
+		problem = "EOF while parsing a value"
+	}
+	return p.failNext(problem)
+}
+
+// peek skips white space, and returns the next byte without consuming it.
+func (p *parser) peek() (c byte, ok bool) {
+	for ; p.at < len(p.src); p.at++ {
+		if c = p.src[p.at]; c != ' ' && c != '\n' && c != '\t' && c != '\r' {
+			return c, true
+		}
+	}
+	return 0, false
+}
+
+// copyByte moves the next byte to the output.
+func (p *parser) copyByte() {
+	p.out = append(p.out, p.src[p.at])
+	p.at++
+}
+
+// value parses a value that depth arrays and objects enclose.
+func (p *parser) value(depth int) bool {
+	if len(p.out)-p.base > BytesMax {
+		p.err = ErrSize
+		return false
+	}
+	switch c, _ := p.peek(); {
+	case c == '"':
+		return p.string()
+	case c == '-' || isDigit(c):
+		return p.number()
+	case c == 't':
+		return p.word("true")
+	case c == 'f':
+		return p.word("false")
+	case c == 'n':
+		return p.word("null")
+	case c != '[' && c != '{':
+		return p.failInValue("expected value")
+	case depth == DepthMax:
+		return p.failNext(TooDeep)
+	case c == '[':
+		return p.container(']', "EOF while parsing a list", depth+1)
+	}
+	first := len(p.members)
+	if !p.container('}', "EOF while parsing an object", depth+1) {
+		return false
+	}
+	p.dropDuplicates(p.members[first:])
+	p.members = p.members[:first]
+	return true
+}
+
+func (p *parser) word(word string) bool {
+	for i := range len(word) {
+		if p.at == len(p.src) || p.src[p.at] != word[i] {
+			return p.failInValue("expected ident")
+		}
+		p.copyByte()
+	}
+	return true
+}
+
+// container parses an array or an object. unfinished is the problem to report if the text ends within it.
+func (p *parser) container(closer byte, unfinished string, depth int) bool {
+	p.copyByte()
+	for first := true; ; first = false {
+		switch c, ok := p.peek(); {
+		case !ok:
+			return p.fail(unfinished)
+		case c == closer:
+			p.copyByte()
+			return true
+		case first:
+		case c != ',':
+			return p.failNext("expected `,` or `" + string(closer) + "`")
+		default:
+			p.copyByte()
+			if c, _ = p.peek(); c == closer {
+				return p.failNext("trailing comma")
+			}
+		}
+		if closer == ']' && !p.value(depth) || closer == '}' && !p.member(depth) {
+			return false
+		}
+	}
+}
+
+func (p *parser) member(depth int) bool {
+	if c, _ := p.peek(); c != '"' {
+		return p.failInValue("key must be a string")
+	}
+	name := len(p.out) - p.base
+	if !p.string() {
+		return false
+	}
+	switch c, ok := p.peek(); {
+	case !ok:
+		return p.fail("EOF while parsing an object")
+	case c != ':':
+		return p.failNext("expected `:`")
+	}
+	p.copyByte()
+	value := len(p.out) - p.base
+	if !p.value(depth) {
+		return false
+	}
+	p.members = append(p.members, parsedMember{int32(name), int32(value), int32(len(p.out) - p.base)})
+	return true
+}
+
+// dropDuplicates rewrites the object at the end of the output if two of its members have the same name. It reorders
+// members. Sorting keeps the cost of a large object from being quadratic.
+func (p *parser) dropDuplicates(members []parsedMember) {
+	if len(members) < 2 {
+		return
+	}
+	doc, start := p.out[p.base:], int(members[0].name)
+	name := func(m parsedMember) []byte { return doc[m.name:m.value] }
+	slices.SortFunc(members, func(a, b parsedMember) int {
+		return cmp.Or(bytes.Compare(name(a), name(b)), cmp.Compare(a.name, b.name))
+	})
+	// The first member of each name is kept, and is made to point to the value of the last.
+	kept := members[:0]
+	for i := 0; i < len(members); {
+		first := members[i]
+		for i++; i < len(members) && bytes.Equal(name(first), name(members[i])); i++ {
+		}
+		kept = append(kept, parsedMember{first.name, members[i-1].value, members[i-1].end})
+	}
+	if len(kept) == len(members) {
+		return
+	}
+	slices.SortFunc(kept, func(a, b parsedMember) int { return cmp.Compare(a.name, b.name) })
+	object := make([]byte, 0, len(doc)-start)
+	for _, m := range kept {
+		object = append(object, doc[m.name:stringEnd(doc, int(m.name))+len(":")]...)
+		object = append(append(object, doc[m.value:m.end]...), ',')
+	}
+	object[len(object)-1] = '}'
+	p.out = append(p.out[:p.base+start], object...)
+}
+
+// plainDigitsMax is a length up to which a number without an exponent certainly fits a float64.
+const plainDigitsMax = 300
+
+func (p *parser) number() bool {
+	start := p.at
+	p.skipOne("-")
+	if p.skipOne("0") {
+		if p.at < len(p.src) && isDigit(p.src[p.at]) {
+			return p.failNext("invalid number")
+		}
+	} else if !p.digits() {
+		return false
+	}
+	if p.skipOne(".") && !p.digits() {
+		return false
+	}
+	exponent := p.skipOne("eE")
+	if exponent {
+		if p.skipOne("+-"); !p.digits() {
+			return false
+		}
+	}
+	text := p.src[start:p.at]
+	if exponent || len(text) > plainDigitsMax {
+		if _, err := strconv.ParseFloat(string(text), 64); err != nil {
+			return p.fail("number out of range")
+		}
+	}
+	p.out = append(p.out, text...)
+	return true
+}
+
+// skipOne consumes the next byte if it is the first or the last byte of set.
+func (p *parser) skipOne(set string) bool {
+	if p.at == len(p.src) || p.src[p.at] != set[0] && p.src[p.at] != set[len(set)-1] {
+		return false
+	}
+	p.at++
+	return true
+}
+
+// digits consumes at least one digit.
+func (p *parser) digits() bool {
+	start := p.at
+	for p.at < len(p.src) && isDigit(p.src[p.at]) {
+		p.at++
+	}
+	return p.at > start || p.failInValue("invalid number")
+}
+
+func isDigit(c byte) bool { return '0' <= c && c <= '9' }
