@@ -93,6 +93,7 @@ func infoServer(w *infoWriter) {
 	_, port, _ := net.SplitHostPort(w.facts.RESPAddr)
 	w.line("redis_version", redisVersion)
 	w.line("atoll_version", w.ex.version)
+	w.line("atoll_format_version", w.Session.ns.format)
 	w.line("redis_mode", "standalone")
 	w.line("os", runtime.GOOS+" "+runtime.GOARCH)
 	w.line("arch_bits", strconv.IntSize)
