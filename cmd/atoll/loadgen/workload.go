@@ -92,6 +92,10 @@ func workloads() []Workload {
 		{Name: "xadd", make: func(w *Workload, b []byte, _ *random) []byte {
 			return appendBulk(appendBulk(appendBulk(appendBulk(appendHead(b, 5, "XADD"), "onestream"), "*"), "field"), w.nextValue())
 		}},
+		// Nearly every item is new, so it has to be written. With one key, a single Bloom filter gets all items.
+		{Name: "bf-add", make: func(w *Workload, b []byte, r *random) []byte {
+			return appendKey(appendKey(appendHead(b, 3, "BF.ADD"), "bloom:", r.below(w.Keys)), "item:", r.below(1<<31-1))
+		}},
 		{Name: "mset", make: func(w *Workload, b []byte, r *random) []byte {
 			b = appendHead(b, 1+2*msetKeys, "MSET")
 			for range msetKeys {
