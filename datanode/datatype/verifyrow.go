@@ -36,6 +36,8 @@ func CheckRow(r store.Row) error {
 		for w.next() {
 		}
 		return w.err
+	case store.TypeBloom:
+		return checkBloomRow(&r)
 	case store.TypeStream:
 		if !r.Spread {
 			return errCorrupt

@@ -28,6 +28,7 @@ func Specs() []Spec {
 		Group("stream", streamSpecs()),
 		Group("stream", streamGroupSpecs()),
 		Group("geo", geoSpecs()),
+		Group("bloom", bloomSpecs()),
 		Group("json", jsonSpecs()),
 	)
 }
