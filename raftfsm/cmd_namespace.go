@@ -20,6 +20,7 @@ type CreateNamespace struct {
 	Limits     []SetLimit
 	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 3 of the command.
 	IgnoreSelect bool
+	Eviction     atollpb.EvictionPolicy // Added in version 4 of the command.
 }
 
 func (c *CreateNamespace) fields(f *fields) {
@@ -32,6 +33,9 @@ func (c *CreateNamespace) fields(f *fields) {
 	}
 	if f.version >= 3 {
 		f.boolean(&c.IgnoreSelect)
+	}
+	if f.version >= 4 {
+		enum(f, &c.Eviction)
 	}
 }
 
@@ -47,12 +51,15 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	namespace := &atollpb.Namespace{
 		Id: t.index, Name: c.Name, CreatedMs: t.timeMs,
 		State:      atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
-		Durability: t.durabilityOfNew(c.Durability), IgnoreSelect: c.IgnoreSelect,
+		Durability: t.durabilityOfNew(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
 	}
 	if err := setLabels(namespace, c.Labels); err != nil {
 		return Result{}, err
 	}
 	if err := setLimits(namespace, c.Limits); err != nil {
+		return Result{}, err
+	}
+	if err := validateEviction(namespace, "eviction"); err != nil {
 		return Result{}, err
 	}
 	t.putNamespace(namespace)
@@ -96,6 +103,8 @@ type UpdateNamespace struct {
 	Own bool
 	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 4 of the command.
 	IgnoreSelect Switch
+	SetEviction  bool // Whether to change Eviction. Added in version 5 of the command.
+	Eviction     atollpb.EvictionPolicy
 }
 
 func (c *UpdateNamespace) unaudited() bool { return c.Own }
@@ -128,6 +137,10 @@ func (c *UpdateNamespace) fields(f *fields) {
 	if f.version >= 4 {
 		enum(f, &c.IgnoreSelect)
 	}
+	if f.version >= 5 {
+		f.boolean(&c.SetEviction)
+		enum(f, &c.Eviction)
+	}
 }
 
 func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
@@ -157,6 +170,9 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	if err := setLimits(namespace, c.Limits); err != nil {
 		return Result{}, err
 	}
+	if err := c.setEviction(namespace); err != nil {
+		return Result{}, err
+	}
 	if !proto.Equal(namespace, old) {
 		t.putNamespace(namespace)
 	}
@@ -177,6 +193,15 @@ func (c *UpdateNamespace) setNotify(namespace *atollpb.Namespace) *Error {
 	}
 	namespace.NotifyEvents = classes.String()
 	return nil
+}
+
+// setEviction changes the eviction policy, and checks it against the limits as the update leaves them.
+func (c *UpdateNamespace) setEviction(namespace *atollpb.Namespace) *Error {
+	if !c.SetEviction {
+		return validateEviction(namespace, "limits")
+	}
+	namespace.Eviction = c.Eviction
+	return validateEviction(namespace, "eviction")
 }
 
 func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {

@@ -59,7 +59,7 @@ func (t *txn) copyOf(n *atollpb.Namespace, name string) *atollpb.Namespace {
 		Durability: t.durabilityOfNew(atollpb.Durability_DURABILITY_UNSPECIFIED),
 	}
 	if n != nil {
-		made.Durability, made.NotifyEvents, made.IgnoreSelect = n.Durability, n.NotifyEvents, n.IgnoreSelect
+		made.Durability, made.NotifyEvents, made.IgnoreSelect, made.Eviction = n.Durability, n.NotifyEvents, n.IgnoreSelect, n.Eviction
 		if n.Limits != nil {
 			made.Limits = proto.CloneOf(n.Limits)
 		}

@@ -125,11 +125,12 @@ func drawSettings(t *rapid.T, newToken func() NewToken, ref func() TokenRef) Com
 		limits = append(limits, SetLimit{LimitKind(rapid.IntRange(1, 8).Draw(t, "kind")), rapid.Uint64Range(0, 2).Draw(t, "soft"), rapid.Uint64Range(0, 2).Draw(t, "hard")})
 	}
 	onOff := func() Switch { return Switch(rapid.IntRange(0, 2).Draw(t, "switch")) }
+	eviction := atollpb.EvictionPolicy(rapid.SampledFrom([]int{0, 0, 0, 1, 7, 8}).Draw(t, "eviction"))
 	switch rapid.IntRange(1, 22).Draw(t, "settings") {
 	case 1:
-		return &CreateNamespace{Name: name.Draw(t, "name"), Labels: labels, Limits: limits}
+		return &CreateNamespace{Name: name.Draw(t, "name"), Labels: labels, Limits: limits, Eviction: eviction}
 	case 2:
-		return &UpdateNamespace{ID: id.Draw(t, "ns"), Name: name.Draw(t, "name"), Labels: labels, Limits: limits, Suspended: onOff(), ReadOnly: onOff(), IgnoreSelect: onOff(), SetNotify: rapid.Bool().Draw(t, "notify"), NotifyEvents: rapid.SampledFrom([]string{"", "KEA", "?"}).Draw(t, "events")}
+		return &UpdateNamespace{ID: id.Draw(t, "ns"), Name: name.Draw(t, "name"), Labels: labels, Limits: limits, Suspended: onOff(), ReadOnly: onOff(), IgnoreSelect: onOff(), SetNotify: rapid.Bool().Draw(t, "notify"), NotifyEvents: rapid.SampledFrom([]string{"", "KEA", "?"}).Draw(t, "events"), SetEviction: rapid.Bool().Draw(t, "set eviction"), Eviction: eviction}
 	case 3:
 		c := &UndeleteNamespace{ID: id.Draw(t, "ns"), Name: name.Draw(t, "name")}
 		if rapid.Bool().Draw(t, "first") {

@@ -192,6 +192,19 @@ func setLimits(namespace *atollpb.Namespace, changes []SetLimit) *Error {
 	return nil
 }
 
+// validateEviction checks that a namespace's eviction policy is known, and that it has a limit to evict at. field is the
+// part of the request that the refusal blames for a missing limit.
+func validateEviction(namespace *atollpb.Namespace, field string) *Error {
+	policy, limits := namespace.Eviction, namespace.Limits
+	if _, known := atollpb.EvictionPolicy_name[int32(policy)]; !known {
+		return refuse(CodeInvalid, "eviction", "eviction: policy %d is unknown", policy)
+	}
+	if policy.Evicts() && limits.GetBytes().GetHard() == 0 && limits.GetKeys().GetHard() == 0 {
+		return refuse(CodeInvalid, field, "%s: the eviction policy %s needs a hard limit on bytes or keys: set one, or choose noeviction", field, policy.Name())
+	}
+	return nil
+}
+
 // hasLabel reports whether a namespace has a label of that key and value.
 func hasLabel(namespace *atollpb.Namespace, key, value string) bool {
 	i, found := slices.BinarySearchFunc(namespace.Labels, key, compareLabel)
