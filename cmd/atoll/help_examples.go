@@ -16,6 +16,7 @@ func examples() map[string]string {
 
 		"ns create": "atoll ns create acme\n" +
 			"atoll ns create shop --durability local --label env=prod --limit keys=1000000:800000 --limit bytes=10GiB --wait 10s\n" +
+			"atoll ns create cache --eviction allkeys-lru --limit bytes=100GiB\n" +
 			"atoll ns create lab --secret - --role read-only --token-label dashboards --ttl 24h < secret.txt",
 		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended\natoll ns list --deleted\natoll ns list -o yaml",
 		"ns show":       "atoll ns show shop",

@@ -56,6 +56,15 @@ func durabilityOf(field, s string) (atollpb.Durability, *raftfsm.Error) {
 
 func durabilityWord(d atollpb.Durability) string { return word(d.String(), "DURABILITY_") }
 
+// evictionOf parses an eviction policy. An empty string means noeviction.
+func evictionOf(s string) (atollpb.EvictionPolicy, *raftfsm.Error) {
+	policy, err := atollpb.ParseEvictionPolicy(cmp.Or(s, adminapi.NoEviction))
+	if err != nil {
+		return 0, invalid("eviction", "eviction: %v", err)
+	}
+	return policy, nil
+}
+
 func roleOf(s string) (atollpb.Role, *raftfsm.Error) {
 	switch s {
 	case "read-only":
@@ -77,6 +86,9 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
 		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
+	}
+	if n.Eviction.Evicts() {
+		out.Eviction = n.Eviction.Name()
 	}
 	for _, l := range n.Labels {
 		if out.Labels == nil {

@@ -21,7 +21,7 @@ func TestRestoreNamespace(t *testing.T) {
 	w := newWorld(t)
 	acme := w.must(&raftfsm.CreateNamespace{
 		Name: "acme", Durability: atollpb.Durability_DURABILITY_LOCAL, Limits: []raftfsm.SetLimit{{Kind: raftfsm.LimitKeys, Hard: 9}}, Labels: []raftfsm.SetLabel{{Key: "env", Value: "prod"}},
-		IgnoreSelect: true,
+		IgnoreSelect: true, Eviction: atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LFU,
 	}).NamespaceID
 	at := time.UnixMilli(1_800_000_000_000)
 	var asked []*atollpb.RestoreRequest
@@ -38,7 +38,7 @@ func TestRestoreNamespace(t *testing.T) {
 		t.Fatalf("%+v, %v", got, err)
 	}
 	made := w.State().NamespaceByName("copy")
-	if made.Durability != atollpb.Durability_DURABILITY_LOCAL || made.Limits.GetKeys().GetHard() != 9 || !made.IgnoreSelect || len(made.Labels) != 0 {
+	if made.Durability != atollpb.Durability_DURABILITY_LOCAL || made.Limits.GetKeys().GetHard() != 9 || !made.IgnoreSelect || made.Eviction.Name() != "allkeys-lfu" || len(made.Labels) != 0 {
 		t.Errorf("it was made as %v", made)
 	}
 	for range w.State().Tokens(made.Id) {

@@ -37,6 +37,9 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if command.Limits, refusal = limitsOf(in.Body.Limits, func(l adminapi.SetLimit) adminapi.SetLimit { return l }); refusal != nil {
 		return nil, a.problem(refusal)
 	}
+	if command.Eviction, refusal = evictionOf(in.Body.Eviction); refusal != nil {
+		return nil, a.problem(refusal)
+	}
 	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
@@ -231,7 +234,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	if err != nil {
 		return nil, err
 	}
-	command, err := a.updateCommand(id, in)
+	command, err := a.updateCommand(ctx, id, in)
 	if err != nil {
 		return nil, err
 	}
@@ -258,7 +261,7 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 }
 
 // updateCommand converts the request to an UpdateNamespace command.
-func (a *api) updateCommand(id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
+func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceInput) (*raftfsm.UpdateNamespace, error) {
 	revision, err := in.revision()
 	if err != nil {
 		return nil, err
@@ -280,8 +283,13 @@ func (a *api) updateCommand(id uint64, in *updateNamespaceInput) (*raftfsm.Updat
 	if refusal == nil {
 		command.Durability, refusal = durabilityOf("durability", in.Body.Durability)
 	}
+	if refusal == nil {
+		command.Eviction, refusal = evictionOf(in.Body.Eviction)
+	}
 	if refusal != nil {
 		return nil, a.problem(refusal)
 	}
+	// Before format version 3 every namespace has noeviction, so a request for it needn't wait for the upgrade.
+	command.SetEviction = command.Eviction.Evicts() || in.Body.Eviction != "" && callerOf(ctx).state.Format() >= 3
 	return command, nil
 }

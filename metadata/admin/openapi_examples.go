@@ -59,13 +59,14 @@ func examples() map[string]example {
 	return map[string]example{
 		"create-namespace": {adminapi.CreateNamespace{
 			Name: r.bare.Name, Durability: r.bare.Durability, Labels: r.bare.Labels,
-			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true,
+			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true, Eviction: "allkeys-lru",
 		}, created},
 		"list-namespaces": {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Next: r.bare.Name}},
 		"get-namespace":   {nil, r.namespace},
 		"update-namespace": {adminapi.UpdateNamespace{
 			Name: "acme-2", Durability: "local", Labels: map[string]*string{"env": new("test"), "team": nil},
 			Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, Suspended: new(false), ReadOnly: new(true), NotifyEvents: new("Ex"), IgnoreSelect: new(true),
+			Eviction: "allkeys-lfu",
 		}, adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
 		"delete-namespace":        {nil, adminapi.DeletedNamespaceReply{Change: late, Namespace: &r.deleted}},
 		"list-deleted-namespaces": {nil, adminapi.DeletedNamespaceList{Revision: 57, Namespaces: []adminapi.DeletedNamespace{r.deleted}}},

@@ -14,6 +14,7 @@ type Namespace struct {
 	ReadOnly         bool              `json:"read_only,omitempty" doc:"writes are refused"`
 	NotifyEvents     string            `json:"notify_events,omitempty" doc:"the classes of keyspace notifications published in the namespace, in the format of Redis' notify-keyspace-events" example:"xE"`
 	IgnoreSelect     bool              `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, as in Kvrocks, so clients stay in database 0"`
+	Eviction         string            `json:"eviction,omitempty" doc:"which keys are deleted to stay within the hard limits on bytes and keys, as in Redis' maxmemory-policy; absent for noeviction" example:"allkeys-lru"`
 	CreatedAt        time.Time         `json:"created_at"`
 	ModifiedAt       time.Time         `json:"modified_at"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
@@ -28,6 +29,9 @@ const (
 	StateDeleted   = "deleted"
 )
 
+// NoEviction is the default eviction policy, for which Namespace.Eviction is empty.
+const NoEviction = "noeviction"
+
 // StateImporting is a list filter that selects the namespaces into which data is being imported. It never appears in
 // Namespace.State: an import only sets Namespace.Importing.
 const StateImporting = "importing"
@@ -35,7 +39,7 @@ const StateImporting = "importing"
 // Limit is a namespace's quota for one resource. A value of 0 means unlimited.
 type Limit struct {
 	Soft uint64 `json:"soft,omitempty" doc:"an event is recorded when usage exceeds this; it can't be above hard"`
-	Hard uint64 `json:"hard,omitempty" doc:"requests that would exceed this are refused"`
+	Hard uint64 `json:"hard,omitempty" doc:"requests that would exceed this are refused, unless an eviction policy makes room"`
 }
 
 // SetLimit is a Limit in a request. A JSON null removes the limit.
@@ -76,6 +80,8 @@ type CreateNamespace struct {
 	Token      *CreateToken        `json:"token,omitempty" doc:"a first token, created atomically with the namespace"`
 	// IgnoreSelect is for applications that rely on SELECT doing nothing, as in Kvrocks.
 	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
+	// Eviction makes the namespace a cache.
+	Eviction string `json:"eviction,omitempty" minLength:"1" doc:"noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl; the default is noeviction, and any other policy needs a hard limit on bytes or keys" example:"allkeys-lru"`
 }
 
 // CreatedNamespace is the response to CreateNamespace and Undelete.
@@ -97,6 +103,8 @@ type UpdateNamespace struct {
 	IgnoreSelect *bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
 	// NotifyEvents is the same setting that a tenant changes with CONFIG SET notify-keyspace-events.
 	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which keyspace notifications to publish in the namespace, using the letters of Redis' notify-keyspace-events; empty means none" example:"Ex"`
+	// Eviction takes effect at once: a namespace that is above its limits begins to delete keys.
+	Eviction string `json:"eviction,omitempty" minLength:"1" doc:"noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl; any policy but noeviction needs a hard limit on bytes or keys" example:"allkeys-lru"`
 }
 
 // UpdatedNamespace is the response to UpdateNamespace.

@@ -62,7 +62,9 @@ func terminalChanges(r *adminapi.LabelledRecord) string {
 }
 
 // enumPrefixes are the prefixes of the stored names of enum values, by field.
-var enumPrefixes = map[string]string{"role": "role_", "durability": "durability_", "default_durability": "durability_", "state": "namespace_state_"}
+var enumPrefixes = map[string]string{
+	"role": "role_", "durability": "durability_", "default_durability": "durability_", "state": "namespace_state_", "eviction": "eviction_policy_",
+}
 
 // auditValue formats the stored text of a field.
 func auditValue(field, value string) string {

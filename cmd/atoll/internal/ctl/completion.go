@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // completeWait is the timeout of the admin API calls for one shell completion.
@@ -46,6 +47,7 @@ func flagWords() map[string][]cobra.Completion {
 		"token create --role":    {"read-only", "read-write", "viewer", "operator", "admin"},
 		"node invite --role":     {"data", "meta", "server"},
 		"ns create --durability": durabilities, "ns update --durability": durabilities, "ns update --read-only": {"on", "off"},
+		"ns create --eviction": atollpb.EvictionPolicyNames(), "ns update --eviction": atollpb.EvictionPolicyNames(),
 		"group update --failover": {"on", "off"}, "node update --leads": {"on", "off"},
 		"cluster update --default-durability": durabilities, "cluster update --require-token": {"on", "off"},
 	}

@@ -238,8 +238,8 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 			if c.Flags().Changed("notify-events") {
 				in.NotifyEvents = &notify
 			}
-			if durability == "" && readOnly+ignoreSelect == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
-				return errors.New("nothing to change: give --durability, --ignore-select, --label, --limit, --notify-events or --read-only")
+			if durability+readOnly+ignoreSelect+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
+				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events or --read-only")
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})

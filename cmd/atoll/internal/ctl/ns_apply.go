@@ -73,6 +73,7 @@ func nsApply(p *cli.Program) *cobra.Command {
     durability: local   # async, local, replicated or durable
     labels: {env: prod, team: web}
     limits: {keys: 1000000, bytes: 10GiB:8GiB, connections: 100}   # HARD or HARD:SOFT
+    eviction: noeviction   # as Redis' maxmemory-policy; any other policy needs a hard limit on bytes or keys
     notify-events: Ex   # as Redis' notify-keyspace-events
     ignore-select: false   # true: SELECT changes nothing, as in Kvrocks
     read-only: false
@@ -239,6 +240,9 @@ func (d namespaceSpec) creation() applyStep {
 	if d.Labels != nil {
 		in.Labels = *d.Labels
 	}
+	if s.update != nil {
+		in.Eviction = s.update.Eviction
+	}
 	in.IgnoreSelect = d.IgnoreSelect != nil && *d.IgnoreSelect
 	if d.Limits != nil {
 		in.Limits = map[string]adminapi.SetLimit{}
@@ -280,6 +284,10 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	}
 	if d.Limits != nil {
 		d.changeLimits(n, &s)
+	}
+	if was := cmp.Or(n.Eviction, adminapi.NoEviction); d.Eviction != "" && !strings.EqualFold(d.Eviction, was) {
+		s.update.Eviction = d.Eviction
+		s.notef("eviction: %s -> %s", was, d.Eviction)
 	}
 	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
 		s.update.Suspended = d.Suspended

@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ type namespaceSpec struct {
 	Durability   string             `yaml:"durability,omitempty"`
 	Labels       *map[string]string `yaml:"labels,omitempty"`
 	Limits       *limitSpecs        `yaml:"limits,omitempty"`
+	Eviction     string             `yaml:"eviction,omitempty"`
 	Notify       *string            `yaml:"notify-events,omitempty"`
 	IgnoreSelect *bool              `yaml:"ignore-select,omitempty"`
 	ReadOnly     *bool              `yaml:"read-only,omitempty"`
@@ -211,7 +213,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	}
 	return namespaceSpec{
 		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
-		Tokens: &list,
+		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), Tokens: &list,
 	}
 }
 

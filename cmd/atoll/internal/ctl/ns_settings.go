@@ -14,26 +14,30 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// settingFlags are the labels and limits of a namespace.
+// settingFlags are the labels, limits and eviction policy of a namespace.
 type settingFlags struct {
 	labels, limits []string
+	eviction       string
 }
 
 func (f *settingFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.labels, "label", nil, "set a label, KEY=VALUE; in an update, KEY- removes it; may be repeated")
 	flags.StringArrayVar(&f.limits, "limit", nil, "set a limit, NAME=HARD[:SOFT] or NAME=none, where NAME is keys, bytes, connections, commands_per_second,\n"+
 		"in_bytes_per_second, out_bytes_per_second or value_bytes; write sizes as 10GiB and counts as 100k; HARD 0 sets only a soft limit; may be repeated")
+	flags.StringVar(&f.eviction, "eviction", "", "which keys to delete at the hard limit on bytes or keys, as Redis' maxmemory-policy; noeviction, the default, refuses writes there:\n"+
+		strings.Join(atollpb.EvictionPolicyNames(), ", "))
 }
 
-// create copies the labels and limits into a creation request.
+// create copies the settings into a creation request.
 func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
 	var update adminapi.UpdateNamespace
 	if err := f.update(&update); err != nil {
 		return err
 	}
-	in.Labels, in.Limits = map[string]string{}, map[string]adminapi.SetLimit{}
+	in.Labels, in.Limits, in.Eviction = map[string]string{}, map[string]adminapi.SetLimit{}, f.eviction
 	for key, value := range update.Labels {
 		if value == nil {
 			return fmt.Errorf("--label %s-: a new namespace has no label to remove", key)
@@ -48,9 +52,9 @@ func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
 	return nil
 }
 
-// update copies the labels and limits into an update request.
+// update copies the settings into an update request.
 func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
-	in.Labels, in.Limits = map[string]*string{}, map[string]*adminapi.SetLimit{}
+	in.Labels, in.Limits, in.Eviction = map[string]*string{}, map[string]*adminapi.SetLimit{}, f.eviction
 	for _, label := range f.labels {
 		key, value, set := strings.Cut(label, "=")
 		removed, remove := strings.CutSuffix(key, "-")
@@ -184,6 +188,9 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	t.Add("notify-events", n.NotifyEvents)
 	if n.IgnoreSelect {
 		t.Add("ignore-select", true)
+	}
+	if n.Eviction != "" {
+		t.Add("eviction", n.Eviction)
 	}
 	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
 		t.Add("label "+key, n.Labels[key])
