@@ -153,12 +153,19 @@ func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.St
 		return use
 	}
 	l := ns.Limits
+	// A cache grows to its hard limits and stays there, so a soft limit below one of them would warn forever.
+	softSize := func(limit tenant.Limit) uint64 {
+		if ns.Eviction.Evicts() && limit.Hard != 0 {
+			return 0
+		}
+		return limit.Soft
+	}
 	for _, bound := range []struct {
 		name string
 		now  uint64
 		soft uint64
 	}{
-		{"keys", use.Keys, l.Keys.Soft}, {"bytes", use.Bytes, l.Bytes.Soft}, {"connections", uint64(use.Connections), l.Connections.Soft},
+		{"keys", use.Keys, softSize(l.Keys)}, {"bytes", use.Bytes, softSize(l.Bytes)}, {"connections", uint64(use.Connections), l.Connections.Soft},
 		{"commands_per_second", use.CommandsPerSecond, l.Commands.Soft}, {"in_bytes_per_second", use.InBytesPerSecond, l.InBytes.Soft},
 		{"out_bytes_per_second", use.OutBytesPerSecond, l.OutBytes.Soft},
 	} {

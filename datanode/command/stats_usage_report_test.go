@@ -97,6 +97,21 @@ func TestUsageReportsChanges(t *testing.T) {
 	}
 }
 
+// A cache is meant to be full, so only a soft limit without a hard limit above it is reported.
+func TestUsageOfACache(t *testing.T) {
+	u := newUses(t)
+	settle(t, u.b, func(a *atollpb.Namespace) {
+		a.Eviction = atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU
+		a.Limits = &atollpb.Limits{Keys: &atollpb.Limit{Soft: 2, Hard: 100}, Bytes: &atollpb.Limit{Soft: 2}}
+	})
+	u.collect()
+	expect(t, u.b, u.b.Session(t, commandtest.AWriteSecret), "MSET a 1 b 2 c 3", "+OK")
+	u.collect()
+	if a := u.spaces[commandtest.AID]; a.GetKeys() != 3 || !slices.Equal(a.GetOverSoft(), []string{"bytes"}) {
+		t.Errorf("the namespace: %v", a)
+	}
+}
+
 // An idle namespace is also checked against new soft limits.
 func TestUsageOfIdleNamespaces(t *testing.T) {
 	u := newUses(t)

@@ -245,7 +245,7 @@ groups:
           severity: warning
         annotations:
           summary: 'limits of {{ $labels.namespace }} refuse {{ $value }} commands a second'
-          action: 'atoll ns show {{ $labels.namespace }} compares use and limits. Talk to the tenant, or raise the limit with atoll ns update.'
+          action: 'atoll ns show {{ $labels.namespace }} compares use and limits. Talk to the tenant, or raise the limit with atoll ns update. A tenant that only caches data can get an eviction policy instead.'
       - alert: AtollErrors
         expr: 'sum by (namespace, code) (rate(atoll_namespace_errors_total{code=~"DAMAGED|LOADING|MAYBE|MISCONF|TRYAGAIN"}[5m])) > 0.1'
         for: 5m

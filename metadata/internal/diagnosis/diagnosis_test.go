@@ -89,6 +89,11 @@ func (c *cluster) limited(name string, use *atollpb.NamespaceUse) {
 	c.n1.NamespaceUses = append(c.n1.NamespaceUses, use)
 }
 
+func (c *cluster) cache(use *atollpb.NamespaceUse) {
+	c.limited("cache", use)
+	c.apply(&raftfsm.UpdateNamespace{ID: use.NamespaceId, SetEviction: true, Eviction: atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_LRU})
+}
+
 func (c *cluster) importing(idle time.Duration, connections uint32) {
 	use := &atollpb.NamespaceUse{Connections: connections}
 	c.limited("moved", use)
@@ -201,6 +206,8 @@ func findCases() []findCase {
 			c.limited("b", &atollpb.NamespaceUse{Keys: 900})
 		}, "namespace_at_limit"},
 		{"a recent refusal", func(c *cluster) { c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 5000}) }, "namespace_at_limit"},
+		{"a full cache", func(c *cluster) { c.cache(&atollpb.NamespaceUse{Keys: 1000}) }, ""},
+		{"a cache that can't make room", func(c *cluster) { c.cache(&atollpb.NamespaceUse{Keys: 1000, LimitedMs: c.n1.TimeMs - 5000}) }, "namespace_at_limit"},
 		{"an old refusal", func(c *cluster) { c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 120_000}) }, ""},
 		{"a refusal before the limit was changed", func(c *cluster) {
 			c.began = c.Now

@@ -92,6 +92,9 @@ func (f *finder) checkNamespaces() {
 }
 
 func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
+	if n.Eviction.Evicts() { // A cache is meant to be full. If it can't make room, its refusals are reported below.
+		use.keys, use.bytes = 0, 0
+	}
 	var reached []string
 	for _, l := range []struct {
 		name      string
