@@ -220,7 +220,8 @@ func TestScanRedisCluster(t *testing.T) {
 	var bus string
 	for i := range 2 {
 		_, bus, _ = net.SplitHostPort(porttest.Addr(t))
-		addr, _ := cluster.StartRedis(t, "redis-server", "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"))
+		addr, _ := cluster.StartRedis(t, "redis-server", "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"),
+			"--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lfu")
 		nodes = append(nodes, &cluster.Process{T: t, RESPAddr: addr})
 		answers(nodes[i], "", fmt.Sprint("CLUSTER ADDSLOTSRANGE ", i*8192, " ", i*8192+8191), "OK")
 	}
@@ -233,6 +234,10 @@ func TestScanRedisCluster(t *testing.T) {
 		})
 	}
 	token := server.CreateNamespace("acme")
-	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing")
+	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing", "200MiB and its policy allkeys-lfu are carried over")
 	answers(server, token, "MGET a b", "[007 007]")
+
+	answers(nodes[1], "", "CONFIG SET maxmemory 0", "OK")
+	server.CreateNamespace("other")
+	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "other", "--finish").expect(0, "not carried over: they differ between the cluster's primaries")
 }

@@ -78,7 +78,10 @@ kvrocks://[:password@]host[:port] imports all namespaces of a Kvrocks, with thei
 requirepass.
 
 Every import ends with a count, by kind, of the values that were converted or left out. The exit code is 5 if anything
-was left out. The token must be the namespace's or an admin's.`
+was left out. The token must be the namespace's or an admin's.
+
+If the source evicts keys at a maxmemory, a finished import with --into gives the namespace that policy and limit, unless
+it has a limit of its own or --replace is given. Otherwise the import prints the command that sets them.`
 	return c
 }
 
@@ -181,17 +184,30 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	}
 	left := leftOut{log: log, all: f.leaveOut}
 	l.Routes.To = to
+	var destinations []*destination
 	for _, name := range names {
 		d := &destination{Config: c, namespace: name, token: token, admin: admin}
 		defer d.close(ctx)
+		destinations = append(destinations, d)
 		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, Name: "live", Replace: f.replace, Refused: left.refused, Log: log}})
 	}
-	if path != "" {
-		return importFile(ctx, p, l, path)
-	}
-	if f.verify && !f.finish {
+	server := &source
+	switch {
+	case path != "":
+		server, err = nil, importFile(ctx, p, l, path)
+	case f.verify && !f.finish:
 		return verifyImport(ctx, p, l, names)
+	default:
+		err = importServer(ctx, p, l, f, names)
 	}
+	if finished(err) {
+		carryEviction(ctx, p.Stdout, f, server, destinations)
+	}
+	return err
+}
+
+// importServer imports from a running server, by replication or with SCAN.
+func importServer(ctx context.Context, p *cli.Program, l *importer.Live, f *importFlags, names []string) error {
 	stop := func() {} // ends the import's progress display, before the comparison shows its own
 	if f.verify {
 		check := sync.OnceValue(func() error {
@@ -206,7 +222,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 		return importScan(ctx, p, l, f)
 	}
 	stop = p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
-	err = l.Run(ctx)
+	err := l.Run(ctx)
 	stop()
 	s := l.Status()
 	if err == nil || s.Done != (importer.Counts{}) {

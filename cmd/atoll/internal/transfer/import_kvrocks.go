@@ -103,7 +103,10 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	if err := k.prepare(ctx, k.migrations); err != nil {
 		return err
 	}
-	return k.run(ctx)
+	if err = k.run(ctx); finished(err) {
+		carryEviction(ctx, p.Stdout, f, &source, nil)
+	}
+	return err
 }
 
 func (k *kvrocksRun) close(ctx context.Context) {
