@@ -1,6 +1,7 @@
 package command
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -33,6 +34,7 @@ func clientSpecs() []family.Spec {
 			paid(sub("getname", 2, "2.6.9", "Returns the connection's name.", clientGetName)),
 			sub("setname", 3, "2.6.9", "Names the connection.", clientSetName),
 			sub("setinfo", 4, "7.2.0", "Records the name or version of the client library.", clientSetInfo),
+			sub("capa", -3, "none", "Records the client's capabilities, as in Valkey. Atoll never redirects, since any node takes any command.", clientCapa),
 			paid(sub("info", 2, "6.2.0", "Describes the connection.", clientInfo)),
 			paid(admins(sub("list", -2, "2.4.0", "Lists the connections of the namespace.", clientList))),
 			paid(admins(sub("kill", -3, "2.4.0", "Closes connections of the namespace.", clientKill))),
@@ -131,7 +133,7 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	text(" laddr=", s.Peer.Local)
 	text(" fd=0 name=", info.name)
 	number(" age=", s.activity.age(nowMS))
-	number(" idle=", max(0, nowMS-s.activity.lastActiveMS.Load())/1000)
+	number(" idle=", s.activity.idle(nowMS))
 	text(" flags=", s.flags())
 	number(" db=", int64(info.db))
 	number(" sub=", s.pubsub.counts[toChannel].Load())
@@ -148,6 +150,9 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	text(" lib-ver=", info.libVer)
 	text(" namespace=", info.namespace)
 	number(" tot-cmds=", int64(s.activity.commands.Load()))
+	if capa := s.capabilities(); capa != "" {
+		text(" capa=", capa)
+	}
 	return append(b, '\n')
 }
 
@@ -155,21 +160,6 @@ func clientInfo(c *Ctx) {
 	// As in Redis, the cmd field shows the running command.
 	c.Session.activity.lastCommand.Store(c.planned.cmd)
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
-}
-
-// visibleSessions yields the sessions that the calling client may see, each with its namespace and role.
-func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
-	var list []*Session
-	if c.Session.auth.grant.Admin() {
-		list = c.ex.sessions.All()
-	} else {
-		list = c.Session.ns.state.members()
-	}
-	for _, s := range list {
-		if g, ok := c.canSee(s); ok && !yield(s, g) {
-			return
-		}
-	}
 }
 
 // canSee reports whether the calling client may see session s, and returns the namespace and role of s. s may be nil.
@@ -198,73 +188,71 @@ func (s *Session) sharedGrant() tenant.Grant {
 }
 
 func clientList(c *Ctx) {
-	var ids []int64
-	kind := ""
-	switch {
-	case len(c.Args) == 2:
-	case len(c.Args) == 4 && is(c.Args[2], "type"):
-		var ok bool
-		if kind, ok = clientType(c.Args[3]); !ok {
-			c.Out.Error("ERR Unknown client type '" + printable(c.Args[3], 128) + "'")
-			return
-		}
-	case len(c.Args) >= 4 && is(c.Args[2], "id"):
-		for _, a := range c.Args[3:] {
-			id, ok := datatype.ParseInt(a)
-			if !ok {
-				c.Out.Error("ERR Invalid client ID")
-				return
-			}
-			ids = append(ids, id)
-		}
-	default:
-		c.Fail(family.ErrSyntax)
+	f, refusal := c.parseClientFilter(false)
+	if refusal != "" {
+		c.Fail(refusal)
 		return
 	}
 	c.Session.activity.lastCommand.Store(c.planned.cmd)
 	var b []byte
 	now := c.Env.NowMS()
-	add := func(s *Session) {
+	c.eachClient(&f, func(s *Session, _ *tenant.Grant) {
 		if c.Out.Reserve(len(b)) {
 			b = s.appendClientLine(b, now)
 		}
-	}
-	listed := make(map[int64]bool)
-	for _, id := range ids {
-		s := c.ex.sessions.find(id)
-		if _, ok := c.canSee(s); ok && !listed[id] { // List each id once, so that repeated ids can't inflate the reply.
-			listed[id] = true
-			add(s)
-		}
-	}
-	if len(ids) == 0 {
-		for s := range c.visibleSessions {
-			if kind == "" || kind == s.kind() {
-				add(s)
-			}
-		}
-	}
+	})
 	c.Out.Verbatim("txt", string(b))
 }
 
-// clientType parses the TYPE filter of CLIENT LIST and CLIENT KILL. The types for replication links are accepted, but
-// match no session.
-func clientType(b []byte) (kind string, known bool) {
-	switch kind = strings.ToLower(printable(b, 16)); kind {
-	case "normal", "master", "replica", "slave", kindPubSub:
-		return kind, true
+func clientKill(c *Ctx) {
+	var f clientFilter
+	var refusal Error
+	byAddress := len(c.Args) == 3 // The old form, which may also close the caller's connection.
+	if byAddress {
+		test, _ := c.parseClientTest("addr", false, c.Args[2])
+		f.tests = map[string]clientTest{"addr": test}
+	} else if f, refusal = c.parseClientFilter(true); refusal != "" {
+		c.Fail(refusal)
+		return
 	}
-	return "", false
+	killed := int64(0)
+	c.eachClient(&f, func(s *Session, g *tenant.Grant) {
+		switch {
+		case !c.mayKill(g): // Skip the session silently.
+		case s == c.Session:
+			killed++
+			s.conn.closing = true // The connection closes after the reply is sent.
+		default:
+			killed++
+			s.Close()
+		}
+	})
+	switch {
+	case !byAddress:
+		c.Out.Int(killed)
+	case killed == 0:
+		c.Out.Error("ERR No such client")
+	default:
+		c.Out.OK()
+	}
 }
 
-const kindPubSub = "pubsub"
-
-// kind returns the session's type, as the TYPE filter of CLIENT LIST and CLIENT KILL names it.
-func (s *Session) kind() string {
-	if s.Subscribed() {
-		return kindPubSub
+// clientCapa implements Valkey's CLIENT CAPA, which ignores capabilities that it doesn't know.
+func clientCapa(c *Ctx) {
+	if slices.ContainsFunc(c.Args[2:], func(name []byte) bool { return is(name, "redirect") }) {
+		c.Session.info.mu.Lock()
+		c.Session.info.redirect = true
+		c.Session.info.mu.Unlock()
 	}
-	return "normal"
+	c.Out.OK()
+}
+
+// capabilities returns the letters for what the client has declared with CLIENT CAPA. The caller must hold s.info.mu.
+func (s *Session) capabilities() string {
+	if s.info.redirect {
+		return "r"
+	}
+	return ""
 }
 
 // flags returns the flags field of the session's line in CLIENT LIST. The caller must hold s.info.mu.

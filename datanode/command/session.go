@@ -79,6 +79,9 @@ type activity struct {
 // age returns the session's age in seconds. As in Redis, both times are rounded down to whole seconds first.
 func (a *activity) age(nowMS int64) int64 { return max(0, nowMS/1000-a.created.Unix()) }
 
+// idle returns the whole seconds since the session was last active.
+func (a *activity) idle(nowMS int64) int64 { return max(0, nowMS-a.lastActiveMS.Load()) / 1000 }
+
 // Peer describes the two ends of a connection.
 type Peer struct {
 	Remote, Local string
@@ -127,6 +130,7 @@ type clientInfoState struct {
 	anonymousSince  time.Time // Since when the session has been unauthenticated.
 	db, proto       int
 	noEvict         bool
+	redirect        bool // The client has sent CLIENT CAPA redirect.
 }
 
 // Name returns the name set by CLIENT SETNAME.
