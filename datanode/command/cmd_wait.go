@@ -23,7 +23,7 @@ func waitSpecs() []family.Spec {
 	return []family.Spec{
 		{Name: "wait", Arity: 3, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "3.0.0",
 			Summary: "Waits until replicas have written the session's last write.", Run: onSession(wait)},
-		{Name: "waitaof", Arity: 4, Flags: flags | family.FlagNoScript, Scope: family.ScopeTenant, Group: "generic", Since: "7.2.0",
+		{Name: "waitaof", Arity: 4, Flags: flags, Scope: family.ScopeTenant, Group: "generic", Since: "7.2.0",
 			Summary: "Waits until this node and replicas have fsynced the session's last write.", Run: onSession(waitAOF)},
 	}
 }

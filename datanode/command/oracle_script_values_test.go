@@ -73,7 +73,7 @@ func luaFault(t *rapid.T) string {
 	fault := one(t, "fault", "error('bad')", "error('two words')", "error({err='MY error'})", "error({err=5})", "error('a\\0b')", "error({err='ERR a',ignore_error_stats_update=1})", "error('x',0)", "error('x',2)", "error()", "error(12)", "error(true)",
 		"error(redis.error_reply('GONE it is'))", "error({err='a\\r\\nb'})", "error({err='X y',source='me',line=7})", "error('a\\nb')", "local n=nil;n.x=1", "local n=nil;n()", "local n={};n.a.b=1", "local n={}+1", "local n=1 ..{}", "local n={}<{}", "local n=1<'a'", "local n=#nil",
 		"nosuch()", "nosuch=1", "redis.nosuch()", "redis.call=1", "string.rep()", "('x'):nosuch()", "tonumber({},99)", "redis.call()", "redis.call('nosuch')", "redis.call('get')", "redis.call('get',{})", "redis.call('get',nil)", "redis.call({})",
-		"redis.call('config','get','x')", "redis.call('multi')", "redis.call('watch','a')", "redis.call('subscribe','c')", "redis.call('xread','block','0','streams','a','0')", "assert(false)", "assert(nil,'gone')", "assert(false,{err='OUT of it'})", "assert(redis.pcall('get'))",
+		"redis.call('config','get','x')", "redis.call('multi')", "redis.call('watch','a')", "redis.call('subscribe','c')", "assert(false)", "assert(nil,'gone')", "assert(false,{err='OUT of it'})", "assert(redis.pcall('get'))",
 		"setmetatable(_G,{})", "KEYS=1", "ARGV[1]=nil", "rawset(_G,'x',1)", "getmetatable(_G).__index=nil", "loadstring('x x')()", "loadstring('error(\"in a chunk\")')()", "cjson.decode('{')", "cjson.encode(print)", "unpack({},1,1e7)", "coroutine.wrap(function() error('within') end)()", "select(0)", "table.concat({{}})", "for i=1,'x' do end", "xpcall(nosuch2,print)")
 	if rapid.IntRange(0, 5).Draw(t, "line") == 0 {
 		fault = "\n" + fault

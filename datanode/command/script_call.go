@@ -229,11 +229,9 @@ func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	switch {
 	case checkArity(cand) != "":
 		return errScriptArity
-	// WAIT is allowed, but doesn't wait.
+	// Blocking commands, WAIT and WAITAOF are allowed. They reply at once, as in a transaction.
 	case cmd.Flags&family.FlagNoScript != 0, cmd.Flags&(family.FlagNetwork|family.FlagBlocking) == family.FlagNetwork:
 		return errScriptCommand
-	case cmd.Waits != nil && cmd.Blocks(args): // Other blocking commands reply at once, as in a transaction.
-		return Error("ERR " + printable(args[0], 128) + " command is not allowed with BLOCK option from scripts")
 	}
 	for _, check := range [...]precheck{checkScope, checkRole} {
 		if refusal := check(cand); refusal != "" {

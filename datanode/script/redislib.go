@@ -15,8 +15,8 @@ import (
 
 // Version is the Redis version that scripts are told, as text and as the number 0x00MMmmpp.
 const (
-	Version       = "7.2.4"
-	versionNumber = 7<<16 | 2<<8 | 4
+	Version       = "7.4.1"
+	versionNumber = 7<<16 | 4<<8 | 1
 )
 
 // The levels of redis.log.
