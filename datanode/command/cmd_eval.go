@@ -12,6 +12,7 @@ const (
 	errKeysNegative = Error("ERR Number of keys can't be negative")
 	errKeysMissing  = Error("ERR Number of keys can't be greater than number of args")
 	errNotBusy      = Error("NOTBUSY No scripts in execution right now.")
+	errNoScript     = Error("NOSCRIPT No matching script.")
 	errFlushMode    = Error("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 	errDebugger     = Error("ERR there is no debugger for scripts here: run them with redis-cli --eval, and return what you want to see")
 )
@@ -38,6 +39,7 @@ func scriptSpecs() []family.Spec {
 			sub("flush", -2, "2.6.0", "Clears the namespace's script cache.", family.FlagShared, scriptFlush),
 			sub("kill", 2, "2.6.0", "Aborts the longest-running script and discards its writes.", family.FlagShared, killLongest(false)),
 			sub("load", 3, "2.6.0", "Caches a script without running it.", family.FlagStale, scriptLoad),
+			sub("show", 3, "none", "Returns the source of a script that is cached on this node, as in Valkey.", family.FlagPaid, scriptShow),
 			family.Help("5.0.0"),
 		}},
 	}
@@ -178,6 +180,18 @@ func scriptExists(c *Ctx) {
 		sha, ok := script.ParseSHA(name)
 		c.Out.Int(bit(ok && c.Session.ns.state.scripts.Has(sha)))
 	}
+}
+
+func scriptShow(c *Ctx) {
+	if sha, ok := script.ParseSHA(c.Args[2]); ok {
+		if s := c.Session.ns.state.scripts.Find(sha); s != nil {
+			if text, ok := s.Text(); ok {
+				c.Out.BulkString(text)
+				return
+			}
+		}
+	}
+	c.Fail(errNoScript)
 }
 
 // isFlushMode reports whether the options are valid for SCRIPT FLUSH and FUNCTION FLUSH: none, ASYNC or SYNC.

@@ -31,12 +31,12 @@ var conditionReplies = []string{
 	"SET k j IFEQ i EX 0", "-ERR invalid expire time in 'set' command", "SET k j IFEQ i PXAT 1", "+OK", "EXISTS k", ":0", "SET k i", "+OK",
 
 	"SET k j IFEQ", badSyntax, "SET k j IFEQ i NX", badSyntax, "SET k j NX IFEQ i", badSyntax, "SET k j IFEQ i XX", badSyntax, "SET k j XX IFNE i", badSyntax,
-	"SET k j IFEQ i IFEQ i", badSyntax, "SET k j IFEQ i IFNE j", badSyntax, "SET k j IFDEQ 0123456789abcdef", badSyntax, "GETEX k IFEQ i", badSyntax, "GET k", "$1\r\ni",
+	"SET k j IFEQ i IFEQ i", badSyntax, "SET k j IFEQ i IFNE j", badSyntax, "SET k j GET IFDEQ 0123", "-ERR must be exactly 16 hexadecimal characters", "GETEX k IFEQ i", badSyntax, "GET k", "$1\r\ni",
 	"SET k IFEQ IFEQ i", "+OK", "SET k NX IFEQ IFEQ", "+OK", "GET k", "$2\r\nNX",
 
 	"DELEX k IFEQ x", ":0", "DELEX k IFNE NX", ":0", "DELEX k ifeq NX", ":1", "DELEX k IFEQ NX", ":0", "DELEX k IFNE x", ":0", "DELEX k", ":0", "SET k v", "+OK", "DELEX k IFNE x", ":1",
 	"SET k v", "+OK", "DELEX k", ":1", "SET k v", "+OK", "DELEX k IFEQ", wrongArgs + "'delex' command", "DELEX k IFEQ v v", wrongArgs + "'delex' command", "DELEX", wrongArgs + "'delex' command",
-	"DELEX k XX v", badSyntax, "DELEX k IFDEQ 0123456789abcdef", badSyntax,
+	"DELEX k XX v", badSyntax, "DELEX k IFDEQ 0123456789abcdef", ":0",
 
 	"DELIFEQ k x", ":0", "DELIFEQ k v", ":1", "DELIFEQ k v", ":0", "DELIFEQ k", wrongArgs + "'delifeq' command", "DELIFEQ k v v", wrongArgs + "'delifeq' command",
 

@@ -19,7 +19,7 @@ func TestLongNames(t *testing.T) {
 	long, longest := strings.Repeat("n", datatype.NameMax+1), strings.Repeat("n", datatype.NameMax)
 	b.Pipeline(t, s, strings.Fields("SET k v"), strings.Fields("XADD stream 1-1 f v"), strings.Fields("XGROUP CREATE stream g 0"), strings.Fields("SADD set a"), strings.Fields("HSET hash f v"))
 	for _, line := range []string{
-		"SET % v", "MSET a b % v", "SADD s a %", "ZADD z 1 %", "ZINCRBY z 1 %", "GEOADD g 1 1 %", "HSET h f v % v", "HSETNX h % v", "HINCRBY h % 1", "LPUSH % v", "XADD % * f v",
+		"SET % v", "MSET a b % v", "SADD s a %", "ZADD z 1 %", "ZINCRBY z 1 %", "GEOADD g 1 1 %", "HSET h f v % v", "HSETNX h % v", "HSETEXPIRE h 100 f v % v", "HINCRBY h % 1", "LPUSH % v", "XADD % * f v",
 		"XGROUP CREATE stream % 0", "XGROUP CREATECONSUMER stream g %", "XREADGROUP GROUP g % STREAMS stream >", "XCLAIM stream g % 0 1-1", "XAUTOCLAIM stream g % 0 0",
 		"RENAME k %", "COPY k %", "SMOVE set other %", "SUNIONSTORE % set", "BITOP NOT % k", "SORT set ALPHA STORE %", "PFADD % a", "SETBIT % 1 1", "GEOSEARCHSTORE % g FROMLONLAT 1 1 BYRADIUS 1 m",
 	} {

@@ -75,6 +75,7 @@ var newerLookupLines = map[string]string{
 	"HPTTL K FIELDS 1 f": "HMGET K f", "HEXPIRETIME K FIELDS 1 f": "HMGET K f", "HPEXPIRETIME K FIELDS 1 f": "HMGET K f",
 	"HSETEX K FNX EX 100 FIELDS 1 f v": "HSET K f v", "HGETEX K EX 100 FIELDS 1 f": "HDEL K f", "HGETDEL K FIELDS 1 f": "HDEL K f", "MSETEX 1 K v XX KEEPTTL": "SET K v XX",
 	"SET K v IFEQ 12": "SET K v XX", "SET K v IFNE 12 GET": "SET K v GET", "DELEX K": "DEL K", "DELEX K IFEQ 12": "DEL K", "DELIFEQ K 12": "DEL K", "CAS K 12 v": "SET K v XX", "CAD K 12": "DEL K",
+	"DIGEST K": "STRLEN K", "SET K v IFDNE 0123456789abcdef": "SET K v XX", "HSETEXPIRE K 100 f v": "HSET K f v",
 }
 
 // TestKeyspaceHitsAsRedis: every command counts the same hits and misses as redis-server, for keys of every type.

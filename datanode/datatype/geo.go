@@ -144,18 +144,25 @@ func farther(a, b GeoPoint, meters float64) bool {
 	return GeoDistance(a, b) > meters
 }
 
-// GeoArea is a search area: a circle, or a box aligned with the lines of latitude.
+// GeoArea is a search area: a circle, a box aligned with the lines of latitude, or a GeoPolygon.
 type GeoArea struct {
 	Center        GeoPoint
 	Box           bool
 	Radius        float64 // of a circle, in units
 	Width, Height float64 // of a box, in units
 	Unit          float64 // in meters
+
+	polygon   []GeoPoint
+	low, high GeoPoint // The corners of the polygon's bounding box, which the circle of Radius covers.
 }
 
 // Distance returns how far a position is from the center, in meters, if it lies within.
 func (g *GeoArea) Distance(p GeoPoint) (meters float64, ok bool) {
-	if g.Box {
+	if g.polygon != nil {
+		if !g.inPolygon(p) {
+			return 0, false
+		}
+	} else if g.Box {
 		// The width is measured at the position's own latitude.
 		if farther(p, GeoPoint{g.Center.Lon, p.Lat}, float64(g.Width*g.Unit)/2) || farther(p, GeoPoint{p.Lon, g.Center.Lat}, float64(g.Height*g.Unit)/2) {
 			return 0, false
@@ -200,6 +207,9 @@ func (g *GeoArea) Ranges() []ScoreRange {
 
 // bounds returns the corners of a box around the area, in degrees; they may lie outside of the world.
 func (g *GeoArea) bounds() (low, high GeoPoint) {
+	if g.polygon != nil {
+		return g.low, g.high
+	}
 	height, width := float64(g.Unit*g.Radius), float64(g.Unit*g.Radius)
 	if g.Box {
 		height, width = g.Unit*(g.Height/2), g.Unit*(g.Width/2)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/zeebo/xxh3"
 )
 
 // String returns the string at key. It is valid until the key is written.
@@ -40,6 +41,18 @@ func (s Space) Equal(key []byte, row *store.Row, value []byte) bool {
 		value = value[len(part):]
 	}
 	return true
+}
+
+// Digest returns the 64-bit XXH3 hash of the string at key. row is the key's row.
+func (s Space) Digest(key []byte, row *store.Row) uint64 {
+	if !row.Spread {
+		return xxh3.Hash(row.Data)
+	}
+	h := xxh3.New()
+	for part := range s.Parts(key, row, 0, StringLen(row)) {
+		_, _ = h.Write(part) // Writing to a hash never fails.
+	}
+	return h.Sum64()
 }
 
 // SetString replaces whatever is at key by a string with that expiry (Unix milliseconds, 0: none). An

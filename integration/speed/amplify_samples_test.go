@@ -76,6 +76,7 @@ func amplifySamples() []amplifySample {
 		{name: "a sparse string read", setup: sparse, request: [][]string{{"GET", "k"}}},
 		{name: "a sparse string dumped", setup: sparse, request: [][]string{{"DUMP", "k"}}},
 		{name: "a sparse string inverted", setup: sparse, request: [][]string{{"BITOP", "NOT", "other", "k"}}},
+		{name: "a sparse string combined", setup: sparse, request: [][]string{{"BITOP", "ONE", "other", "k", "k"}}},
 		{name: "a sparse string replaced", setup: sparse, request: [][]string{{"GETSET", "k", "v"}}},
 		{name: "a table of LCS", setup: [][]string{{"SET", "k", strings.Repeat("x", 4000)}}, request: [][]string{{"LCS", "k", "k"}}, passes: *amplifyMemory > 256},
 	}

@@ -10,7 +10,7 @@ func bitmapSpecs() []Spec {
 		{Name: "bitcount", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Counts the 1 bits of a string, or of a part of it.", Run: onData(bitcountCommand)},
 		{Name: "bitfield", Arity: -2, Flags: flagsGrow, Keys: At("1 RW access update variable_flags"), Since: "3.2.0", Summary: "Reads, sets and increments integers of any width inside a string.", Run: onData(bitfieldCommand), Unsent: bitfieldUnsent, UsesOf: bitfieldUses},
 		{Name: "bitfield_ro", Arity: -2, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "6.0.0", Summary: "Reads integers of any width inside a string.", Run: onData(bitfieldCommand)},
-		{Name: "bitop", Arity: -4, Flags: flagsGrow, Keys: At("2 OW update; 3..-1 RO access"), Since: "2.6.0", Summary: "Combines strings bit by bit with AND, OR, XOR or NOT, and stores the result.", Run: onData(bitopCommand), Unsent: bitopUnsent},
+		{Name: "bitop", Arity: -4, Flags: flagsGrow, Keys: At("2 OW update; 3..-1 RO access"), Since: "2.6.0", Summary: "Combines strings bit by bit with an operation such as AND or XOR, and stores the result.", Run: onData(bitopCommand), Unsent: bitopUnsent},
 		{Name: "bitpos", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.7", Summary: "Finds the first 0 or 1 bit of a string.", Run: onData(bitposCommand)},
 		{Name: "getbit", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.2.0", Summary: "Returns the bit at an offset, or 0 if the offset is past the end.", Run: onData(getbitCommand)},
 		{Name: "setbit", Arity: 4, Flags: flagsGrow, Keys: At("1 RW access update"), Since: "2.2.0", Summary: "Writes the bit at an offset and returns the old one.", Run: onData(setbitCommand), Unsent: setbitUnsent},
@@ -182,107 +182,6 @@ func bitposCommand(c *Ctx, w *dataCall) {
 		}
 	}
 	c.Out.Int(at)
-}
-
-func bitopUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
-	for _, key := range args[3:] {
-		row, _ := tx.Get(tx.DB(db), key)
-		bytes = max(bytes, datatype.StringLen(&row))
-	}
-	return 0, bytes
-}
-
-func bitopCommand(c *Ctx, w *dataCall) {
-	operation, not := bitOperation(c.Args[1])
-	switch {
-	case operation == nil:
-		c.fail(ErrSyntax)
-		return
-	case not && len(c.Args) != 4:
-		c.fail("ERR BITOP NOT must be called with a single source key.")
-		return
-	}
-	length := int64(0)
-	sources, space := allocate[store.Row](c, len(c.Args)-3), w.reading(c)
-	for i, key := range c.Args[3:] {
-		var err error
-		if sources[i], _, err = space.StringRow(key); err != nil {
-			c.Fail(err)
-			return
-		}
-		length = max(length, datatype.StringLen(&sources[i]))
-	}
-	if length == 0 {
-		w.RemoveKey(c.Args[2])
-		c.Out.Int(0)
-		return
-	}
-	w.Tx.Hold(int(length))
-	result := make([]byte, length)
-	uses := make(map[string]int)
-	for _, key := range c.Args[3:] {
-		uses[string(key)]++
-	}
-	for i := range sources {
-		key := string(c.Args[3+i])
-		n := uses[key]
-		delete(uses, key)
-		if n == 0 || is(c.Args[1], "XOR") && n%2 == 0 { // The key was already handled, or cancels itself out in an XOR.
-			continue
-		}
-		if c.Client.Gone() { // Give up, because other clients may be waiting for the locks.
-			c.Fail(errGone)
-			return
-		}
-		at, combine := 0, operation
-		if i == 0 {
-			combine = func(result, source []byte) { copy(result, source) }
-		}
-		for part := range w.Parts(c.Args[3+i], &sources[i], 0, length) {
-			combine(result[at:at+len(part)], part)
-			at += len(part)
-		}
-		if is(c.Args[1], "AND") { // A shorter source counts as padded with zeros.
-			clear(result[at:])
-		}
-	}
-	if not {
-		operation(result, result)
-	}
-	w.set(c.Args[2], result)
-	c.Out.Int(length)
-}
-
-// bitOperation returns the function that combines a piece of a source into the result of BITOP, or nil for an unknown
-// operation.
-func bitOperation(name []byte) (operation func(result, source []byte), not bool) {
-	switch {
-	case is(name, "AND"):
-		return func(result, source []byte) {
-			for i, b := range source {
-				result[i] &= b
-			}
-		}, false
-	case is(name, "OR"):
-		return func(result, source []byte) {
-			for i, b := range source {
-				result[i] |= b
-			}
-		}, false
-	case is(name, "XOR"):
-		return func(result, source []byte) {
-			for i, b := range source {
-				result[i] ^= b
-			}
-		}, false
-	case is(name, "NOT"):
-		return func(result, _ []byte) {
-			for i := range result {
-				result[i] = ^result[i]
-			}
-		}, true
-	}
-	return nil, false
 }
 
 // fieldCall is one GET, SET or INCRBY operation of BITFIELD.

@@ -28,6 +28,7 @@ type geoSearch struct {
 
 	from, shape             bool // GEOSEARCH has been given a FROM option, and a BY option.
 	fromMember, byBox       bool // These options were FROMMEMBER, and BYBOX.
+	byPolygon               bool // BYPOLYGON stands for both, and excludes every other FROM and BY option.
 	withDist, withHash      bool
 	withCoord, any          bool
 	ascending, descending   bool
@@ -161,6 +162,33 @@ func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
 	return ok
 }
 
+// polygonVerticesMax bounds the work for each member that a search with BYPOLYGON tests.
+const polygonVerticesMax = 10_000
+
+// polygon reads Valkey's option BYPOLYGON in Args[at] and returns how many words it takes, or replies with an error.
+func (g *geoSearch) polygon(c *Ctx, at int) (words int, ok bool) {
+	n, ok := datatype.ParseInt(c.Args[at+1])
+	switch {
+	case !ok:
+		c.fail("ERR invalid number of vertices")
+		return 0, false
+	case n < 3 || n > int64(len(c.Args)-at-2)/2:
+		c.fail("ERR GEOSEARCH BYPOLYGON must have at least 3 vertices")
+		return 0, false
+	case n > polygonVerticesMax:
+		c.fail("ERR GEOSEARCH BYPOLYGON may have at most 10000 vertices")
+		return 0, false
+	}
+	vertices := allocate[datatype.GeoPoint](c, int(n))
+	for i := range vertices {
+		if vertices[i], ok = c.position(at + 2 + 2*i); !ok {
+			return 0, false
+		}
+	}
+	g.area = datatype.GeoPolygon(vertices)
+	return 2 + 2*len(vertices), true
+}
+
 // parse reads the options, or replies with an error.
 func (g *geoSearch) parse(c *Ctx) bool {
 	at := [...]int{geoRadius: 6, geoRadiusByMember: 5, geoSearching: 2, geoSearchStore: 3}[g.form]
@@ -232,6 +260,10 @@ func (g *geoSearch) searchOption(c *Ctx, at int) (words int, ok bool) {
 	case is(arg, "STOREDIST") && g.form == geoSearchStore:
 		g.storesDistances = true
 		return 1, true
+	case g.byPolygon:
+	case is(arg, "BYPOLYGON") && left >= 2 && !g.from && !g.shape:
+		g.from, g.shape, g.byPolygon = true, true, true
+		return g.polygon(c, at)
 	case is(arg, "FROMMEMBER") && left >= 1 && (!g.from || g.fromMember):
 		if g.there && !g.center(c, at+1) {
 			return 0, false

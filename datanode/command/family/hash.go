@@ -39,19 +39,20 @@ func openHash(c *Ctx, w *dataCall) (datatype.Hash, bool) {
 }
 
 func hsetCommand(c *Ctx, w *dataCall) {
-	if created, ok := setFields(c, w); ok {
+	if created, ok := setFields(c, w, c.Args[2:]); ok {
 		c.Out.Int(created)
 	}
 }
 
 func hmsetCommand(c *Ctx, w *dataCall) {
-	if _, ok := setFields(c, w); ok {
+	if _, ok := setFields(c, w, c.Args[2:]); ok {
 		c.Out.OK()
 	}
 }
 
-func setFields(c *Ctx, w *dataCall) (created int64, ok bool) {
-	if len(c.Args)%2 != 0 {
+// setFields writes pairs of a field and its value to the hash in Args[1], or replies with an error.
+func setFields(c *Ctx, w *dataCall, pairs [][]byte) (created int64, ok bool) {
+	if len(pairs)%2 != 0 {
 		c.failArity()
 		return 0, false
 	}
@@ -59,8 +60,8 @@ func setFields(c *Ctx, w *dataCall) (created int64, ok bool) {
 	if !ok {
 		return 0, false
 	}
-	for i := 2; i < len(c.Args); i += 2 {
-		created += bit(h.Set(c.Args[i], c.Args[i+1]))
+	for i := 0; i < len(pairs); i += 2 {
+		created += bit(h.Set(pairs[i], pairs[i+1]))
 	}
 	h.SaveAs("hset")
 	return created, true

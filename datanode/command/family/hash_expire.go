@@ -27,14 +27,14 @@ const (
 	errFieldsNone  = Error("ERR Parameter `numFields` should be greater than 0") // HEXPIRE's text for the same error.
 )
 
-// fields parses "FIELDS n field ..." starting at Args[at], or replies with an error. Args[at+1] must exist.
-func (c *Ctx) fields(at int, outOfRange Error) (fields [][]byte, ok bool) {
-	if !is(c.Args[at], "FIELDS") {
+// fields parses "FIELDS n field ...", which must be all of args, or replies with an error. args[1] must exist.
+func (c *Ctx) fields(args [][]byte, outOfRange Error) (fields [][]byte, ok bool) {
+	if !is(args[0], "FIELDS") {
 		c.fail(errFieldsWord)
 		return nil, false
 	}
-	fields = c.Args[at+2:]
-	switch n, ok := datatype.ParseInt(c.Args[at+1]); {
+	fields = args[2:]
+	switch n, ok := datatype.ParseInt(args[1]); {
 	case !ok || n < 1:
 		c.fail(outOfRange)
 		return nil, false
@@ -59,11 +59,16 @@ func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	if !ok {
 		return
 	}
-	when, next := expireCondition(c.Args[3]), 3
-	if when != 0 {
-		next++
+	var when datatype.Condition
+	rest := c.Args[3:]
+	for ; len(rest) > 2; rest = rest[1:] { // Valkey accepts several conditions, as EXPIRE does.
+		option := expireCondition(rest[0])
+		if option == 0 || conditionConflict(when|option) != "" {
+			break
+		}
+		when |= option
 	}
-	fields, ok := c.fields(next, errFieldsNone)
+	fields, ok := c.fields(rest, errFieldsNone)
 	if !ok {
 		return
 	}
@@ -130,7 +135,7 @@ func eachField(c *Ctx, w *dataCall, do func(h *datatype.Hash, field []byte) int6
 	if !ok {
 		return h
 	}
-	fields, ok := c.fields(2, errFieldsRange)
+	fields, ok := c.fields(c.Args[2:], errFieldsRange)
 	if !ok {
 		return h
 	}

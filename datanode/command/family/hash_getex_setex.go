@@ -7,23 +7,25 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// hashExSpecs returns the Redis 8 commands that read or write hash fields together with their expiry.
+// hashExSpecs returns the commands that read or write hash fields together with an expiry.
 func hashExSpecs() []Spec {
 	return []Spec{
 		{Name: "hgetdel", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Members: At("4..-1"), Since: "8.0.0", Summary: "Reads fields and deletes them.", Run: onData(hgetdelCommand)},
 		{Name: "hgetex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "8.0.0", Summary: "Reads fields and changes when they expire.", Run: onData(hgetexCommand), Grows: hgetexGrows},
 		{Name: "hsetex", Arity: -6, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("FIELDS>2%2#"), Since: "8.0.0", Summary: "Writes fields, optionally with an expiry or a condition.", Run: onData(hsetexCommand)},
+		{Name: "hsetexpire", Arity: -5, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("3..-1%2"), Members: At("3..-1%2"), Since: "none", Summary: "Kvrocks' form of HSET followed by EXPIRE: the whole key expires.", Run: onData(hsetexpireCommand)},
 	}
 }
 
 // fieldOptions are the arguments of HSETEX and HGETEX. They may come in any order, as in Redis 8.4 and later.
 type fieldOptions struct {
-	fields          [][]byte // For HSETEX, each field is followed by its value.
-	absent, present bool     // FNX, FXX
-	keepTTL         bool
-	persist         bool
-	expires         bool
-	at              int64 // Unix milliseconds
+	fields                [][]byte // For HSETEX, each field is followed by its value.
+	absent, present       bool     // FNX, FXX
+	keyAbsent, keyPresent bool     // Valkey's NX, XX
+	keepTTL               bool
+	persist               bool
+	expires               bool
+	at                    int64 // Unix milliseconds
 }
 
 // parse parses the arguments after the key, or replies with an error. set is true for HSETEX, and false for HGETEX.
@@ -44,6 +46,8 @@ func (o *fieldOptions) parse(c *Ctx, set bool) bool {
 				c.fail("ERR Only one of FXX or FNX arguments can be specified")
 			}
 			o.absent, o.present = is(arg, "FNX"), is(arg, "FXX")
+		case set && (is(arg, "NX") && !o.keyPresent || is(arg, "XX") && !o.keyAbsent):
+			o.keyAbsent, o.keyPresent, ok = is(arg, "NX"), is(arg, "XX"), true
 		case unit == expireUnknown && !is(arg, noExpiry):
 			c.Out.Error("ERR unknown argument: " + string(arg[:min(len(arg), 128)]))
 		case o.expires || o.keepTTL || o.persist:
@@ -106,6 +110,10 @@ func hsetexCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
+	if o.keyAbsent && !h.Empty() || o.keyPresent && h.Empty() {
+		c.Out.Int(0)
+		return
+	}
 	for i := 0; i < len(o.fields) && (o.absent || o.present); i += 2 {
 		if _, there := h.Time(o.fields[i]); there != o.present {
 			c.Out.Int(0)
@@ -132,6 +140,25 @@ func hsetexCommand(c *Ctx, w *dataCall) {
 		w.Tell("del", key)
 	}
 	c.Out.Int(1)
+}
+
+func hsetexpireCommand(c *Ctx, w *dataCall) {
+	seconds, ok := c.integerAtLeast(2, 0, ErrNotInteger)
+	if !ok {
+		return
+	}
+	if len(c.Args)%2 == 0 {
+		c.fail("ERR Invalid number of arguments: field-value pairs must be complete")
+		return
+	}
+	at, ok := c.unixMS(seconds, expireEX)
+	if !ok {
+		return
+	}
+	if _, ok := setFields(c, w, c.Args[3:]); ok {
+		w.Expire(c.Args[1], at, 0)
+		c.Out.OK()
+	}
 }
 
 func hgetexCommand(c *Ctx, w *dataCall) {
@@ -190,7 +217,7 @@ func hgetdelCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	if fields, ok := c.fields(2, errFieldsRange); ok {
+	if fields, ok := c.fields(c.Args[2:], errFieldsRange); ok {
 		saveIf(&h, replyAndChange(c, &h, fields, true, h.Delete), "hdel")
 	}
 }

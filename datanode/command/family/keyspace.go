@@ -75,16 +75,23 @@ func parseConditions(c *Ctx) (when datatype.Condition, ok bool) {
 		}
 		when |= option
 	}
-	const exclusive = datatype.IfPresent | datatype.IfGreater | datatype.IfLess
-	switch {
-	case when&datatype.IfAbsent != 0 && when&exclusive != 0:
-		c.fail("ERR NX and XX, GT or LT options at the same time are not compatible")
-		return 0, false
-	case when&datatype.IfGreater != 0 && when&datatype.IfLess != 0:
-		c.fail("ERR GT and LT options at the same time are not compatible")
+	if conflict := conditionConflict(when); conflict != "" {
+		c.fail(conflict)
 		return 0, false
 	}
 	return when, true
+}
+
+// conditionConflict returns the error reply for conditions that exclude each other, and otherwise "".
+func conditionConflict(when datatype.Condition) Error {
+	const exclusive = datatype.IfPresent | datatype.IfGreater | datatype.IfLess
+	switch {
+	case when&datatype.IfAbsent != 0 && when&exclusive != 0:
+		return "ERR NX and XX, GT or LT options at the same time are not compatible"
+	case when&datatype.IfGreater != 0 && when&datatype.IfLess != 0:
+		return "ERR GT and LT options at the same time are not compatible"
+	}
+	return ""
 }
 
 func expireCommand(c *Ctx, w *dataCall)    { expire(c, w, expireEX) }

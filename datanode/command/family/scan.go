@@ -45,7 +45,7 @@ type scanOptions struct {
 	count   int64
 	ofType  string
 	hasType bool
-	names   bool // NOVALUES: return only the field names of a hash.
+	names   bool // NOVALUES or NOSCORES: return only the names of fields or members.
 }
 
 // parseScanOptions reads Args[at] and what follows, or replies with an error.
@@ -53,11 +53,14 @@ func parseScanOptions(c *Ctx, at int, kind scanKind) (o scanOptions, ok bool) {
 	o = scanOptions{count: scanDefault, Pattern: datatype.NewPattern([]byte("*"))}
 	for ; at < len(c.Args); at++ {
 		arg := c.Args[at]
-		if is(arg, "NOVALUES") {
-			if kind != scanHash {
-				c.Out.Error("ERR NOVALUES option can only be used in HSCAN")
-				return o, false
-			}
+		switch values, scores := is(arg, "NOVALUES"), is(arg, "NOSCORES"); {
+		case values && kind != scanHash:
+			c.fail("ERR NOVALUES option can only be used in HSCAN")
+			return o, false
+		case scores && kind != scanZSet:
+			c.fail("ERR NOSCORES option can only be used in ZSCAN")
+			return o, false
+		case values || scores:
 			o.names = true
 			continue
 		}

@@ -429,12 +429,12 @@ func setCommand(c *Ctx, w *dataCall) {
 	if o.absent || o.present || o.keepTTL || o.get {
 		old, there = w.Tx.Get(w.DB, key)
 	}
-	if o.get && !replyValue(c, w, key) {
-		return
-	}
 	meets, err := w.meets(key, o.when)
 	if err != nil {
 		c.Fail(err)
+		return
+	}
+	if o.get && !replyValue(c, w, key) {
 		return
 	}
 	if o.absent && there || o.present && !there || !meets {
@@ -497,8 +497,8 @@ func getexCommand(c *Ctx, w *dataCall) {
 	}
 }
 
-// setUses returns the key flags of a SET call for COMMAND GETKEYSANDFLAGS. SET reads the old value only with GET, IFEQ
-// or IFNE.
+// setUses returns the key flags of a SET call for COMMAND GETKEYSANDFLAGS. SET reads the old value only with GET or a
+// condition such as IFEQ.
 func setUses(args [][]byte) string {
 	options := args[min(3, len(args)):]
 	switch {

@@ -1,13 +1,19 @@
 package family
 
+import (
+	"fmt"
+	"strconv"
+)
+
 // conditionSpecs returns the commands that change a string only if it has an expected value. They let clients implement
 // locks without scripts.
 func conditionSpecs() []Spec {
 	return []Spec{
 		{Name: "cad", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Kvrocks' form of DELIFEQ, which returns -1 for a missing key.", Run: onData(cadCommand)},
 		{Name: "cas", Arity: -4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "none", Summary: "Kvrocks' form of SET with IFEQ, which returns an integer.", Run: onData(casCommand)},
-		{Name: "delex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RM delete variable_flags"), Since: "8.4.0", Summary: "Deletes a key, optionally only if its string equals, or differs from, a given value.", Run: onData(delexCommand), UsesOf: delexUses},
+		{Name: "delex", Arity: -2, Flags: flagsWriteFast, Keys: At("1 RM delete variable_flags"), Since: "8.4.0", Summary: "Deletes a key, optionally only if its string has, or doesn't have, a given value or digest.", Run: onData(delexCommand), UsesOf: delexUses},
 		{Name: "delifeq", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "none", Summary: "Deletes a key if its string equals a given value, for example to release a lock.", Run: onData(delifeqCommand)},
+		{Name: "digest", Arity: 2, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "8.4.0", Summary: "Returns the XXH3 hash of a string, for the conditions IFDEQ and IFDNE.", Run: onData(digestCommand)},
 	}
 }
 
@@ -21,10 +27,15 @@ type condition struct {
 type comparison uint8
 
 const (
-	whenever  comparison = iota // There is no condition.
-	whenEqual                   // IFEQ
-	whenOther                   // IFNE, which a missing key passes too.
+	whenever        comparison = iota // There is no condition.
+	whenEqual                         // IFEQ
+	whenOther                         // IFNE, which a missing key passes too.
+	whenDigestEqual                   // IFDEQ
+	whenDigestOther                   // IFDNE, which a missing key passes too.
 )
+
+// digestLength is the number of hexadecimal digits of a digest.
+const digestLength = 16
 
 func (w condition) given() bool { return w.compare != whenever }
 
@@ -34,6 +45,10 @@ func conditionWord(arg []byte) comparison {
 		return whenEqual
 	case is(arg, "IFNE"):
 		return whenOther
+	case is(arg, "IFDEQ"):
+		return whenDigestEqual
+	case is(arg, "IFDNE"):
+		return whenDigestOther
 	}
 	return whenever
 }
@@ -47,8 +62,29 @@ func (w *dataCall) meets(key []byte, when condition) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	equal := there && w.Equal(key, &row, when.value)
-	return equal == (when.compare == whenEqual), nil
+	var equal bool
+	switch {
+	case !there:
+	case when.compare == whenEqual || when.compare == whenOther:
+		equal = w.Equal(key, &row, when.value)
+	case len(when.value) != digestLength:
+		return false, Error("ERR must be exactly 16 hexadecimal characters")
+	default:
+		digest, err := strconv.ParseUint(string(when.value), 16, 64)
+		equal = err == nil && digest == w.Digest(key, &row)
+	}
+	return equal == (when.compare == whenEqual || when.compare == whenDigestEqual), nil
+}
+
+func digestCommand(c *Ctx, w *dataCall) {
+	switch row, there, err := w.StringRow(c.Args[1]); {
+	case err != nil:
+		c.Fail(err)
+	case there:
+		c.Out.BulkString(fmt.Sprintf("%0*x", digestLength, w.Digest(c.Args[1], &row)))
+	default:
+		c.Out.Null()
+	}
 }
 
 func delexCommand(c *Ctx, w *dataCall) {

@@ -45,6 +45,8 @@ type source struct {
 	set    datatype.Set
 	plain  bool // The source is a plain set.
 	weight float64
+	// counted is true with AGGREGATE COUNT, where every member has the score 1, as in a plain set.
+	counted bool
 }
 
 func (s *source) len() int64 {
@@ -61,7 +63,15 @@ func (s *source) score(member []byte) (float64, bool) {
 		return s.weight, s.set.Has(member)
 	}
 	score, ok := s.zset.Score(member)
-	return score * s.weight, ok
+	return s.unweighted(score) * s.weight, ok
+}
+
+// unweighted returns the score that counts for a member with the stored score.
+func (s *source) unweighted(stored float64) float64 {
+	if s.counted {
+		return 1
+	}
+	return stored
 }
 
 func (s *source) members() datatype.Members {
@@ -76,7 +86,9 @@ func (s *source) each(fn func(member []byte, score float64) bool) {
 		s.set.Each(func(member []byte) bool { return fn(member, weighted(1, s.weight)) })
 		return
 	}
-	s.zset.Walk(s.zset.All(), false, 0, -1, func(member []byte, score float64) bool { return fn(member, weighted(score, s.weight)) })
+	s.zset.Walk(s.zset.All(), false, 0, -1, func(member []byte, score float64) bool {
+		return fn(member, weighted(s.unweighted(score), s.weight))
+	})
 }
 
 // weighted returns score times weight. As in Redis, NaN becomes 0.
@@ -116,6 +128,7 @@ type zsetOperation struct {
 	counts     bool // The command replies with a count and accepts LIMIT, as ZINTERCARD does.
 	sources    []source
 	aggregate  func(a, b float64) float64
+	counted    bool // AGGREGATE COUNT
 	withScores bool
 	limit      int64
 }
@@ -201,12 +214,15 @@ func (o *zsetOperation) options(c *Ctx, at int, stores bool) bool {
 		}
 		at++
 	}
+	for i := range o.sources {
+		o.sources[i].counted = o.counted
+	}
 	return true
 }
 
 func (o *zsetOperation) aggregation(word []byte) bool {
 	switch {
-	case is(word, "SUM"):
+	case is(word, "SUM"), is(word, "COUNT"):
 		o.aggregate = aggregateSum
 	case is(word, "MIN"):
 		o.aggregate = aggregateMin
@@ -215,6 +231,7 @@ func (o *zsetOperation) aggregation(word []byte) bool {
 	default:
 		return false
 	}
+	o.counted = is(word, "COUNT")
 	return true
 }
 
@@ -246,7 +263,7 @@ func zunion(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	}
 	last, sum, some, more := []byte(nil), 0.0, false, true
 	datatype.Merge(sources, func(i int, member []byte, score float64) bool {
-		score = weighted(score, o.sources[i].weight)
+		score = weighted(o.sources[i].unweighted(score), o.sources[i].weight)
 		if some && string(last) == string(member) {
 			sum = o.aggregate(sum, score)
 			return true

@@ -1,0 +1,59 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/datatype"
+)
+
+// TestTranscriptsValkey covers the commands and options that Valkey 9 has and Redis doesn't.
+func TestTranscriptsValkey(t *testing.T) {
+	const dir = "testdata/transcriptvalkey"
+	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
+		t.Run(name, func(t *testing.T) {
+			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
+		})
+	}
+	t.Run("valkey", func(t *testing.T) {
+		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
+			c := compare.Redis(t)()
+			if replies, err := c.Do([]string{"DELIFEQ"}); err != nil || strings.Contains(replies[0].Text, "unknown command") {
+				t.Skipf("redis-server is not Valkey 9: %v, %v", replies, err)
+			}
+			return c
+		})
+	})
+}
+
+func TestPolygonBound(t *testing.T) {
+	b := commandtest.New(t)
+	corners := strings.Repeat(" 0 0 8 0 8 8 0 8", 2500)
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GEOADD g 1 1 a", ":1", "GEOSEARCH g BYPOLYGON 10000"+corners, "*0",
+		"GEOSEARCH g BYPOLYGON 10001 0 0"+corners, "-ERR GEOSEARCH BYPOLYGON may have at most 10000 vertices")
+}
+
+func TestScriptShowStaysInItsNamespace(t *testing.T) {
+	b := commandtest.New(t)
+	const show = "SCRIPT SHOW 63143b6f8007b98c53ca2149822777b3566f9241"
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SCRIPT LOAD return", "$40", show, "$6\r\nreturn")
+	expect(t, b, b.Session(t, commandtest.BWriteSecret), show, "-NOSCRIPT")
+}
+
+// The replies are those of Kvrocks, except that a wrong type and an invalid number have Redis' errors.
+func TestHSetExpire(t *testing.T) {
+	b := commandtest.NewFrozen(t)
+	notify(t, b, "EA")
+	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "HSETEXPIRE h 100 a 1 b 2", "+OK", "TTL h", ":100", "HTTL h FIELDS 1 a", "*1\r\n:-1",
+		"HSETEXPIRE h 50 a 3", "+OK", "TTL h", ":50", "HMGET h a b", frame("*", "3", "2"),
+		"HSETEXPIRE h x a 4", "-ERR value is not an integer", "HSETEXPIRE h -1 a 4", "-ERR value is not an integer",
+		"HSETEXPIRE h 9223372036854775807 a 4", "-ERR invalid expire time in 'hsetexpire' command",
+		"HSETEXPIRE h 1 a 4 b", "-ERR Invalid number of arguments: field-value pairs must be complete", "HGET h a", "$1\r\n3",
+		"HSETEXPIRE h 0 a 1", "+OK", "EXISTS h", ":0", "SET s v", "+OK", "HSETEXPIRE s 1 a 1", wrongType, "TTL s", ":-1")
+	if got, want := strings.Join(eventsOf(l), ", "), "hset h, expire h, hset h, expire h, hset h, del h, set s"; got != want {
+		t.Errorf("the events are %q, want %q", got, want)
+	}
+}
