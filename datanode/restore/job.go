@@ -181,13 +181,12 @@ func (o *restoreJob) checkLimits(rows *store.Store) error {
 	if l == nil {
 		return nil
 	}
-	return cmp.Or(o.checkLimit("keys", uint64(had.Keys), l.Keys.Hard), o.checkLimit("bytes", uint64(had.Bytes), l.Bytes.Hard))
+	return cmp.Or(checkLimit("keys", uint64(had.Keys), l.Keys.Hard), checkLimit("bytes", uint64(had.Bytes), l.Bytes.Hard))
 }
 
-// checkLimit fails if an amount exceeds its limit. A limit of 0 means no limit. A full cache can be up to 5% above
-// its limit, and must still be restored or cloned under the same limit.
-func (o *restoreJob) checkLimit(unit string, amount, limit uint64) error {
-	if limit == 0 || amount <= limit || o.target.Eviction.Evicts() && amount-limit <= limit/20 {
+// checkLimit fails if an amount exceeds its limit. A limit of 0 means no limit.
+func checkLimit(unit string, amount, limit uint64) error {
+	if limit == 0 || amount <= limit {
 		return nil
 	}
 	return fmt.Errorf("there were %d %s, and the namespace's limit is %d: raise it first", amount, unit, limit)

@@ -51,11 +51,4 @@ func TestRestoreAsksTheLimits(t *testing.T) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
-	for limit, fits := range map[uint64]bool{96: true, 95: false} {
-		cache := &tenant.Namespace{ID: target, Limits: &tenant.Limits{Keys: tenant.Limit{Hard: limit}}, Eviction: atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU}
-		o := &restoreJob{store: to, request: &atollpb.RestoreRequest{}, source: source, target: cache}
-		if err := o.checkLimits(from); (err == nil) != fits {
-			t.Errorf("100 keys into a cache of %d: %v", limit, err)
-		}
-	}
 }
