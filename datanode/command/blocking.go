@@ -115,6 +115,8 @@ type waiter struct {
 	// spent is the total execution time of the command's attempts, for the slow log. Only the goroutine that makes an
 	// attempt writes it.
 	spent time.Duration
+	// retryAfter is On.Retry of the session's own latest attempt. Only that attempt writes it.
+	retryAfter time.Duration
 
 	batch           *scratch    // The last batch that reserved the waiter in order to serve it.
 	skipped         bool        // Another batch could have served the waiter, but found it already answered.
@@ -160,12 +162,12 @@ func (c *Ctx) Block(on family.On) {
 		c.Fail(errReadOnly)
 	case s.block.waiter.Load() != nil:
 		s.block.waiting = true
-		s.block.waiter.Load().resumeWaiting()
+		s.block.waiter.Load().resumeWaiting(on.Retry)
 	default:
 		c.Tx.Use(len(on.Keys) * waiterOverhead) // During the wait, this memory counts as the session's buffers.
 		w := &waiter{
 			in: &s.ns.state.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
-			signal: make(chan struct{}, 1),
+			signal: make(chan struct{}, 1), retryAfter: on.Retry,
 		}
 		if on.Args != nil {
 			w.args = on.Args
@@ -280,10 +282,10 @@ func (w *waiter) end(refusal Error, own bool) bool {
 
 // resumeWaiting lets other batches serve a waiter again after its own retry has found nothing. The caller holds the
 // locks of the waiter's keys.
-func (w *waiter) resumeWaiting() {
+func (w *waiter) resumeWaiting(retryAfter time.Duration) {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
-	w.state = stateWaiting
+	w.state, w.retryAfter = stateWaiting, retryAfter
 }
 
 // wake signals the waiter's goroutine without blocking.

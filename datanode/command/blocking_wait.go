@@ -36,11 +36,14 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	if s.block.onWait != nil {
 		defer s.block.onWait()()
 	}
-	var over <-chan time.Time
+	var over, due <-chan time.Time
 	if !w.deadline.IsZero() {
 		t := time.NewTimer(w.deadline.Sub(e.env.Clock()))
 		defer t.Stop()
 		over = t.C
+	}
+	if w.retryAfter > 0 {
+		due = time.After(w.retryAfter)
 	}
 	hurried, done := wake, ctx.Done()
 	if s.conn.hurried.Load() {
@@ -78,6 +81,10 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		case <-over:
 			over = nil
 			w.end(noRefusal, true)
+		case <-due:
+			b.mu.Lock()
+			w.retry = true
+			b.mu.Unlock()
 		case <-hurried:
 			hurried = nil
 			w.end(noRefusal, true)

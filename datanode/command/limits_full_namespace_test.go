@@ -17,6 +17,7 @@ import (
 var growthLines = []string{
 	"XREADGROUP GROUP g %s STREAMS k:stream >", "XREADGROUP GROUP g %s STREAMS k:stream 0", "XREADGROUP GROUP g %s NOACK STREAMS k:stream >", "XREADGROUP GROUP g %s BLOCK 1 STREAMS k:stream $",
 	"XCLAIM k:stream g %s 0 1-1", "XCLAIM k:stream g %s 0 2-1 FORCE JUSTID", "XAUTOCLAIM k:stream g %s 0 0", "XGROUP CREATE k:stream %s 0", "XGROUP CREATECONSUMER k:stream g %s",
+	"XREADGROUP GROUP g %s CLAIM 0 STREAMS k:stream >", "XNACK k:stream g FATAL IDS 2 1-1 2-1 FORCE",
 	"XREADGROUP GROUP g c STREAMS k:stream >", "XCLAIM k:stream g c 0 2-1 FORCE", "XGROUP SETID k:stream g 18446744073709551615-1 ENTRIESREAD 9223372036854775807", "XADD k:stream * f %s", "XADD %s * f v", "RENAME k:string %s", "RENAMENX k:list %s", "COPY k:string %s", "SMOVE k:set %s a", "SMOVE k:set k:set2 %s", "LMOVE k:list %s LEFT LEFT",
 	"RPOPLPUSH k:list %s", "BLMOVE k:list %s LEFT LEFT 0.001", "SORT k:list ALPHA STORE %s", "PFMERGE %s k:none", "BITOP NOT %s k:string", "ZRANGESTORE %s k:zset 0 -1", "SUNIONSTORE %s k:set", "ZUNIONSTORE %s 1 k:zset",
 	"GEORADIUS k:zset 0 0 20000 km STORE %s", "GEOSEARCHSTORE %s k:zset FROMLONLAT 0 0 BYRADIUS 20000 km", "SETRANGE k:string 100000 %s",
@@ -27,6 +28,7 @@ var grows = map[string]string{
 	"xreadgroup":   "consuming is how a queue gets smaller, and groupFree bounds what that adds",
 	"xclaim":       "as XREADGROUP",
 	"xautoclaim":   "as XREADGROUP",
+	"xnack":        "as XREADGROUP",
 	"xgroup setid": "the numbers in the group's row may get longer, once",
 	"expire":       "a key's time takes 8 bytes, and ends in the whole key's being deleted",
 	"expireat":     "as EXPIRE",

@@ -29,6 +29,7 @@ var gainLines = []string{
 	"INCRBYFLOAT K 1e300", "HINCRBYFLOAT K f2 1e300", "INCRBYFLOAT K 1e4000", "SETRANGE K 5000 x", "SETBIT K 40000 1", "BITFIELD K SET u8 40000 1",
 	"LSET K 0 LONG", "LINSERT K BEFORE a LONG", "GETSET K LONG", "CAS K 12 LONG", "SET K LONG IFEQ 12", "MSETNX new v", "MSETEX 1 new v EX 100",
 	"XGROUP CREATECONSUMER K g LONG", "XGROUP CREATE K LONG 0 MKSTREAM", "XCLAIM K g LONG 0 1-1", "XAUTOCLAIM K g LONG 0 0", "XREADGROUP GROUP g LONG STREAMS K >",
+	"XREADGROUP GROUP g LONG CLAIM 0 STREAMS K >", "XNACK K g FAIL IDS 1 1-2 FORCE",
 	"BITOP NOT new K", "SDIFFSTORE new K", "SINTERSTORE new K", "ZUNIONSTORE new 1 K", "ZDIFFSTORE new 1 K", "SORT K BY nosort GET # GET # GET s STORE new",
 	"GEORADIUSBYMEMBER K a 100 km STORE new", "GEORADIUS K -180 -85 20000 km STORE new", "FUNCTION LOAD LIBRARY", "FLUSHDB", "FLUSHALL",
 }
@@ -68,7 +69,7 @@ func freeBytes(name string) int64 {
 	switch name {
 	case "expire", "expireat", "pexpire", "pexpireat", "getex":
 		return 8
-	case "xreadgroup", "xclaim", "xautoclaim":
+	case "xreadgroup", "xclaim", "xautoclaim", "xnack":
 		return 256
 	}
 	return 0

@@ -192,7 +192,7 @@ func TestRestoreAsRedis(t *testing.T) {
 				if group > 0 {
 					content[0] = content[0].Sorted(group)
 				}
-				answers[i] = fmt.Sprint(replies[1:], without(content[0]))
+				answers[i] = fmt.Sprint(replies[1:], without(content[0], notCompared))
 			}
 			if answers[0] != answers[1] && !strictly[c.name] {
 				t.Errorf("redis: %s\natoll: %s", answers[0], answers[1])

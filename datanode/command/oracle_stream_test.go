@@ -155,7 +155,7 @@ func xinfo(t *rapid.T, k string) step {
 	case "FULL":
 		return step{maybe(t, 2, []string{"XINFO", "STREAM", k, "FULL"}, "COUNT", one(t, "count", "0", "1", "2", "100", "-1", "x")), sameTimes}
 	case "GROUPS":
-		return exact("XINFO", "GROUPS", k)
+		return step{[]string{"XINFO", "GROUPS", k}, sameTimes}
 	}
 	return step{[]string{"XINFO", "CONSUMERS", k, batchGroup(t)}, sameTimes}
 }
@@ -223,19 +223,26 @@ func readGroupSteps(t *rapid.T, k, g, c string) []step {
 }
 
 // sameTimes compares replies with a tolerance for times. It ignores the fields that Redis 7.2 added, and the size of Redis's radix tree,
-// which retains deleted entries.
-func sameTimes(a, b compare.Value) bool { return alike(without(a), without(b)) }
+// which retains deleted entries. It also ignores entries-read and lag, which Redis 7.0 miscounts after deletions and trims.
+// TestOracleOfRedis8Streams compares those.
+func sameTimes(a, b compare.Value) bool {
+	ignored := append([]string{"entries-read", "lag"}, notCompared...)
+	return alike(without(a, ignored), without(b, ignored))
+}
 
-var notCompared = []string{"inactive", "active-time", "radix-tree-keys", "radix-tree-nodes"}
+var notCompared = append([]string{"inactive", "active-time"}, notInAtoll...)
 
-func without(v compare.Value) compare.Value {
+// notInAtoll lists the fields of XINFO that describe parts of Redis that Atoll doesn't have.
+var notInAtoll = []string{"radix-tree-keys", "radix-tree-nodes", "idmp-duration", "idmp-maxsize", "pids-tracked", "iids-tracked", "iids-added", "iids-duplicates", "nacked-count"}
+
+func without(v compare.Value, fields []string) compare.Value {
 	var list []compare.Value
 	for i := 0; i < len(v.List); i++ {
-		if e := v.List[i]; e.Kind == '$' && i%2 == 0 && i+1 < len(v.List) && slices.Contains(notCompared, e.Text) {
+		if e := v.List[i]; e.Kind == '$' && i%2 == 0 && i+1 < len(v.List) && slices.Contains(fields, e.Text) {
 			i++
 			continue
 		}
-		list = append(list, without(v.List[i]))
+		list = append(list, without(v.List[i], fields))
 	}
 	v.List = list
 	return v
@@ -259,6 +266,6 @@ func alike(a, b compare.Value) bool {
 
 // isTime reports whether list[i] is a time, either in a named field or in a pending entry.
 func isTime(list []compare.Value, i int) bool {
-	named := i%2 == 1 && slices.Contains([]string{"idle", "seen-time"}, list[i-1].Text)
+	named := i%2 == 1 && slices.Contains([]string{"idle", "seen-time", "inactive", "active-time"}, list[i-1].Text)
 	return list[i].Kind == ':' && (named || len(list) == 4 && i == 2 && list[0].Kind == '$' || len(list) == 3 && i == 1 && list[0].Kind == '$')
 }

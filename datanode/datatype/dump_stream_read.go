@@ -311,16 +311,9 @@ func (s *streamDump) assign(id StreamID) {
 	}
 }
 
-// releasedName is the consumer that is given the pending entries that XNACK has left without an owner. In Atoll every
-// pending entry needs an owner. XAUTOCLAIM still finds these entries, because it ignores owners.
-const releasedName = "released"
-
 func (s *streamDump) addReleasedOwner() {
-	s.addRows(2, 2*len(releasedName)+consumerRowsBytes)
+	s.addRows(2, 2*len(ReleasedConsumer)+consumerRowsBytes)
 	if g := &s.group; g.to != nil {
-		var there bool
-		if g.owner, there = g.to.Consumer([]byte(releasedName)); !there {
-			g.owner = g.to.addConsumer([]byte(releasedName))
-		}
+		g.owner = g.to.Released()
 	}
 }

@@ -261,6 +261,15 @@ func (s *Stream) Top() (top StreamID, ok bool) {
 
 // Delete removes an entry and reports whether it was there.
 func (s *Stream) Delete(id StreamID) bool {
+	ok := s.remove(id)
+	if ok && s.MaxDeleted.Less(id) {
+		s.MaxDeleted = id
+	}
+	return ok
+}
+
+// remove is like Delete, but leaves MaxDeleted unchanged, as trimming does.
+func (s *Stream) remove(id StreamID) bool {
 	value, ok := s.entry(id)
 	if !ok {
 		return false
@@ -268,9 +277,6 @@ func (s *Stream) Delete(id StreamID) bool {
 	s.deleteSub(store.SubEntry, s.entryName(id), streamIDSize+uint64(len(value)))
 	s.row.Count--
 	s.entriesChanged = true
-	if s.MaxDeleted.Less(id) {
-		s.MaxDeleted = id
-	}
 	s.firstDeleted = s.firstDeleted || id == s.First
 	return true
 }

@@ -39,6 +39,7 @@ type Group struct {
 	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
 	consumers map[uint64]*Consumer // that were looked up, by number
+	released  *Consumer            // Cached result of Released.
 }
 
 // GroupInfo is what the row of a group says.

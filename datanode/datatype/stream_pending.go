@@ -3,6 +3,7 @@ package datatype
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -27,6 +28,9 @@ func readPending(b []byte) (p Pending, err error) {
 // IdleMS is how long ago the entry was delivered last.
 func (p *Pending) IdleMS(now int64) int64 { return max(now-int64(p.DeliveredMS), 0) }
 
+// NextCount returns the delivery count after one more delivery. It saturates at the count that XNACK FATAL sets.
+func (p *Pending) NextCount() uint64 { return min(p.Count, math.MaxInt64-1) + 1 }
+
 func (g *Group) pendingName(id StreamID) []byte { return id.appendName(g.rowName(pendingTag)) }
 
 func (g *Group) ownedName(consumer uint64, id StreamID) []byte {
@@ -49,6 +53,21 @@ func (g *Group) Get(id StreamID) (Pending, bool) {
 
 // Owner returns the consumer of a pending entry.
 func (g *Group) Owner(p Pending) *Consumer { return g.owner(p.consumer) }
+
+// ReleasedConsumer names the consumer that owns the pending entries that XNACK has released. In Redis they have no
+// owner, but here every pending entry needs one.
+const ReleasedConsumer = "released"
+
+// Released returns the consumer ReleasedConsumer, and creates it without a keyspace event if it is missing.
+func (g *Group) Released() *Consumer {
+	if g.released == nil {
+		var ok bool
+		if g.released, ok = g.Consumer([]byte(ReleasedConsumer)); !ok {
+			g.released = g.addConsumer([]byte(ReleasedConsumer))
+		}
+	}
+	return g.released
+}
 
 // Owns reports whether a pending entry is the consumer's.
 func (c *Consumer) Owns(p Pending) bool { return c.number == p.consumer }
@@ -149,13 +168,13 @@ func (s *Stream) room(n, rows uint64) error {
 // Room returns store.ErrTooLarge if one transaction can't deliver or claim n entries.
 func (s *Stream) Room(n uint64) error { return s.room(n, 3) }
 
-// Advance moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis does.
+// Advance moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis 8 does.
 func (g *Group) Advance(id StreamID) {
 	if !g.Last.Less(id) {
 		return
 	}
 	switch {
-	case g.Read() != ReadUnknown && !g.s.deletedFrom(id):
+	case g.Read() != ReadUnknown && !g.Last.Less(g.s.First) && !g.s.deletedFrom(g.Last):
 		g.read++
 	case g.s.Added > 0:
 		g.read = uint64(g.s.distance(id) + 1)
@@ -168,7 +187,7 @@ func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.Zero() && !s.MaxDele
 
 // deletedFrom reports whether XDEL may have deleted an entry with an ID of at least id.
 func (s *Stream) deletedFrom(id StreamID) bool {
-	return s.row.Count > 0 && s.hasDeletions() && !s.MaxDeleted.Less(id)
+	return s.row.Count > 0 && !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(id)
 }
 
 // distance returns the number of entries ever added up to and including id, or ReadUnknown.
@@ -178,10 +197,12 @@ func (s *Stream) distance(id StreamID) int64 {
 	switch {
 	case added == 0:
 		return 0
-	case count == 0 && at < 1, at == 0:
+	case count == 0 && at < 1:
 		return int64(added)
-	case at > 0:
+	case at > 0, !id.Zero() && id.Less(s.MaxDeleted):
 		return ReadUnknown
+	case at == 0:
+		return int64(added)
 	}
 	if !s.hasDeletions() {
 		switch id.Compare(s.First) {
@@ -197,8 +218,11 @@ func (s *Stream) distance(id StreamID) int64 {
 // Lag returns how many entries the group has not read yet, and false where that can't be told.
 func (g *Group) Lag() (int64, bool) {
 	s := g.s
-	if s.Added == 0 {
+	switch {
+	case s.Added == 0 || s.row.Count == 0:
 		return 0, true
+	case g.Last.Less(s.First) && !s.hasDeletions(): // The group has read none of the remaining entries.
+		return s.Len(), true
 	}
 	read := g.Read()
 	if read == ReadUnknown || s.deletedFrom(g.Last) {

@@ -24,6 +24,21 @@ type streamModel struct {
 	last    streamID
 	pending map[streamID]string // The consumer of each pending entry.
 	group   bool
+	read    streamID // The group's last delivered ID.
+}
+
+func (m *streamModel) keeps(policy datatype.RefPolicy, id streamID) bool {
+	_, pending := m.pending[id]
+	return policy == datatype.Acked && m.group && (pending || m.read.Less(id))
+}
+
+func (m *streamModel) delete(policy datatype.RefPolicy, id streamID) {
+	if !m.keeps(policy, id) {
+		delete(m.entries, id)
+	}
+	if policy == datatype.DelRef {
+		delete(m.pending, id)
+	}
 }
 
 func (m *streamModel) ids() []streamID {
@@ -70,26 +85,28 @@ func smallID(t *rapid.T) streamID {
 }
 
 func changeStream(t *rapid.T, st *datatype.Stream, m *streamModel) {
-	ids := m.ids()
+	ids, policy := m.ids(), datatype.RefPolicy(rapid.IntRange(0, 2).Draw(t, "policy"))
 	switch rapid.IntRange(0, 5).Draw(t, "change") {
 	case 0:
 		id := smallID(t)
-		if _, had := m.entries[id]; st.Delete(id) != had {
-			t.Fatalf("delete of %v: want %v", id, had)
+		_, had := m.entries[id]
+		wantKept := m.keeps(policy, id)
+		d := st.Deleter(policy, nil)
+		if deleted, kept := d.Delete(id); kept != wantKept || deleted != (had && !kept) {
+			t.Fatalf("delete of %v with policy %d: deleted %v, kept %v", id, policy, deleted, kept)
 		}
-		delete(m.entries, id)
+		d.Save()
+		m.delete(policy, id)
 	case 1:
 		trim := datatype.Trim{ByLength: rapid.Bool().Draw(t, "by length"), Length: uint64(rapid.IntRange(0, 5).Draw(t, "length")), Before: smallID(t)}
-		gone := len(ids) - int(trim.Length)
-		if !trim.ByLength {
-			gone, _ = slices.BinarySearchFunc(ids, trim.Before, streamID.Compare)
+		trim.Refs = policy
+		for _, id := range ids {
+			if trim.ByLength && len(m.entries) > int(trim.Length) || !trim.ByLength && id.Less(trim.Before) {
+				m.delete(policy, id)
+			}
 		}
-		gone = max(gone, 0)
-		if n := st.Trim(trim); n != uint64(gone) {
+		if n, gone := st.Trim(trim), len(ids)-len(m.entries); n != uint64(gone) {
 			t.Fatalf("%+v took %d of %v, want %d", trim, n, ids, gone)
-		}
-		for _, id := range ids[:gone] {
-			delete(m.entries, id)
 		}
 	default:
 		id, ok := m.last.Next()
@@ -114,7 +131,7 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 	}
 	if !ok {
 		st.CreateGroup([]byte("group"), streamID{}, 0).Save()
-		m.group = true
+		m.group, m.read = true, streamID{}
 		return
 	}
 	name := rapid.SampledFrom([]string{"a", "b", ""}).Draw(t, "consumer")
@@ -123,6 +140,9 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 		c = g.CreateConsumer([]byte(name))
 	}
 	id := smallID(t)
+	if ids := m.ids(); len(ids) > 0 && rapid.Bool().Draw(t, "an entry") {
+		id = rapid.SampledFrom(ids).Draw(t, "entry")
+	}
 	p, pending := g.Get(id)
 	if owner, ok := m.pending[id]; ok != pending || ok && string(g.Owner(p).Name) != owner {
 		t.Fatalf("%v is pending: %v, want %v of %q", id, pending, ok, owner)
@@ -138,7 +158,10 @@ func changeGroup(t *rapid.T, st *datatype.Stream, m *streamModel) {
 			t.Fatal(err)
 		}
 		maps.DeleteFunc(m.pending, func(_ streamID, owner string) bool { return owner == name })
-	case n < 8 && pending:
+	case n < 5:
+		m.read = smallID(t)
+		g.SetLast(m.read, 0)
+	case n < 10 && pending:
 		g.Acknowledge(id, p)
 		delete(m.pending, id)
 	case pending:
@@ -221,6 +244,10 @@ func TestStreamLongTrims(t *testing.T) {
 		{datatype.Trim{Before: id(1234), Approx: true}, n - 1200},
 		{datatype.Trim{Before: id(1234), Approx: true, Limit: 50}, n},
 		{datatype.Trim{Before: id(n + 1), Approx: true, Limit: 300}, n - 300},
+		{datatype.Trim{Before: id(1234), Approx: true, Refs: datatype.DelRef}, n - 1233},
+		{datatype.Trim{ByLength: true, Length: 10, Approx: true, Refs: datatype.Acked}, 10},
+		{datatype.Trim{ByLength: true, Approx: true, Limit: 1050, Refs: datatype.Acked}, n - 1000},
+		{datatype.Trim{ByLength: true, Refs: datatype.Acked}, 0},
 	} {
 		for _, split := range []int{0, 1000, n} {
 			b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}

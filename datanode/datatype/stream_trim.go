@@ -7,10 +7,13 @@ type Trim struct {
 	ByLength bool
 	Length   uint64   // ByLength: how many stay
 	Before   StreamID // else: entries with lower ids go
-	// Approx trims in multiples of TrimStep, unless all entries go, so up to TrimStep-1 extra entries may stay. Limit
-	// bounds the number of entries removed, and 0 means no limit.
+	// Approx trims in multiples of TrimStep, unless all entries go, so up to TrimStep-1 extra entries may stay. As in
+	// Redis, that is only so for KeepRef.
 	Approx bool
-	Limit  uint64
+	// Limit bounds the number of entries removed, and 0 means no limit. It is rounded down to a multiple of TrimStep,
+	// unless it covers all entries.
+	Limit uint64
+	Refs  RefPolicy
 }
 
 // TrimStep is the granularity of approximate trimming. It equals the default number of entries in a Redis stream node.
@@ -28,46 +31,51 @@ type cut struct {
 	names []byte   // of the rows, if they are few
 }
 
-// Trim removes entries from the front and returns their number. It scans the entries that go, or those that stay if
-// they are fewer. It scans nothing if it empties a large stream.
+// Trim removes entries from the front and returns their number. With a policy other than KeepRef it can panic as a
+// Deleter does.
 func (s *Stream) Trim(t Trim) uint64 {
 	count := s.row.Count
-	if count == 0 {
-		return 0
-	}
-	if all := t.ByLength && t.Length == 0 || !t.ByLength && s.Last.Less(t.Before); all && (t.Limit == 0 || count <= t.Limit) {
-		if count > trimRows {
-			return s.cut(cut{n: count, bytes: s.row.Bytes - s.row.Groups})
-		}
-		return s.cut(s.findFront(count, t))
-	}
-	n := count // The maximum number of entries to remove.
-	switch {
-	case !t.ByLength:
-	case count <= t.Length:
-		return 0
-	default:
-		n = count - t.Length
-	}
-	if t.Approx {
-		if t.Limit != 0 {
-			n = min(n, t.Limit)
-		}
-		if n < count {
-			n -= n % TrimStep
-		}
-	}
+	most := count // The maximum number of entries to remove.
 	if t.ByLength {
-		if stay := count - n; n > trimRows && stay < n {
-			return s.cut(s.findBack(n, stay))
-		}
-		return s.cut(s.findFront(n, t))
+		most -= min(t.Length, count)
+	}
+	if t.Limit != 0 && t.Limit < count {
+		most = min(most, t.Limit-t.Limit%TrimStep)
+	}
+	if most == 0 || !t.ByLength && !s.First.Less(t.Before) {
+		return 0
+	}
+	switch t.Refs {
+	case Acked:
+		return s.Deleter(Acked, nil).trimAcked(t, most)
+	case DelRef:
+		d, c := s.Deleter(DelRef, nil), s.findCut(most, t)
+		d.dropReferences(c)
+		s.cut(c)
+		d.Save() // Saving reuses the buffer that holds c.names, so it comes last.
+		return c.n
+	}
+	return s.cut(s.findCut(most, t))
+}
+
+// findCut describes the removal of up to n entries. It scans the entries that go, or those that stay if they are
+// fewer. It scans nothing if all entries of a large stream go.
+func (s *Stream) findCut(n uint64, t Trim) cut {
+	count, inSteps := s.row.Count, t.Approx && t.Refs == KeepRef
+	if n == count && count > trimRows && (t.ByLength || s.Last.Less(t.Before)) {
+		return cut{n: count, bytes: s.row.Bytes - s.row.Groups}
+	}
+	if inSteps && n < count {
+		n -= n % TrimStep
+	}
+	if stay := count - n; t.ByLength && n > trimRows && stay < n {
+		return s.findBack(n, stay)
 	}
 	c := s.findFront(n, t)
-	if t.Approx && c.n%TrimStep != 0 && c.n < count {
+	if inSteps && c.n%TrimStep != 0 && c.n < count {
 		c = s.findFront(c.n-c.n%TrimStep, t)
 	}
-	return s.cut(c)
+	return c
 }
 
 // findFront computes which entries to remove by scanning from the front. It stops after n entries, or at the first

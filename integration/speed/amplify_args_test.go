@@ -41,7 +41,7 @@ func amplifyValues() map[string]string {
 		"+inf":          "max",
 		"-":             "stream/start zrangebylex/min zrevrangebylex/min zlexcount/min zremrangebylex/min",
 		"+":             "stream/end zrangebylex/max zrevrangebylex/max zlexcount/max zremrangebylex/max",
-		"1-1":           "xack/id xclaim/id xdel/id",
+		"1-1":           "xack/id xackdel/id xclaim/id xdel/id xdelex/id xnack/id",
 		"9-9":           "last-id max_deleted_entry_id",
 		"3":             "protover",
 		"4096":          "bits",
@@ -136,7 +136,7 @@ func (a *amplifier) word(word string) ([]string, error) {
 			return []string{value}, nil
 		}
 	}
-	if word == "numkeys" || word == "numfields" {
+	if word == "numkeys" || word == "numfields" || word == "numids" {
 		return []string{strconv.Itoa(1 + a.repeats)}, nil
 	}
 	return nil, fmt.Errorf("amplifyValues has no value for the argument %q", word)

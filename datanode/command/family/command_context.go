@@ -79,6 +79,9 @@ type On struct {
 	Args    [][]byte      // The arguments for later attempts, or nil to reuse the command's own.
 	// Gone is true if the command must also be retried when a key is deleted or changes its type, as XREADGROUP must.
 	Gone bool
+	// Retry, unless zero, is the time after which the command is retried although none of its keys was written. Only
+	// the client's own attempts set it, not those inside another client's batch.
+	Retry time.Duration
 }
 
 // mayRead reports whether a blocking command may read one of its keys. When the command is retried inside another

@@ -12,6 +12,7 @@ func streamSpecs() []Spec {
 		// XADD is flagged as cheap, although the first call that trims a long stream takes longer.
 		{Name: "xadd", Arity: -5, Flags: flagsGrowFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Appends an entry to a stream, and can trim the stream.", Run: onData(xaddCommand)},
 		{Name: "xdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "5.0.0", Summary: "Deletes entries by id.", Run: onData(xdelCommand)},
+		{Name: "xdelex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW delete"), Since: "8.2.0", Summary: "Deletes entries by id, with a policy for those that consumer groups refer to.", Run: onData(xdelexCommand)},
 		{Name: "xinfo", Arity: -2, Since: "5.0.0", Summary: "Subcommands that describe streams.", Subs: xinfoSpecs()},
 		{Name: "xlen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "5.0.0", Summary: "Counts the entries of a stream.", Run: onData(xlenCommand)},
 		{Name: "xrange", Arity: -4, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Lists the entries between two ids, oldest first.", Run: onData(xrangeCommand)},
@@ -29,6 +30,7 @@ const (
 	errXaddTop      = Error("ERR The ID specified in XADD is equal or smaller than the target stream top item")
 	errXaddZero     = Error("ERR The ID specified in XADD must be greater than 0-0")
 	errXaddFull     = Error("ERR The stream has exhausted the last possible ID, unable to add more items")
+	errXaddIdmp     = Error("ERR IDMP and IDMPAUTO are not supported, nothing was written: Atoll doesn't track idempotent producers")
 	errTrimTwice    = Error("ERR syntax error, MAXLEN and MINID options at the same time are not compatible")
 	errTrimMaxlen   = Error("ERR The MAXLEN argument must be >= 0.")
 	errTrimLimit    = Error("ERR The LIMIT argument must be >= 0.")
@@ -48,6 +50,10 @@ const maxDigits = 21 // Digits in one half of a stream id, plus a separator.
 // entry writes an entry: its id, and its fields and values.
 func (r *Reply) entry(id datatype.StreamID, f datatype.Fields) {
 	r.Array(2)
+	r.idAndFields(id, f)
+}
+
+func (r *Reply) idAndFields(id datatype.StreamID, f datatype.Fields) {
 	r.streamID(id)
 	r.Array(f.Len())
 	for f.Len() > 0 {
@@ -64,10 +70,11 @@ func (c *Ctx) exactID(at int) (datatype.StreamID, bool) {
 	return id, ok
 }
 
-// exactIDs checks that all arguments from Args[at] on are stream ids, or replies with an error.
-func (c *Ctx) exactIDs(at int) bool {
-	for ; at < len(c.Args); at++ {
-		if _, ok := c.exactID(at); !ok {
+// exactIDs checks that all of args are stream ids other than "-" and "+", or replies with an error.
+func (c *Ctx) exactIDs(args [][]byte) bool {
+	for _, arg := range args {
+		if _, ok := datatype.ParseExactStreamID(arg, 0); !ok {
+			c.fail(errStreamID)
 			return false
 		}
 	}
@@ -120,6 +127,7 @@ const trimLimit = 100 * datatype.TrimStep
 type streamAddOptions struct {
 	datatype.Trim
 	trims, limited, onlyThere bool
+	refs                      refOption
 	at                        int // Position of XADD's id in the arguments.
 }
 
@@ -141,6 +149,11 @@ func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 				return false
 			}
 			o.Limit, o.limited = uint64(n), true
+		case o.refs.accept(arg):
+			o.Refs = o.refs.policy
+		case add && (is(arg, "IDMP") || is(arg, "IDMPAUTO")):
+			c.fail(errXaddIdmp)
+			return false
 		case add && is(arg, "NOMKSTREAM"):
 			o.onlyThere = true
 		case add:
@@ -274,7 +287,7 @@ func xdelCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(0)
 		return
 	}
-	if !c.exactIDs(2) {
+	if !c.exactIDs(c.Args[2:]) {
 		return
 	}
 	var deleted int64

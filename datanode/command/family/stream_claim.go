@@ -29,15 +29,16 @@ type claim struct {
 // take assigns an entry to the consumer's pending list, and writes it to the reply. old is nil if the entry wasn't
 // pending.
 func (o *claim) take(c *Ctx, id datatype.StreamID, old *datatype.Pending, f datatype.Fields) {
-	count := uint64(1)
+	p := datatype.Pending{Count: 1}
 	if old != nil {
-		count = old.Count
+		p = *old
 	}
+	count := p.Count
 	switch {
 	case o.retries >= 0:
 		count = uint64(o.retries)
 	case !o.justID:
-		count++
+		count = p.NextCount()
 	}
 	if o.justID {
 		c.Out.streamID(id)

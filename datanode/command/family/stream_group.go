@@ -10,6 +10,7 @@ import (
 func streamGroupSpecs() []Spec {
 	return []Spec{
 		{Name: "xack", Arity: -4, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "5.0.0", Summary: "Acknowledges entries, which removes them from a group's pending list.", Run: onData(xackCommand)},
+		{Name: "xackdel", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update delete"), Since: "8.2.0", Summary: "Acknowledges entries and deletes them from the stream.", Run: onData(xackdelCommand)},
 		{Name: "xautoclaim", Arity: -6, Flags: flagsWriteMany, Keys: At("1 RW delete"), Names: At("3"), Since: "6.2.0", Summary: "Transfers entries that have been pending for too long to a consumer.", Run: onData(xautoclaimCommand)},
 		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Transfers pending entries to a consumer, by id.", Run: onData(xclaimCommand)},
 		{Name: "xgroup", Arity: -2, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
@@ -20,6 +21,7 @@ func streamGroupSpecs() []Spec {
 			Help("5.0.0"),
 			{Name: "setid", Arity: -5, Flags: flagsWrite, Keys: At("2 RW update"), Since: "5.0.0", Summary: "Sets the id after which a group continues to read.", Run: onData(xgroupSetidCommand)},
 		}},
+		{Name: "xnack", Arity: -7, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "8.8.0", Summary: "Releases pending entries, so that any consumer can claim them at once.", Run: onData(xnackCommand)},
 		{Name: "xpending", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "5.0.0", Summary: "Reports the entries that a group has read but not acknowledged.", Run: onData(xpendingCommand)},
 		{Name: "xreadgroup", Arity: -7, Flags: flagsWrite | FlagBlocking, Keys: At("STREAMS>4..-1/2 RO access").FoundBy(streamKeys), Names: At("GROUP>1..2"), Since: "5.0.0", Summary: "Reads a group's new entries or a consumer's pending entries, and optionally blocks.", Run: onData(xreadgroupCommand), Waits: streamsWait},
 	}
@@ -72,6 +74,9 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 	return true
 }
 
+// readOf returns the group's entries-read counter, which can't exceed the number of entries ever added to s.
+func (o *groupOptions) readOf(s *datatype.Stream) int64 { return min(o.read, int64(s.Added)) }
+
 // openGroup opens the stream and the group that an XGROUP subcommand names, or replies with an error if either is
 // missing.
 func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
@@ -114,7 +119,7 @@ func xgroupCreateCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	s.Create()
-	s.CreateGroup(c.Args[3], last, o.read).Save()
+	s.CreateGroup(c.Args[3], last, o.readOf(&s)).Save()
 	s.Save()
 	w.Tell("xgroup-create", c.Args[2])
 	c.Out.OK()
@@ -136,7 +141,7 @@ func xgroupSetidCommand(c *Ctx, w *dataCall) {
 			return
 		}
 	}
-	g.SetLast(last, o.read)
+	g.SetLast(last, o.readOf(s))
 	g.Save()
 	s.Save()
 	w.Tell("xgroup-setid", c.Args[2])
@@ -211,7 +216,7 @@ func xackCommand(c *Ctx, w *dataCall) {
 		c.Out.Int(0)
 		return
 	}
-	if !c.exactIDs(3) {
+	if !c.exactIDs(c.Args[3:]) {
 		return
 	}
 	var acknowledged int64

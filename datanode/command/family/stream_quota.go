@@ -25,10 +25,6 @@ func (c *Ctx) groupQuota(s *datatype.Stream) groupQuota {
 	return groupQuota{max(free, own-int64(groups)), max(free, own-own/4-int64(groups))}
 }
 
-// entries returns how many entries may become pending. It is at least 1, because a group that can't read any entry
-// could never free space.
-func (r groupQuota) entries() int64 { return max(1, r.pending/datatype.PendingBytes) }
-
 // checkGroupQuota reports whether the quota allows the group to create the consumer, if it is new, and to add more
 // pending entries. If not, it replies with an error. It must be called before anything is written.
 func (c *Ctx) checkGroupQuota(s *datatype.Stream, g *datatype.Group, consumer []byte, more int64) bool {
@@ -42,7 +38,7 @@ func (c *Ctx) checkGroupQuota(s *datatype.Stream, g *datatype.Group, consumer []
 			refusal = ErrLimitBytes
 		}
 	}
-	if refusal == "" && g.Pending > 0 && more > room.pending/datatype.PendingBytes {
+	if refusal == "" && g.Pending > 0 && more > max(room.pending/datatype.PendingBytes, 0) {
 		refusal = ErrLimitBytes
 	}
 	if refusal == "" {

@@ -3,6 +3,7 @@ package family
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -33,7 +34,7 @@ func findStreams(args [][]byte) (at int, blocks bool) {
 		case is(args[i], "BLOCK"):
 			blocks = true
 			i++
-		case is(args[i], "COUNT"):
+		case is(args[i], "COUNT"), is(args[i], "CLAIM"):
 			i++
 		case is(args[i], "GROUP"):
 			i += 2
@@ -70,6 +71,10 @@ type streamRead struct {
 	after           []datatype.StreamID // For each key, the id to read after. newEntries stands for ">".
 	start           int                 // Offset of the reply in the output buffer.
 	entries         int64               // Number of entries in XREADGROUP's reply so far.
+
+	claims    bool // XREADGROUP has the option CLAIM, whose argument is minIdle.
+	minIdle   int64
+	nextClaim time.Duration // How long it may take until an entry can be claimed. It is 0 without CLAIM.
 }
 
 const (
@@ -105,7 +110,7 @@ func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	case r.answer(c, w):
 	case r.blocks:
 		c.Client.Block(On{Keys: r.keys, Type: store.TypeStream, Timeout: milliseconds(r.blockMS), None: (*Reply).NullArray,
-			Args: r.resolved(c.Args, at), Gone: r.grouped})
+			Args: r.resolved(c.Args, at), Gone: r.grouped, Retry: r.nextClaim})
 	default:
 		c.Out.NullArray()
 	}
@@ -140,6 +145,11 @@ func (r *streamRead) parse(c *Ctx) (at int, ok bool) {
 		case more > 0 && is(arg, "COUNT"):
 			i++
 			if r.count, ok = c.integer(i); !ok {
+				return 0, false
+			}
+		case more > 0 && is(arg, "CLAIM"):
+			i++
+			if !r.parseClaim(c, i) {
 				return 0, false
 			}
 		case more > 0 && is(arg, "STREAMS"):
@@ -327,11 +337,14 @@ func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 			if isNew && !r.noAck {
 				more = undelivered(&s, g, 1)
 			}
+			if more > 0 && r.claims && c.groupQuota(&s).pending < datatype.PendingBytes && len(r.claimable(c, &s, g)) > 0 {
+				more = 0 // Claiming needs no space, and lets the consumer free some.
+			}
 			if !c.checkGroupQuota(&s, g, r.consumer, int64(more)) {
 				return false
 			}
 		}
-		if r.noAck && isNew {
+		if r.noAck && isNew && !r.claims {
 			continue
 		}
 		n := g.Pending
@@ -343,6 +356,9 @@ func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 		}
 		if s.Room(sum+n) != nil && isNew {
 			n = undelivered(&s, g, n)
+			if r.claims {
+				n += min(g.Pending, uint64(claimScanMax/len(r.keys)))
+			}
 		}
 		sum += n
 		if err := s.Room(sum); err != nil {
@@ -368,20 +384,39 @@ func undelivered(s *datatype.Stream, g *datatype.Group, limit uint64) (n uint64)
 // consumer reads its own pending entries, the stream is always included, even without entries.
 func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID) bool {
 	g, ok := s.Group(r.group)
-	if !ok || r.blocks && after == newEntries && undelivered(s, g, 1) == 0 {
-		return false // The command will block, so it must not write anything.
+	if !ok {
+		return false
+	}
+	var claimed []idleEntry
+	if after == newEntries {
+		waits := r.blocks && undelivered(s, g, 1) == 0
+		// Every write to the stream retries its blocked readers. Unless XNACK has released an entry, they leave the scan
+		// of the pending list to their timers.
+		if !waits || !c.Served || r.claims && hasReleased(g) {
+			claimed = r.claimable(c, s, g)
+		}
+		if waits && len(claimed) == 0 {
+			return false // The command will block, so it must not write anything.
+		}
 	}
 	consumer := seenConsumer(g, r.consumer)
 	start, n := c.Out.Len(), 0
 	if after == newEntries {
-		n = r.deliver(c, s, g, consumer)
+		n = r.deliver(c, s, g, consumer, claimed)
 	} else {
+		r.claims = false // Redis ignores CLAIM for this key and all that follow.
 		n = r.history(c, s, g, consumer, after)
 	}
 	g.Save()
 	s.Save()
 	c.Out.insertArray(start, n)
 	return n > 0 || after != newEntries
+}
+
+// hasReleased reports whether the group has entries that XNACK has released.
+func hasReleased(g *datatype.Group) bool {
+	consumer, ok := g.Consumer([]byte(datatype.ReleasedConsumer))
+	return ok && consumer.Pending > 0
 }
 
 // seenConsumer returns the named consumer and updates its seen time. Like Redis 7.2, it creates a missing consumer even
@@ -395,25 +430,38 @@ func seenConsumer(g *datatype.Group, name []byte) *datatype.Consumer {
 	return consumer
 }
 
-// deliver writes the entries that the group has not delivered yet, and adds them to the consumer's pending list.
-func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer) (n int) {
-	from, ok := g.Last.Next()
-	if !ok {
-		return 0
+// deliver writes the claimed entries and then those that the group has not delivered yet, and adds them to the
+// consumer's pending list.
+func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, consumer *datatype.Consumer, claimed []idleEntry) (n int) {
+	now := uint64(c.Tx.Clock())
+	more := true
+	for ; n < len(claimed) && more; n++ {
+		e := &claimed[n]
+		f, _ := s.Get(e.id)
+		r.groupEntry(c, e.id, f, e.IdleMS(c.Tx.Clock()), e.Count)
+		more = int64(n+1) != r.count && !r.full(c) && !c.Out.Overflowed()
 	}
-	now, most := uint64(c.Tx.Clock()), int64(math.MaxInt64)
+	claimed = claimed[:n]
+	most := int64(math.MaxInt64)
 	if !r.noAck {
-		most = c.groupQuota(s).entries()
+		most = c.groupQuota(s).pending / datatype.PendingBytes
 	}
 	var ids []datatype.StreamID
-	s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {
-		c.Out.entry(id, f)
-		ids = append(ids, id)
-		n := int64(len(ids))
-		return n != r.count && n != most && !r.full(c) && !c.Out.Overflowed()
-	})
+	// Whatever the quota, the consumer gets one entry, because a group that can't read could never free space.
+	if from, ok := g.Last.Next(); ok && more && (most > 0 || n == 0) {
+		s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {
+			r.groupEntry(c, id, f, 0, 0)
+			ids = append(ids, id)
+			n++
+			return int64(n) != r.count && int64(len(ids)) < most && !r.full(c) && !c.Out.Overflowed()
+		})
+	}
 	if c.Out.Overflowed() { // The client won't get the entries, so they must not become pending.
 		return 0
+	}
+	for _, e := range claimed {
+		g.Deliver(e.id, consumer, &e.Pending, now, e.NextCount())
+		consumer.Active()
 	}
 	for _, id := range ids {
 		g.Advance(id)
@@ -427,7 +475,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 		g.Deliver(id, consumer, old, now, 1)
 		consumer.Active()
 	}
-	return len(ids)
+	return n
 }
 
 // history writes the consumer's pending entries after an id.
@@ -441,7 +489,7 @@ func (r *streamRead) history(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 		if f, ok := s.Get(id); ok {
 			c.Out.entry(id, f)
 			p, _ := g.Get(id)
-			g.Deliver(id, consumer, &p, now, p.Count+1)
+			g.Deliver(id, consumer, &p, now, p.NextCount())
 		} else { // The entry was deleted from the stream.
 			c.Out.Array(2)
 			c.Out.streamID(id)

@@ -1,0 +1,147 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+)
+
+// claimReply is the reply of XREADGROUP with CLAIM for the stream s. Each entry is its id, its idle time and its delivery count.
+func claimReply(entries ...[3]int64) string {
+	reply := fmt.Sprintf("*1\r\n*2\r\n$1\r\ns\r\n*%d\r\n", len(entries))
+	for _, e := range entries {
+		reply += fmt.Sprintf("*4\r\n$3\r\n%d-0\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n:%d\r\n:%d\r\n", e[0], e[1], e[2])
+	}
+	return reply
+}
+
+// CLAIM returns the longest idle entries first, then new ones, and skips deleted ones. XNACK sets the delivery count by its mode.
+func TestStreamClaims(t *testing.T) {
+	now := time.UnixMilli(1_800_000_000_000)
+	b := commandtest.NewClocked(t, func() time.Time { return now })
+	s, epoch := b.Session(t, commandtest.AWriteSecret), now.UnixMilli()
+	for i := range 6 {
+		expect(t, b, s, fmt.Sprintf("XADD s %d f v", i+1), "$3")
+	}
+	expect(t, b, s, "XGROUP CREATE s g 4", "+OK", "XCLAIM s g a 0 1 IDLE 99 FORCE", "*1", "XCLAIM s g a 0 2 IDLE 100 FORCE", "*1",
+		"XCLAIM s g a 0 3 IDLE 300 FORCE", "*1", "XCLAIM s g a 0 4 IDLE 200 FORCE RETRYCOUNT 7", "*1", "XDEL s 3", ":1")
+	play(t, b, s, []exchange{
+		{"XREADGROUP GROUP g b CLAIM 100 COUNT 3 STREAMS s >", claimReply([3]int64{4, 200, 7}, [3]int64{2, 100, 2}, [3]int64{5, 0, 0})},
+		{"XNACK s g SILENT IDS 1 2", ":1\r\n"},
+		{"XNACK s g FAIL IDS 1 4", ":1\r\n"},
+		{"XNACK s g FATAL IDS 1 5", ":1\r\n"},
+		{"XNACK s g FATAL IDS 1 6 FORCE RETRYCOUNT 4", ":1\r\n"},
+		{"XREADGROUP GROUP g b CLAIM 100 COUNT 4 STREAMS s >", claimReply([3]int64{2, epoch, 2}, [3]int64{4, epoch, 8}, [3]int64{5, epoch, 1<<63 - 1}, [3]int64{6, epoch, 4})},
+		{"XPENDING s g 5 5 1", "*1\r\n*4\r\n$3\r\n5-0\r\n$1\r\nb\r\n:0\r\n:9223372036854775807\r\n"},
+	})
+	expect(t, b, s, "XADD s IDMP p i * f v", "-ERR IDMP and IDMPAUTO are not supported", "XADD s IDMPAUTO p * f v", "-ERR IDMP and IDMPAUTO are not supported", "XLEN s", ":5")
+	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
+		t.Error(err)
+	}
+}
+
+// A blocked reader claims an entry as soon as it is idle long enough, also if the entry is delivered after the reader has blocked. The
+// clock is fake, so the idle times in the replies are exact.
+func TestBlockedStreamReadersClaim(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := newWaiters(t)
+		expect(t, w.b, s, "XGROUP CREATE s g 0 MKSTREAM", "+OK")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g a BLOCK 0 CLAIM 5000 STREAMS s >")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g b BLOCK 0 CLAIM 5000 STREAMS s >")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 9000 CLAIM 6000 STREAMS s >")
+		time.Sleep(time.Second)
+		expect(t, w.b, s, "XADD s 1 f v", "$3")
+		w.answered(0, claimReply([3]int64{1, 0, 0}))
+		w.answered(1, claimReply([3]int64{1, 5000, 1}))
+		w.answered(2, "*-1\r\n") // Retries don't extend the timeout.
+
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g d BLOCK 0 CLAIM 9223372036854 STREAMS s >")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g e BLOCK 0 CLAIM 3600000 STREAMS s >")
+		expect(t, w.b, s, "XNACK s g FAIL IDS 1 1", ":1")
+		w.answered(4, claimReply([3]int64{1, time.Now().UnixMilli(), 2}))
+		expect(t, w.b, s, "XGROUP DESTROY s g", ":1")
+		w.answered(3, "-NOGROUP No such key 's' or consumer group 'g' in XREADGROUP with GROUP option\r\n")
+	})
+}
+
+func TestForwardedStreamReaderClaims(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		primary, replica := newReplicaAndPrimary(t)
+		expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "XADD s 1 f v", "$3", "XGROUP CREATE s g 0", "+OK", "XREADGROUP GROUP g a STREAMS s >", "*1")
+		play(t, replica, replica.Session(t, commandtest.AWriteSecret), []exchange{
+			{"XREADGROUP GROUP g b CLAIM 700 BLOCK 0 STREAMS s >", claimReply([3]int64{1, 700, 1})},
+			{"XACKDEL s g IDS 1 1", "*1\r\n:1\r\n"},
+		})
+	})
+}
+
+func TestStreamEventsOfRedis8(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "XADD s 1 f v", "$3", "XADD s 2 f v", "$3", "XADD s 3 f v", "$3", "XGROUP CREATE s g 0", "+OK", "XGROUP CREATE s h 1", "+OK")
+	notify(t, b, "EA")
+	l := listener(t, b, commandtest.AReadSecret)
+	for _, step := range [][2]string{
+		{"XREADGROUP GROUP g c CLAIM 0 STREAMS s >", "xgroup-createconsumer s"},
+		{"XNACK s g FAIL IDS 1 1", ""},
+		{"XTRIM s MAXLEN 0 ACKED", ""},
+		{"XDELEX s ACKED IDS 1 1", ""},
+		{"XACKDEL s g ACKED IDS 1 2", ""},
+		{"XACKDEL s g ACKED IDS 1 1", "xdel s"},
+		{"XDELEX s DELREF IDS 2 2 3", "xdel s"},
+		{"XADD s DELREF MAXLEN 0 4 f v", "xadd s, xtrim s"},
+	} {
+		b.Do(t, s, strings.Fields(step[0])...)
+		if got := strings.Join(eventsOf(l), ", "); got != step[1] {
+			t.Errorf("%s: the events are %q, want %q", step[0], got, step[1])
+		}
+	}
+}
+
+// In a full namespace whose pending lists have used their allowance, CLAIM still returns idle entries, but no new ones.
+func TestStreamClaimsInAFullNamespace(t *testing.T) {
+	b := commandtest.NewFrozen(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for i := range 9 {
+		expect(t, b, s, fmt.Sprintf("XADD s %d f v", i+1), "$3")
+	}
+	expect(t, b, s, "XGROUP CREATE s g 0", "+OK", "XREADGROUP GROUP g c COUNT 8 STREAMS s >", "*1", "XCLAIM s g c 0 2 IDLE 500 JUSTID", "*1")
+	bound(t, b, &atollpb.Limits{Bytes: hard(1)})
+	expect(t, b, s, "XREADGROUP GROUP g c CLAIM 500 STREAMS s >", claimReply([3]int64{2, 500, 1}), "XREADGROUP GROUP g c CLAIM 500 STREAMS s >", "-LIMIT bytes",
+		"XNACK s g FAIL IDS 1 9 FORCE", "-LIMIT bytes", "XACKDEL s g IDS 1 1", "*1\r\n:1", "XDELEX s DELREF IDS 1 2", "*1\r\n:1", "XTRIM s MAXLEN 0 DELREF", ":7")
+}
+
+// A command that would check too many references is refused, and changes nothing. An approximate trim stops instead.
+func TestStreamReferenceChecksAreBounded(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	const n = 1100
+	var fill [][]string
+	ids := ""
+	for i := range n {
+		fill = append(fill, []string{"XADD", "s", fmt.Sprint(i + 1), "f", "v"})
+		ids += fmt.Sprint(" ", i+1)
+	}
+	for i := range n {
+		g := fmt.Sprint(i)
+		fill = append(fill, []string{"XGROUP", "CREATE", "s", g, "9999"}, []string{"XCLAIM", "s", g, "c", "0", "1", "FORCE"})
+	}
+	b.Pipeline(t, s, fill...)
+	const refused = "DELREF and ACKED may check 1000000 references"
+	for _, l := range []string{fmt.Sprint("XDELEX s DELREF IDS ", n, ids), fmt.Sprint("XDELEX s ACKED IDS ", n, ids), "XADD s ACKED MAXLEN 0 5000 f v"} {
+		if got := b.Do(t, s, strings.Fields(l)...); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, refused) {
+			t.Errorf("%.30s: %.200q", l, got)
+		}
+		expect(t, b, s, "XLEN s", fmt.Sprint(":", n), "XPENDING s 0", "*4\r\n:1")
+	}
+	expect(t, b, s, "XTRIM s MAXLEN ~ 0 ACKED", ":908", "XTRIM s MAXLEN 0 ACKED", ":191", "XTRIM s MAXLEN 0 DELREF", ":1", "XPENDING s 0", "*4\r\n:0")
+	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
+		t.Error(err)
+	}
+}
