@@ -76,7 +76,9 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 	case to.Target < 0:
 		f.note(Unselected, "command in database "+strconv.Itoa(db), words)
 	default:
-		f.queue(to.Target, to.DB, words)
+		if words = f.adaptStreamCommand(name, words); words != nil {
+			f.queue(to.Target, to.DB, words)
+		}
 	}
 	return err
 }

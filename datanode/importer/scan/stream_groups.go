@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
@@ -128,7 +129,10 @@ func (r *Reader) pending(ctx context.Context, key, group string) (all []delivere
 			if err != nil || !isTime || !isCount {
 				return nil, unexpected(one)
 			}
-			if at < longAgo {
+			switch {
+			case at == -1 && len(consumer) == 0: // XNACK has released the entry.
+				consumer, at = []byte(importer.ReleasedConsumer), 0
+			case at < longAgo:
 				at = r.Now().UnixMilli() - at
 			}
 			all = append(all, delivered{id, string(consumer), at, count})
