@@ -26,6 +26,7 @@ func (f *follower) command(ctx context.Context, name string, db int, words [][]b
 	case "PING", "PUBLISH", "SPUBLISH", "SCRIPT":
 		return nil
 	}
+	words = conditionFirst(name, words)
 	if timed := absolute(name, words, f.sent); timed != nil {
 		if f.replica == nil && !f.Skip[name] {
 			f.note(Converted, "relative expiry, counted from now", words)
@@ -60,7 +61,8 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 			f.queue(i, 0, words)
 		}
 		return nil
-	case f.Shard && name == "RESTORE-ASKING": // what MIGRATE sends to another shard
+	// MIGRATE sends RESTORE-ASKING to another shard. Redis 8 sends TRIMSLOTS when a shard has given up slots.
+	case f.Shard && (name == "RESTORE-ASKING" || name == "TRIMSLOTS"):
 		return fmt.Errorf("%w: %w", errCommand, errSlots)
 	case f.Shard && (name == "FLUSHALL" || name == "FLUSHDB"), split && (name == "SWAPDB" || name == "MOVE" || name == "COPY" && len(words) > 4):
 		return fmt.Errorf("%w: %.200s reaches beyond one namespace, or one shard. Once the source has settled, begin anew with --replace", errCommand, bytes.Join(words, []byte(" ")))

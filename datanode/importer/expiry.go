@@ -64,3 +64,18 @@ func absolute(name string, words [][]byte, base func() time.Time) [][]byte {
 	}
 	return nil
 }
+
+// conditionFirst moves a condition such as NX that follows the fields of HPEXPIREAT in front of them. Redis 8.4 accepts
+// and replicates both orders, but the node, like Redis 7.4, accepts only one. Other commands are returned as they are.
+func conditionFirst(name string, words [][]byte) [][]byte {
+	const fields = 3 // The position of FIELDS.
+	if name != "HPEXPIREAT" || len(words) < fields+2 || !named(words[fields], "FIELDS") {
+		return words
+	}
+	n, err := strconv.Atoi(string(words[fields+1]))
+	if err != nil || n < 1 || n >= len(words)-fields-2 {
+		return words
+	}
+	end := fields + 2 + n
+	return slices.Concat(words[:fields], words[end:], words[fields:end])
+}
