@@ -26,7 +26,7 @@ func amplifyValues() map[string]string {
 		"other": "destination destkey dst newkey",
 		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
 			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
-			"function-code flush position",
+			"function-code flush position item bloom/data",
 		"*":           "pattern library-name-pattern",
 		"g":           "group",
 		"command":     "command",
@@ -35,7 +35,7 @@ func amplifyValues() map[string]string {
 		"0": "start cursor ttl min-idle-time ms index offset numreplicas numlocal from to database bitmap/start stream/threshold eval/numkeys " +
 			"eval_ro/numkeys evalsha/numkeys evalsha_ro/numkeys fcall/numkeys fcall_ro/numkeys id zrange/min zrangestore/min",
 		"1": "bit db destination-db index1 index2 increment decrement score longitude latitude weight rank frequency client-id port entries_read " +
-			"entries_added words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
+			"entries_added iterator words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
 		"-1":            "stop end zrangestore/max",
 		"-inf":          "min",
 		"+inf":          "max",
@@ -45,10 +45,10 @@ func amplifyValues() map[string]string {
 		"9-9":           "last-id max_deleted_entry_id",
 		"3":             "protover",
 		"4096":          "bits",
-		"0.001":         "timeout",
+		"0.001":         "timeout error_rate",
 		"i64":           "encoding",
 		"100000":        "seconds milliseconds radius width height",
-		"100000000":     "count limit len num-matches",
+		"100000000":     "count limit len num-matches capacity",
 		"-100000000":    "srandmember/count hrandfield/count zrandmember/count",
 		"500000000":     "setrange/offset",
 		"4000000000":    "bitmap/offset unix-time-seconds",
@@ -180,6 +180,11 @@ func amplifyFixture(command, group string) ([][]string, bool) {
 		return [][]string{{"ZADD", "k", "1", a, "1", largeArg, "1", b}}, true
 	case "geo":
 		return [][]string{{"GEOADD", "k", "1", "1", a, "1", "1", largeArg, "1", "1", b}}, true
+	case "bloom":
+		if command == "bf.reserve" {
+			return nil, true
+		}
+		return [][]string{{"BF.RESERVE", "k", "0.001", "100000000"}, {"BF.ADD", "k", largeArg}}, true
 	case "hyperloglog":
 		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
 	case "stream":
