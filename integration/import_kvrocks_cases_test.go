@@ -87,25 +87,25 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 func TestKvrocksReport(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
-	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "TDIGEST.CREATE x-digest", "TS.CREATE x-series", "SIADD ints 1", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
+	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "TDIGEST.CREATE x-digest", "TS.CREATE x-series", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
 	for i := range 25 {
-		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i))
+		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i), fmt.Sprintf("SIADD ints%d 1", i))
 	}
 	k.Lines("ta", lines...)
 	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
 	startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
 	first := startImport(t, server, source, "--leave-out")
 	first.await("all namespaces are copied")
-	k.Lines("ta", "JSON.SET json0 $ [7]", "BF.ADD x-bloom b")
+	k.Lines("ta", "JSON.SET json0 $ [7]", "SIADD ints0 2", "BF.ADD x-bloom b")
 	first.await("changed keys to read") // This is the line with progress and lag.
 	first.kill()
 	report := []string{
 		"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Left out: t-digest: 1 ", "Left out: time series: 1 ", `Left out: search index: 1 ("index")`,
-		"Converted: JSON document as string: 25 ", "Converted: sorted integers as set: 1 ",
+		"Converted: sorted integers as set: 25 ",
 	}
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
 	answers(server, "ta", "FCALL seven 0", "7")
-	answers(server, "ta", "GET json0", "[7]")
+	answers(server, "ta", "JSON.GET json0", "[7]")
 	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, "4 differ")
 
 	token := server.CreateNamespace("scanned")

@@ -163,7 +163,7 @@ func (r plainReader) values(keys []string) (values []string) {
 	for i, items := range r.ask(commands...) {
 		kind := facts[2*i][0]
 		switch kind {
-		case "bitmap", "ReJSON-RL":
+		case "bitmap":
 			kind = "string"
 		case "set", "sortedint":
 			kind = "set"

@@ -356,7 +356,10 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	at := c.Out.Len()
 	c.ex.invoke(c.scratch, c, &p, args)
 	a.executed = true
-	if p.failed {
+	switch {
+	case strings.HasPrefix(cmd.full, "bf."):
+		refusal = bloomFailure(string(c.Out.Bytes()[at:]))
+	case p.failed:
 		refusal = strings.TrimSpace(strings.TrimPrefix(string(c.Out.Bytes()[at:]), "-"))
 	}
 	c.Out.Truncate(at)
@@ -364,4 +367,15 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		a.executed, refusal = false, ErrorText(store.ErrTooLarge)
 	}
 	return refusal
+}
+
+// bloomFailure returns the first error in the reply of a write to a Bloom filter, or "". An item that wasn't added shows as
+// an error within an array. A full filter is no failure: Redis replicates the command although it got the same error.
+func bloomFailure(reply string) string {
+	for line := range strings.Lines(reply) {
+		if text, failed := strings.CutPrefix(strings.TrimSpace(line), "-"); failed && text != ErrorText(datatype.ErrBloomFull) {
+			return text
+		}
+	}
+	return ""
 }

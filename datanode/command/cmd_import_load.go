@@ -87,6 +87,9 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 		}
 	}
 	d, err := datatype.OpenValue(value[0], value[1:], l.form)
+	if err == nil {
+		err = c.MayStore(d.Type())
+	}
 	if err != nil {
 		return err
 	}

@@ -161,6 +161,9 @@ func FuzzRestore(f *testing.F) {
 	for _, d := range timedDumps {
 		f.Add([]byte(d.dump[:len(d.dump)-10]))
 	}
+	for _, d := range slices.Concat(jsonDumps(), bloomDumps()) {
+		f.Add([]byte(d.value))
+	}
 	b := commandtest.NewFrozen(f)
 	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 	s := b.Session(f, commandtest.AWriteSecret)
@@ -170,7 +173,8 @@ func FuzzRestore(f *testing.F) {
 		}
 		b.Do(t, s, "DEL", "k", "again")
 		if got := b.Do(t, s, "RESTORE", "k", "0", sealed(10, string(body))); got != "+OK\r\n" {
-			if got != "-ERR Bad data format\r\n" && !strings.HasPrefix(got, "-ERR members of the set expire") {
+			namesLimit := strings.Contains(got, "JSON document") || strings.Contains(got, "Bloom filter")
+			if got != "-ERR Bad data format\r\n" && !strings.HasPrefix(got, "-ERR members of the set expire") && !namesLimit {
 				t.Fatalf("%q answers %q", body, got)
 			}
 			expect(t, b, s, "EXISTS k", ":0")

@@ -23,6 +23,10 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 	restore := *e.table.byName["restore"]
 	restore.Unsent = func(*store.Tx, int, [][]byte) (keys, bytes int64) { return 0, int64(row.Bytes) + int64(len(row.Data)) }
 	restore.Run = func(c *family.Ctx) {
+		if err := c.MayStore(row.Type); err != nil {
+			c.Fail(err)
+			return
+		}
 		to := datatype.Space{Tx: c.Tx, DB: c.DB, Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest}
 		switch err := to.RestoreFrom(from, key, row); {
 		case errors.Is(err, datatype.ErrSource):

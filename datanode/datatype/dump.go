@@ -13,7 +13,7 @@ import (
 // A dump is a DUMP payload (rdb.c, cluster.c): the RDB type byte, the value, two bytes of version, and a CRC64 of the
 // preceding bytes, both in little endian. DUMP writes what Redis 7.0 can read, except that a hash with expiring fields
 // is written as Redis 7.4 does. RESTORE reads the encodings of Redis 2.4 to 8.12 and of Valkey up to 10, for the types
-// that Atoll has.
+// that Atoll has. JSON documents and Bloom filters are encoded as the values of the modules RedisJSON and RedisBloom.
 const dumpFooter = 10
 
 // AppendDumpSum appends the CRC64 of dump, which consists of a type byte, a value and a version.
@@ -107,6 +107,7 @@ func OpenDump(b []byte) (Dump, error) {
 var storeTypes = [...]store.Type{
 	rdb.String: store.TypeString, rdb.List: store.TypeList, rdb.Set: store.TypeSet,
 	rdb.ZSet: store.TypeZSet, rdb.Hash: store.TypeHash, rdb.Stream: store.TypeStream,
+	rdb.JSON: store.TypeJSON, rdb.Bloom: store.TypeBloom,
 }
 
 // OpenValue is OpenDump for a value from an RDB file (rdb.Record), which has a type byte and a body but no footer. It
@@ -114,11 +115,17 @@ var storeTypes = [...]store.Type{
 func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
 	t := rdb.TypeOf(form, f)
 	dataType := t.Layout().DataType
+	if t == rdb.TypeModule {
+		dataType = rdb.ModuleOf(body).DataType()
+	}
 	if dataType == 0 {
 		return Dump{}, ErrDump
 	}
 	return Dump{form: t, kind: storeTypes[dataType], body: body}, nil
 }
+
+// Type returns the type of the value.
+func (d *Dump) Type() store.Type { return d.kind }
 
 // dumpItem is a string value, a list element, a member with its score, or a field with its value. It is only valid
 // during the callback.
@@ -230,6 +237,16 @@ func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 
 // Bytes returns the stored size of the dump's value, or 0 if the dump is malformed.
 func (d *Dump) Bytes() int64 {
+	switch d.kind {
+	case store.TypeJSON:
+		text, _ := d.document()
+		return int64(len(text))
+	case store.TypeBloom:
+		if h, err := d.filter(nil); err == nil {
+			return h.Growth(0)
+		}
+		return 0
+	}
 	size, err := d.measure(nil, 0)
 	if err != nil {
 		return 0
@@ -239,9 +256,13 @@ func (d *Dump) Bytes() int64 {
 
 // Restore replaces the value at key with the dump's, and records the keyspace events. It validates the whole dump
 // before it writes anything. expireMS is the expiry in Unix milliseconds, or 0. If it has passed, the key is deleted.
-// The errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere and store.ErrTooLarge.
+// The errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere, store.ErrTooLarge, and those that name a limit of
+// JSON documents or Bloom filters. The caller checks that the cluster's format version allows the dump's Type.
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	d.CountIn(s.Tx)
+	if d.form == rdb.TypeModule {
+		return s.restoreModule(key, &d, expireMS)
+	}
 	size, err := d.measure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
@@ -275,6 +296,26 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	}
 	if gone {
 		s.Tell("del", key)
+	}
+	return nil
+}
+
+// restoreModule implements Restore for a JSON document or a Bloom filter.
+func (s Space) restoreModule(key []byte, d *Dump, expireMS int64) error {
+	prepare := s.prepareJSON
+	if d.kind == store.TypeBloom {
+		prepare = s.prepareBloom
+	}
+	write, err := prepare(key, d, expireMS)
+	switch {
+	case err != nil:
+		return err
+	case expireMS != 0 && expireMS <= s.Tx.Now():
+		s.RemoveKey(key)
+	default:
+		s.DeleteKey(key)
+		write()
+		s.Tell("restore", key)
 	}
 	return nil
 }

@@ -1,9 +1,12 @@
 package datatype
 
 import (
+	"bytes"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -12,8 +15,8 @@ import (
 var errPreviewFull = errors.New("the preview is full")
 
 // Preview returns the beginning of the value as one line for an operator: "text" for a string, ["a", "b"] for a list or a set, {"field": "value"} for a
-// hash, {"member": 1.5} for a sorted set, and {1-1: ["field", "value"]} for a stream. Strings are quoted as in Go. A preview that would be longer than
-// limit bytes is cut there and ends in "...". The error is ErrDump.
+// hash, {"member": 1.5} for a sorted set, and {1-1: ["field", "value"]} for a stream. Strings are quoted as in Go. A JSON document shows its text,
+// and a Bloom filter its counts. A preview that would be longer than limit bytes is cut there and ends in "...". The error is ErrDump.
 func (d *Dump) Preview(limit int) (string, error) {
 	p := preview{limit: limit}
 	var err error
@@ -27,6 +30,14 @@ func (d *Dump) Preview(limit int) (string, error) {
 	case store.TypeStream:
 		entries := streamDump{r: d.reader(), form: d.form, onEntry: p.entry}
 		err = p.enclose("{", "}", entries.read)
+	case store.TypeJSON:
+		p.text, err = d.document()
+		p.text = bytes.Map(printableRune, p.text[:min(len(p.text), limit+utf8.UTFMax)])
+	case store.TypeBloom:
+		var h BloomHeader
+		if h, err = d.filter(nil); err == nil {
+			p.text = fmt.Appendf(nil, "{items: %d, sub-filters: %d, bytes: %d}", h.Items(), h.Filters(), h.Bytes())
+		}
 	default:
 		err = p.enclose("{", "}", func() error {
 			return d.each(func(i *dumpItem) error { return p.pair(d.kind, i) })
@@ -36,6 +47,14 @@ func (d *Dump) Preview(limit int) (string, error) {
 		return strings.ToValidUTF8(string(p.text[:limit]), "") + "...", nil
 	}
 	return string(p.text), err
+}
+
+// printableRune replaces a character that could control the operator's terminal.
+func printableRune(r rune) rune {
+	if !strconv.IsPrint(r) {
+		return utf8.RuneError
+	}
+	return r
 }
 
 // preview is the text of a Preview so far.

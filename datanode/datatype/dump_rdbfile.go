@@ -37,24 +37,15 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 		return more
 	}
 	size := int64(row.Bytes)
-	if row.Type == store.TypeString {
+	if row.Type.IsByteArray() {
 		size = StringLen(&row)
 	}
-	switch {
-	case size < fileWhole:
-		w.more = func(int) bool { return true }
-	case row.Type == store.TypeString:
-		w.b = rdb.AppendLength(append(w.b, rdb.TypeString), uint64(size))
-		for part := range s.Parts(key, &row, 0, size) {
-			if w.b = append(w.b, part...); len(w.b) >= filePart && !give() {
-				return
-			}
-		}
-	default:
-		w.parts = true
-		w.more = func(n int) bool { return n < filePart || give() }
-	}
-	if w.more != nil {
+	w.parts = size >= fileWhole
+	w.more = func(n int) bool { return !w.parts || n < filePart || give() }
+	if w.parts && row.Type == store.TypeString {
+		w.b = append(w.b, rdb.TypeString)
+		w.longText(s.Tx, size, s.Parts(key, &row, 0, size))
+	} else {
 		w.value(s, key, row.Type)
 	}
 	if len(w.b) > 0 {

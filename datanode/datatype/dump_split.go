@@ -20,8 +20,13 @@ const (
 	splitWords = 8 << 10
 )
 
-// Large reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string that unpacks to more.
+// Large reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string or a
+// Bloom filter that unpacks to more.
 func (d *Dump) Large() bool {
+	if d.kind == store.TypeBloom {
+		h, err := d.filter(nil)
+		return len(d.body) > splitAbove || err == nil && h.Bytes() > splitAbove
+	}
 	if len(d.body) > splitAbove || d.form != rdb.TypeString {
 		return len(d.body) > splitAbove
 	}
@@ -37,15 +42,20 @@ func (d *Dump) Large() bool {
 // just as loading the whole value would. The last command sets the expiry to expireMS (Unix milliseconds), unless that
 // is 0. Arguments are only valid during the callback. The same dump always gives the same commands.
 //
-// Split validates the whole value before the first callback. It returns ErrDump, ErrMemberTimes, ErrLongName, or a
-// callback's error.
+// Split validates the whole value before the first callback. It returns ErrDump, ErrMemberTimes, ErrLongName, an
+// error that names a limit of JSON documents or Bloom filters, or a callback's error.
 func (d *Dump) Split(key []byte, expireMS int64, head func(form byte, body []byte) error, command func(args [][]byte) error) error {
 	whole := Dump{form: d.form, kind: d.kind, body: d.body, split: true}
 	s := splitter{dump: &whole, key: key, head: head, command: command}
 	var err error
-	if d.kind == store.TypeStream {
+	switch d.kind {
+	case store.TypeStream:
 		err = s.stream()
-	} else {
+	case store.TypeJSON:
+		err = s.json()
+	case store.TypeBloom:
+		err = s.bloom()
+	default:
 		err = s.items()
 	}
 	if err != nil || expireMS == 0 {
@@ -72,20 +82,25 @@ func (s *splitter) send(name string, args ...[]byte) error {
 	return s.command(append([][]byte{[]byte(name), s.key}, args...))
 }
 
-// items splits a value of any type but stream. The initial value that it passes to s.head is an empty string.
+// start passes an empty string to s.head, and deletes it again unless the value is a string.
+func (s *splitter) start() error {
+	if err := s.head(rdb.TypeString, []byte{0}); err != nil || s.dump.kind == store.TypeString {
+		return err
+	}
+	return s.send("DEL")
+}
+
+// items splits a string, a list, a set, a sorted set or a hash.
 func (s *splitter) items() error {
 	d := s.dump
 	if _, err := d.measure(s.key, 0); err != nil {
 		return err
 	}
-	if err := s.head(rdb.TypeString, []byte{0}); err != nil {
+	if err := s.start(); err != nil {
 		return err
 	}
 	if d.kind == store.TypeString {
 		return d.each(s.text)
-	}
-	if err := s.send("DEL"); err != nil {
-		return err
 	}
 	if err := d.each(s.item); err != nil {
 		return err

@@ -2,6 +2,7 @@ package datatype
 
 import (
 	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
@@ -56,13 +57,17 @@ func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
 	case store.TypeStream:
 		st, _ := s.Stream(key)
 		w.stream(&st)
+	case store.TypeJSON:
+		w.json(s, key)
+	case store.TypeBloom:
+		w.storedBloom(s, key)
 	}
 }
 
 // dumpWriter writes one value.
 type dumpWriter struct {
 	b    []byte
-	pack []byte // The listpack being built.
+	pack []byte // The listpack or the string being built.
 	n    int    // Its number of entries.
 	more func(n int) bool
 
@@ -97,6 +102,26 @@ func appendDumpString(dst, text []byte, scratch *[]byte) []byte {
 func (w *dumpWriter) text(b []byte) bool {
 	w.b = appendDumpString(w.b, b, &w.scratch)
 	return w.more(len(w.b))
+}
+
+// longText writes an RDB string of size bytes from its parts, and reports whether to continue. A string of fileWhole bytes
+// or more is written part by part, without compression, so that it needn't be in memory at once.
+func (w *dumpWriter) longText(tx *store.Tx, size int64, parts iter.Seq[[]byte]) bool {
+	if size < fileWhole {
+		tx.Hold(int(size))
+		w.pack = w.pack[:0]
+		for part := range parts {
+			w.pack = append(w.pack, part...)
+		}
+		return w.text(w.pack)
+	}
+	w.b = rdb.AppendLength(w.b, uint64(size))
+	for part := range parts {
+		if w.b = append(w.b, part...); !w.more(len(w.b)) {
+			return false
+		}
+	}
+	return true
 }
 
 // part adds a string to the listpack being built.

@@ -118,7 +118,7 @@ func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to 
 // The copied rows are moved to disk in steps, so a value of up to store.MaxSpillBytes needs little memory. The errors
 // are ErrTooLongHere and ErrSource.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
-	if row.Type == store.TypeString {
+	if row.Type.IsByteArray() {
 		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {
 			return err
 		}

@@ -81,7 +81,10 @@ var newerValues = []struct {
 	{"set of Valkey 10", "VALKEY082", "\x18\x01k\x02\x01a" + ms(-1) + "\x01b" + ms(1), "set a"},
 	{"set with times of Valkey 10", "VALKEY082", "\x18\x01k\x02\x01a" + ms(-1) + "\x01b" + ms(later), "error " + datatype.ErrMemberTimes.Error()},
 	{"key with metadata, which isn't evicted", "REDIS0017\xf1\xf3\x02attr\x02\x05\x00rate\x05\x02xy\x04" + ms(1) + "\x00", "\x00\x01k\x01v", "string v"},
-	{"module", "REDIS0010", "\x07\x01k\x81" + big(int64(moduleID("ReJSON-RL", 3))) + "\x02\x05\x05\x02{}\x00", "skipped module ReJSON-RL"},
+	{"JSON document", "REDIS0010", moduleKey("ReJSON-RL", 3) + "\x05\x02{}\x00", "ReJSON-RL {}"},
+	{"JSON document of an unknown version", "REDIS0010", moduleKey("ReJSON-RL", 5) + "\x02\x05\x05\x02{}\x00", "skipped module ReJSON-RL"},
+	{"cuckoo filter", "REDIS0010", moduleKey("MBbloomCF", 4) + "\x02\x05\x05\x02{}\x00", "skipped module MBbloomCF"},
+	{"key after a module's count of 0 indexes", "REDIS0010\xf7\x81" + big(int64(moduleID("ft_index0", 23))) + "\x02\x01\x02\x00\x00", "\x00\x01k\x01v", "string v"},
 }
 
 func big(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint64(n))) }
@@ -90,6 +93,11 @@ func big(n int64) string { return string(binary.BigEndian.AppendUint64(nil, uint
 func packOf(parts ...byte) string {
 	b := append([]byte{byte(len(parts) + 7), 0, 0, 0, 3, 0}, parts...)
 	return string(byte(len(b)+1)) + string(b) + "\xff"
+}
+
+// moduleKey returns the start of a module's value at the key k.
+func moduleKey(name string, version uint64) string {
+	return "\x07\x01k\x81" + big(int64(moduleID(name, version)))
 }
 
 func moduleID(name string, version uint64) (id uint64) {
@@ -152,6 +160,8 @@ func content(s datatype.Space, key []byte) (list []string) {
 	case store.TypeString:
 		v, _, _ := s.String(key)
 		list = append(list, string(v))
+	case store.TypeJSON:
+		kind, list = row.Type.Name(), append(list, string(s.JSONText(key, &row)))
 	case store.TypeHash:
 		kind = "hash"
 		h, _ := s.Hash(key)

@@ -320,6 +320,10 @@ func (t *Target) connect(ctx context.Context) error {
 	}
 	t.reached = true
 	v, err := c.Do(ctx, "IMPORT", "STATE")
+	if err == nil && !t.probed {
+		t.modules, err = StoresModules(ctx, c)
+		t.probed = err == nil
+	}
 	if err != nil {
 		_ = c.Close()
 		return err

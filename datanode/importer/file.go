@@ -98,6 +98,9 @@ func (i *File) begin(ctx context.Context, mark string) error {
 		if err := t.Open(ctx); err != nil {
 			return err
 		}
+		if t.modules { // The position counts only the values that are sent.
+			mark += " modules"
+		}
 		if has, _ := t.Mark(); has == mark {
 			i.Log.Info("the import goes on where it was", "file", i.Path)
 		} else if err := t.Begin(ctx, Hold, mark); err != nil {

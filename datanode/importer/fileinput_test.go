@@ -197,7 +197,7 @@ func TestFailuresInOldTransactionsAreCounted(t *testing.T) {
 func TestFileReport(t *testing.T) {
 	const module = "\x81\x85\xe9\x65\xa2\xdc\xa9\x78\x00"
 	code := "redis.register_function('f', function() return 7 end)"
-	records := fmt.Sprintf("\xf6\x03lib\x03LUA\x00%c%s", len(code), code) + "\xf7" + module + "\x02\x02\x00" + "\xf3\x01attr\x00\x00\x01a\x01v" + "\xfe\x01\x07\x01m" + module + "\x00"
+	records := fmt.Sprintf("\xf6\x03lib\x03LUA\x00%c%s", len(code), code) + "\xf7" + module + "\x02\x02\x02\x01\x00" + "\xf3\x01attr\x00\x00\x01a\x01v" + "\xfe\x01\x07\x01m" + module + "\x00"
 	m := newMove(t, Address{})
 	m.to, m.skip = map[int]Route{0: {}}, map[string]bool{"NOSUCH": true}
 	if err := m.importFile(dumpOf(records) + logOf("NOSUCH a", "MULTI", "SET b 1") + "*1\r\n$4\r\nEX"); err != nil {

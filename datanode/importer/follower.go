@@ -105,6 +105,10 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 			return nil
 		}
 		t := f.Routes.Targets[to.Target]
+		if rec.Form == rdb.TypeModule && !t.modules {
+			rec.What = rec.Module.String()
+			return f.skipped(rec)
+		}
 		if rec.Lost != "" {
 			t.NoteLeftOut(rec.Lost, string(rec.Name))
 		}
@@ -157,7 +161,11 @@ func (f *follower) skipped(rec *rdb.Record) error {
 			t.NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
-		if r := (&Refusal{Key: string(rec.Name), Text: "a namespace can't keep it: " + rec.What}); t.Refused == nil || !t.Refused(r) {
+		text := "a namespace can't keep it: " + rec.What
+		if rec.Form == rdb.TypeModule {
+			text += ", " + NeedsUpgrade
+		}
+		if r := (&Refusal{Key: string(rec.Name), Text: text}); t.Refused == nil || !t.Refused(r) {
 			return r
 		}
 	}

@@ -19,7 +19,7 @@ const (
 // Note is one line of an import's report. It counts the items of one kind that had the same outcome.
 type Note struct {
 	Outcome Outcome
-	Kind    string // such as "module ReJSON-RL"
+	Kind    string // such as "module MBbloomCF"
 	Count   int64
 	Names   []string // The names of the first few items, as examples.
 }

@@ -185,8 +185,8 @@ func keyspace(info map[string]string) map[int]int64 {
 }
 
 // infoOf sends INFO and returns its fields.
-func infoOf(ctx context.Context, c *Conn) (map[string]string, error) {
-	v, err := c.Do(ctx, "INFO")
+func infoOf(ctx context.Context, c *Conn, sections ...string) (map[string]string, error) {
+	v, err := c.Do(ctx, append([]string{"INFO"}, sections...)...)
 	if err != nil {
 		return nil, err
 	}

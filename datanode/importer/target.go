@@ -29,6 +29,8 @@ type Target struct {
 	retry     Retry
 	splitting bool // the batches are pieces of one value
 	reached   bool // a connection has succeeded
+	probed    bool // modules is known
+	modules   bool // See StoresModules.
 	// Done counts what the node has applied since Open.
 	Done Counts
 }

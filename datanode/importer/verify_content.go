@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
@@ -34,8 +35,9 @@ type inspector struct {
 
 // request is a command, and what to do with its reply.
 type request struct {
-	args []string
-	take func(reply any)
+	args  []string
+	take  func(reply any)
+	large bool // The reply may have many MiB, so the request ends its pipeline.
 }
 
 func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, error) {
@@ -51,7 +53,7 @@ func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, 
 }
 
 func (in *inspector) ask(take func(reply any), args ...string) {
-	in.queue = append(in.queue, request{args, take})
+	in.queue = append(in.queue, request{args: args, take: take})
 }
 
 // run sends the queued requests, including any follow-up requests that the reply handlers add.
@@ -62,7 +64,7 @@ func (in *inspector) run(ctx context.Context) error {
 	for len(in.queue) > 0 {
 		var text []byte
 		n := 0
-		for ; n < len(in.queue) && len(text) < pipelineBytes; n++ {
+		for ; n < len(in.queue) && len(text) < pipelineBytes && (n == 0 || !in.queue[n-1].large); n++ {
 			text = respclient.AppendCommand(text, in.queue[n].args...)
 		}
 		sent := in.queue[:n]
@@ -76,7 +78,7 @@ func (in *inspector) run(ctx context.Context) error {
 		for _, r := range sent {
 			v, err := in.conn.Reply()
 			// These errors mean that the key changed while it was read. The key then differs, and is compared again.
-			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key") {
+			if err != nil && !isReply(err, "WRONGTYPE", "NOGROUP", "ERR no such key", "ERR not found", "Existing key has wrong Redis type") {
 				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
 			}
 			r.take(v)
@@ -117,6 +119,10 @@ func (in *inspector) value(c *content, key string) {
 	case "stream":
 		in.entries(c, key, "-", firstPage)
 		in.groups(c, key)
+	case rdb.ModuleJSON:
+		in.document(c, key)
+	case rdb.ModuleBloom:
+		in.filter(c, key)
 	}
 }
 

@@ -288,24 +288,3 @@ func (d *Decoder) skipMetadata() {
 		d.skipModuleData()
 	})
 }
-
-// skipModuleData skips a module's data, in which each item starts with an opcode.
-func (d *Decoder) skipModuleData() {
-	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
-	for d.Err == nil {
-		switch op := d.Length(); op {
-		case end:
-			return
-		case signed, unsigned:
-			d.Length()
-		case float:
-			d.Take(4)
-		case double:
-			d.Take(8)
-		case text:
-			d.skipString()
-		default:
-			d.failf("a module's value has the unknown opcode %d", op)
-		}
-	}
-}

@@ -59,10 +59,11 @@ type Record struct {
 	Kind     Kind
 	DB       int
 	Name     []byte
-	Form     byte   // the RDB type byte of Value, if Kind is Key
-	Value    []byte // as in a DUMP payload, without the type byte and the footer
-	ExpireMS int64  // in Unix milliseconds; 0: never
-	What     string // where Kind is Skipped, such as "module ReJSON-RL"
+	Form     byte     // the RDB type byte of Value, if Kind is Key
+	Value    []byte   // as in a DUMP payload, without the type byte and the footer
+	ExpireMS int64    // in Unix milliseconds; 0: never
+	What     string   // where Kind is Skipped, such as "module MBbloomCF"
+	Module   ModuleID // if the key's value is a module's, whether Kind is Key or Skipped
 	Args     [][]byte
 	Lost     string // if Kind is Key: describes any part of the value that Atoll drops
 	Changed  string // if Kind is Key or Function: describes anything that Atoll stores differently
@@ -94,7 +95,8 @@ type Reader struct {
 	content       []byte
 	args          [][]byte
 	shared        templates
-	lost, changed string // Record.Lost and Record.Changed for the current value
+	lost, changed string   // Record.Lost and Record.Changed for the current value
+	module        ModuleID // Record.Module for the current value
 	sum           uint64
 	db            int
 	read          int64
@@ -247,8 +249,7 @@ func (r *Reader) record(rec *Record) bool {
 		r.earlyFunction(rec)
 		return true
 	case opModuleAux:
-		rec.Kind, rec.What = Skipped, "data of "+r.dec.moduleValue()
-		return true
+		return r.moduleAux(rec)
 	case opEnd:
 		r.end()
 	default:
@@ -257,9 +258,9 @@ func (r *Reader) record(rec *Record) bool {
 		}
 		rec.DB, rec.Name = r.db, r.string(&r.name)
 		r.raw, r.keeps = r.raw[:0], true
-		r.lost, r.changed = rec.Lost, ""
+		r.lost, r.changed, r.module = rec.Lost, "", 0
 		rec.Form, rec.What = r.value(op)
-		rec.Lost, rec.Changed = r.lost, r.changed
+		rec.Lost, rec.Changed, rec.Module = r.lost, r.changed, r.module
 		if r.drops && rec.What == "" {
 			rec.What = fmt.Sprintf("value above %d bytes", r.keepMax)
 		}

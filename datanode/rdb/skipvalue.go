@@ -3,7 +3,6 @@ package rdb
 import (
 	"errors"
 	"fmt"
-	"strings"
 )
 
 // value reads a value's bytes into r.raw without decoding them, and returns the type byte for these bytes. If Atoll
@@ -16,12 +15,15 @@ func (r *Reader) value(typeByte byte) (read byte, unsupported string) {
 	case typeTemplatePackRef, typeTemplateListRef:
 		return r.resolveTemplate(typeByte), ""
 	case typeModuleEarly: // Only the module knows where the value ends.
-		if id := d.Length(); d.Err == nil {
+		if id := d.ModuleID(); d.Err == nil {
 			d.Err = fmt.Errorf("%w: the key %.100q is a value of the module %s, in an early form that can't be read or skipped without the module: delete the key at the source",
-				errors.ErrUnsupported, r.name, moduleName(id))
+				errors.ErrUnsupported, r.name, id.Name())
 		}
-	case typeModule:
-		return 0, d.moduleValue()
+	case TypeModule:
+		r.module = d.ModuleID()
+		if d.skipModuleData(); r.module.DataType() == 0 {
+			return 0, r.module.String()
+		}
 	case typeArray:
 		d.skipArray()
 		return 0, "array"
@@ -82,21 +84,4 @@ func (d *Decoder) skipArray() {
 			d.skipString()
 		}
 	}
-}
-
-// moduleValue skips a module's value and returns a description that names the module.
-func (d *Decoder) moduleValue() string {
-	id := d.Length()
-	d.skipModuleData()
-	return "module " + moduleName(id)
-}
-
-// moduleName decodes a module ID, which is nine letters of six bits each and a version of ten bits.
-func moduleName(id uint64) string {
-	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	var b strings.Builder
-	for shift := 58; shift >= 10; shift -= 6 {
-		b.WriteByte(letters[id>>shift&63])
-	}
-	return b.String()
 }

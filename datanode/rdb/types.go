@@ -13,7 +13,7 @@ const (
 	TypeHash         = 4
 	TypeZSet         = 5
 	typeModuleEarly  = 6
-	typeModule       = 7
+	TypeModule       = 7 // The data type is in the value. See ModuleID.
 	TypeHashZipmap   = 9
 	TypeListZiplist  = 10
 	TypeSetIntset    = 11
@@ -69,6 +69,8 @@ const (
 	ZSet
 	Hash
 	Stream
+	JSON
+	Bloom
 )
 
 // Packing is the format of a string that holds many elements.
@@ -96,7 +98,7 @@ const (
 
 // Layout describes how a value is encoded.
 type Layout struct {
-	DataType DataType // 0 if Atoll doesn't have the type.
+	DataType DataType // 0 for TypeModule, and if Atoll doesn't have the type.
 	Packing  Packing
 	TTL      TTLFormat
 

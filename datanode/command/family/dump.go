@@ -83,6 +83,9 @@ func restoreCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	d, err := datatype.OpenDump(c.Args[3])
+	if err == nil {
+		err = c.MayStore(d.Type())
+	}
 	if err != nil {
 		c.Fail(err)
 		return

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -72,6 +73,8 @@ var failures = [...]struct {
 	{datatype.ErrNotHLL, "WRONGTYPE Key is not a valid HyperLogLog string value."},
 	{datatype.ErrHLLCorrupt, "INVALIDOBJ Corrupted HLL object detected"},
 	{datatype.ErrLongName, errLongName},
+	{jsondoc.ErrSize, "ERR the JSON document would be too large: its limit is 67108864 bytes"},
+	{jsondoc.ErrDepth, "ERR the JSON document would be too deep: its limit is 127 nested arrays and objects"},
 	{datatype.ErrDump, "ERR Bad data format"},
 	{datatype.ErrDumpFooter, "ERR DUMP payload version or checksum are wrong"},
 	{datatype.ErrMemberTimes, "ERR members of the set expire, which only fields of hashes do here; nothing was written"},

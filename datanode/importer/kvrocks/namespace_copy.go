@@ -42,6 +42,7 @@ func (t *tenant) open(ctx context.Context) error {
 	if err := t.target.Open(ctx); err != nil {
 		return err
 	}
+	t.reader.Modules = t.target.StoresModules()
 	if mark, begun := t.target.Mark(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
 		return fmt.Errorf("it has another import, at %.100q", mark)
 	}

@@ -47,9 +47,9 @@ type side struct {
 	digests map[string]digest
 }
 
-func newSide(c *importer.Conn, seed maphash.Seed) *side {
+func newSide(c *importer.Conn, seed maphash.Seed, modules bool) *side {
 	s := &side{seed: seed}
-	s.Reader = Reader{Conn: c, Target: s, Now: time.Now, canonical: true, Left: func(l Left) error {
+	s.Reader = Reader{Conn: c, Target: s, Modules: modules, Now: time.Now, canonical: true, Left: func(l Left) error {
 		if l.As == "" && l.Type != pendingEntries {
 			s.digests[l.Key] = digest{unreadable: true}
 		}
@@ -87,9 +87,13 @@ func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *
 	if err := selectDB(ctx, target, to); err != nil {
 		return err
 	}
+	modules, err := importer.StoresModules(ctx, target)
+	if err != nil {
+		return err
+	}
 	seed := maphash.MakeSeed()
 	result := *c // Work on a copy, so that c is unchanged after an error and the caller can retry.
-	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed), target: newSide(target, seed)}
+	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed, modules), target: newSide(target, seed, modules)}
 	err = x.source.walk(ctx, func(keys []string) error {
 		err := x.compare(ctx, keys)
 		x.Keys += int64(len(x.source.digests))

@@ -3,6 +3,7 @@ package scan
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -82,10 +83,22 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
-// flushes returns a string that changes when a database is flushed or swapped (which publishes no keyspace events), and
-// when the server restarts or changes its role.
-func (i Info) flushes() string {
-	return fmt.Sprint(i["run_id"], i["role"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))
+// silentWrites returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
+// swapped, when the server restarts or changes its role, and with the commands of Bloom filters and the other sketches.
+// Unless jsonEvents is set, the commands of JSON count too.
+func (i Info) silentWrites(jsonEvents bool) string {
+	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
+	if !jsonEvents {
+		prefixes = append(prefixes, "json.")
+	}
+	calls := uint64(0)
+	for name := range i {
+		command, ok := strings.CutPrefix(name, "cmdstat_")
+		if ok && slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(strings.ToLower(command), prefix) }) {
+			calls += i.calls(command)
+		}
+	}
+	return fmt.Sprint(i["run_id"], i["role"], " ", calls)
 }
 
 // Setting returns a value of the server's configuration. It is empty if the server has no such key, or refuses CONFIG.

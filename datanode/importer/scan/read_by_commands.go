@@ -23,13 +23,13 @@ type plainType struct {
 }
 
 var plainTypes = map[string]plainType{
-	"string":    {"GET", nil, rdb.TypeString, ""},
-	"bitmap":    {"GET", nil, rdb.TypeString, ""},
-	"ReJSON-RL": {"JSON.GET", nil, rdb.TypeString, "string"},
-	"list":      {"LRANGE", []string{"0", "-1"}, rdb.TypeList, ""},
-	"set":       {"SMEMBERS", nil, rdb.TypeSet, ""},
-	"hash":      {"HGETALL", nil, rdb.TypeHash, ""},
-	"zset":      {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, rdb.TypeZSet, ""},
+	"string":       {"GET", nil, rdb.TypeString, ""},
+	"bitmap":       {"GET", nil, rdb.TypeString, ""},
+	rdb.ModuleJSON: {"JSON.GET", nil, rdb.TypeString, "string"}, // Unless Reader.Modules is set.
+	"list":         {"LRANGE", []string{"0", "-1"}, rdb.TypeList, ""},
+	"set":          {"SMEMBERS", nil, rdb.TypeSet, ""},
+	"hash":         {"HGETALL", nil, rdb.TypeHash, ""},
+	"zset":         {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, rdb.TypeZSet, ""},
 }
 
 // errChanged says that a key was deleted, or got another type, while it was read.
@@ -122,6 +122,8 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 			return fmt.Errorf("%s %.100q: %w", t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
 			return r.gone(ctx, k.key)
+		case k.kind == rdb.ModuleJSON && r.Modules:
+			return r.load(ctx, k, "", r.document([]byte(items[0])), expiry)
 		default:
 			v, err := r.encode(t.form, items)
 			if err != nil {
@@ -170,6 +172,8 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		v, err = r.stream(ctx, k.key)
 	case "hash":
 		v, err = r.timedHash(ctx, k.key)
+	case rdb.ModuleBloom:
+		v, err = r.bloom(ctx, k.key)
 	case "sortedint":
 		as = "set"
 		v, err = r.sortedInts(ctx, k.key)
@@ -179,10 +183,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		v = importer.Value{Form: rdb.TypeString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
 	}
 	if errors.Is(err, errUnreadable) {
-		if err := r.gone(ctx, k.key); err != nil { // the target may have an earlier value of another type
-			return err
-		}
-		return r.left(k, "")
+		return r.leaveOut(ctx, k)
 	}
 	if err != nil {
 		return err
@@ -192,6 +193,29 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 		return err
 	}
 	return r.load(ctx, k, as, v, expiry)
+}
+
+func (r *Reader) document(text []byte) importer.Value {
+	if r.canonical {
+		text = importer.CanonicalJSON(text)
+	}
+	return importer.JSONValue(text)
+}
+
+// bloom reads a Bloom filter. Those of Kvrocks can't be imported: no command shows their bits, and they use another hash
+// function and layout than Redis and Atoll.
+func (r *Reader) bloom(ctx context.Context, key string) (importer.Value, error) {
+	if r.kvrocks || !r.Modules {
+		return importer.Value{}, errUnreadable
+	}
+	v, complete, err := importer.ReadBloom(ctx, r.Conn, key)
+	switch {
+	case wrongType(err), err == nil && !complete:
+		return v, errChanged
+	case errors.Is(err, importer.ErrBloom), forbidden(err) && !elsewhere(err):
+		return v, errUnreadable
+	}
+	return v, err
 }
 
 func texts(v any) ([]string, error) {

@@ -44,6 +44,9 @@ type Reader struct {
 	// Relative means that the source lacks PEXPIRETIME (before Redis 7 and Kvrocks 2.8), so PTTL is used. The first
 	// read detects this.
 	Relative bool
+	// Modules means that the target stores JSON documents and Bloom filters. Otherwise they are left out, except that a
+	// document that is read with JSON.GET becomes a string.
+	Modules bool
 	// Left, if set, is called each time a key is left out or converted. Its error ends the read.
 	Left func(Left) error
 	Now  func() time.Time
@@ -143,6 +146,11 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 			if err != nil {
 				return fmt.Errorf("key %.100q: %w", key, err)
 			}
+			if value.Form == rdb.TypeModule {
+				if id := rdb.ModuleOf(value.Body); id.DataType() == 0 || !r.Modules {
+					return r.leaveOut(ctx, typed{key, id.String()})
+				}
+			}
 			return r.load(ctx, typed{key: key}, "", value, v)
 		}
 		if err := unexpected(dump); !forbidden(err) {
@@ -199,6 +207,14 @@ func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value,
 	return targetError(r.Target.Load(ctx, &v))
 }
 
+// leaveOut reports a key as left out. It also deletes the key from the target, which may have an earlier value.
+func (r *Reader) leaveOut(ctx context.Context, k typed) error {
+	if err := r.gone(ctx, k.key); err != nil {
+		return err
+	}
+	return r.left(k, "")
+}
+
 func (r *Reader) left(k typed, as string) error {
 	if r.Left == nil {
 		return nil
@@ -252,7 +268,7 @@ func elsewhere(err error) bool {
 // because Kvrocks prefixes these errors with "ERR".
 func wrongType(err error) bool {
 	e, ok := errors.AsType[importer.ReplyError](err)
-	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound"}, func(words string) bool { return strings.Contains(string(e), words) })
+	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound", "ERR not found", "wrong Redis type"}, func(words string) bool { return strings.Contains(string(e), words) })
 }
 
 // ask sends one command about a key. It returns errChanged if the key is gone or has another type.

@@ -31,11 +31,13 @@ type restorer struct {
 	t *testing.T
 	b *commandtest.Bench
 	s *command.Session
+
+	modules bool // See Reader.Modules.
 }
 
 func newRestorer(t *testing.T) *restorer {
 	b := commandtest.New(t)
-	return &restorer{t, b, b.Session(t, commandtest.AWriteSecret)}
+	return &restorer{t: t, b: b, s: b.Session(t, commandtest.AWriteSecret), modules: true}
 }
 
 func (r *restorer) Load(_ context.Context, v *importer.Value) error {
@@ -85,7 +87,7 @@ func dial(t *testing.T, k *kvrockstest.Instance) *importer.Conn {
 func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
 	r.t.Helper()
 	left := map[string]string{}
-	reader := scan.Reader{Conn: c, Target: r, Now: time.Now, Left: func(l scan.Left) error { left[l.Key] = l.Kind(); return nil }}
+	reader := scan.Reader{Conn: c, Target: r, Modules: r.modules, Now: time.Now, Left: func(l scan.Left) error { left[l.Key] = l.Kind(); return nil }}
 	if err := reader.Read(r.t.Context(), keys); err != nil {
 		r.t.Fatal(err)
 	}
@@ -115,7 +117,7 @@ func TestReadsEveryType(t *testing.T) {
 			to.expect([][2]string{
 				{"GET string", "v"}, {"EXISTS empty", ":1"}, {"STRLEN empty", ":0"}, {"GET long", long}, {"LRANGE list 0 -1", "b a " + long}, {"HMGET hash f g", "v " + long},
 				{"SORT set ALPHA", "1 2 x"}, {"ZRANGE zset 0 -1", "n m o"}, {"ZRANGEBYSCORE zset 0.1 0.1", "m"}, {"ZSCORE zset o", "inf"}, {"GET bits", "\x00@"},
-				{"SORT ints", "0 7 1099511627776"}, {"GET json", `{"a":1}`}, {"EXISTS bloom nobody", ":0"}, {"PTTL string", ":-1"},
+				{"SORT ints", "0 7 1099511627776"}, {"JSON.GET json", `{"a":1}`}, {"EXISTS bloom nobody", ":0"}, {"PTTL string", ":-1"},
 				{"XLEN stream", ":250"}, {"XRANGE stream 1001-5 + COUNT 1", "1001-5 n 2 text tlonglonglonglo"},
 			})
 			for _, key := range []string{"hash", "json"} {
@@ -132,7 +134,7 @@ func TestReadsEveryType(t *testing.T) {
 				}
 			}
 			want := map[string]string{
-				"bloom": "Bloom filter", "hll": "HyperLogLog", "digest": "t-digest", "series": "time series", "ints": "sorted integers as set", "json": "JSON document as string",
+				"bloom": "Bloom filter", "hll": "HyperLogLog", "digest": "t-digest", "series": "time series", "ints": "sorted integers as set",
 			}
 			if without == nil {
 				to.expect([][2]string{{"XPENDING stream g", ":2 1000-5 1000-6 y 2"}, {"XPENDING stream g IDLE 600000 - + 10", ""}})
@@ -144,6 +146,17 @@ func TestReadsEveryType(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A target that can't store JSON documents gets their text as strings.
+func TestDocumentsAsStrings(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	k.Lines("", `JSON.SET json $ {"a":1}`)
+	to.modules = false
+	if left := to.read(dial(t, k), "json"); left["json"] != "JSON document as string" {
+		t.Errorf("left out or converted: %v", left)
+	}
+	to.expect([][2]string{{"GET json", `{"a":1}`}})
 }
 
 // Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.

@@ -15,14 +15,15 @@ import (
 // node is one server of a source: the only one, or a primary of a cluster.
 type node struct {
 	*Source
-	dial     func(context.Context) (*importer.Conn, error)
-	link     Link
-	selected int // the database of the link's connection
-	readers  map[int]*Reader
-	heard    *events            // nil if the server publishes no events
-	streams  map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
-	flushes  string             // The source's flush counters before the last full pass.
-	lost     bool               // events were lost since the last full pass began
+	dial       func(context.Context) (*importer.Conn, error)
+	link       Link
+	selected   int // the database of the link's connection
+	readers    map[int]*Reader
+	heard      *events            // nil if the server publishes no events
+	streams    map[dbKey]struct{} // stream keys, whose consumer groups can change without an event
+	silent     string             // The result of silentWrites before the last full pass.
+	jsonEvents bool               // The events include those of modules.
+	lost       bool               // events were lost since the last full pass began
 }
 
 func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
@@ -79,7 +80,7 @@ func (n *node) subscribe(ctx context.Context) error {
 	if err := e.subscribe(ctx); err != nil {
 		return fmt.Errorf("PSUBSCRIBE: %w", err)
 	}
-	n.heard = e
+	n.heard, n.jsonEvents = e, strings.ContainsAny(setting, "Ad")
 	return nil
 }
 
@@ -124,7 +125,7 @@ func (n *node) reader(db int) (*Reader, error) {
 		n.Targets[0].NoteUnselected("database", strconv.Itoa(db))
 		return nil, nil
 	}
-	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Now: n.Now, Left: func(l Left) error {
+	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Modules: n.Targets[i].StoresModules(), Now: n.Now, Left: func(l Left) error {
 		if n.Left != nil {
 			if err := n.Left(l); err != nil {
 				return err
@@ -173,7 +174,7 @@ func (n *node) all(ctx context.Context, prune bool) error {
 	if err != nil {
 		return err
 	}
-	n.flushes, n.lost = info.flushes(), false
+	n.silent, n.lost = info.silentWrites(n.jsonEvents), false
 	dbs, err := n.databases(ctx, info)
 	if err != nil {
 		return err
@@ -245,7 +246,7 @@ func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if n.heard != nil && !n.lost && !info.Replica() && info.flushes() == n.flushes {
+	if n.heard != nil && !n.lost && !info.Replica() && info.silentWrites(n.jsonEvents) == n.silent {
 		err = n.keys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
 	} else {
 		err = n.all(ctx, true)

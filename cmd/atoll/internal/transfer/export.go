@@ -28,6 +28,17 @@ type exportResult struct {
 	File  string `json:"file"`
 	Keys  int    `json:"keys"`
 	Bytes int64  `json:"bytes"`
+	// JSONDocuments and BloomFilters count the keys that Redis can only load with its modules.
+	JSONDocuments int `json:"json_documents,omitempty"`
+	BloomFilters  int `json:"bloom_filters,omitempty"`
+}
+
+// warn tells the user if the file needs modules. A server without them refuses the whole file.
+func (r exportResult) warn(out io.Writer) {
+	if r.JSONDocuments+r.BloomFilters > 0 {
+		fmt.Fprintf(out, "The export has JSON documents (%d) or Bloom filters (%d). Load it into Redis 8, or into an earlier Redis with the "+
+			"modules RedisJSON and RedisBloom.\n", r.JSONDocuments, r.BloomFilters)
+	}
 }
 
 // ExportCommand builds the "atoll export" command.
@@ -46,13 +57,17 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			e := &export{Program: p, Config: c, namespace: args[0], token: token}
 			defer e.revoke(ctx)
 			if file == "-" {
-				_, err := e.writeTo(ctx, p.Stdout)
+				done, err := e.writeTo(ctx, p.Stdout)
+				if err == nil {
+					done.warn(p.Stderr)
+				}
 				return err
 			}
 			done, err := e.writeFile(ctx, file)
 			if err != nil {
 				return err
 			}
+			done.warn(p.Stderr)
 			t := cli.Row([]string{"FILE", "KEYS", "BYTES"}, done.File, done.Keys, cli.ByteSize(done.Bytes))
 			return p.Print(c, done, t)
 		})
@@ -60,8 +75,9 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 	c.Long = c.Short + `.
 
 The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
-blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. Any
-node of the group can serve the export, including a replica.
+blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. JSON
+documents and Bloom filters need Redis 8, or the modules RedisJSON and RedisBloom. Any node of the group can serve the
+export, including a replica.
 
 The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
 created for the duration of the export.`
@@ -97,8 +113,8 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 	if err != nil {
 		return done, fmt.Errorf("export: %w", config.StripPath(err))
 	}
-	keys, size, err := e.read(ctx, f, "reading the file back", done.Keys)
-	if err == nil && (keys != done.Keys || size != done.Bytes) {
+	found, err := e.read(ctx, f, "reading the file back", done.Keys)
+	if err == nil && found != done {
 		err = errors.New("the file differs from what was written")
 	}
 	if err != nil {
@@ -135,7 +151,7 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 		return done, fmt.Errorf("export %s: %w", e.namespace, err)
 	}
 	tail := &eofMarkWriter{out: out, mark: []byte(mark)}
-	done.Keys, done.Bytes, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
+	done, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
 	if err == nil {
 		err = tail.end(in)
 	}
@@ -175,7 +191,7 @@ func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
 
 // read reads an RDB file to its end, verifies the checksum, and shows the progress. total is the expected number of
 // keys.
-func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (keys int, size int64, err error) {
+func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (found exportResult, err error) {
 	var keysRead, bytesRead atomic.Int64
 	defer e.ShowProgress(ctx, func() cli.Progress {
 		n := keysRead.Load()
@@ -184,17 +200,23 @@ func (e *export) read(ctx context.Context, in io.Reader, step string, total int)
 	r := rdb.NewReader(in, exportValueMax)
 	for {
 		rec, err := r.Next()
-		switch {
+		switch found.Bytes = r.Offset(); {
 		case errors.Is(err, io.EOF):
-			return keys, r.Offset(), nil
+			return found, nil
 		case err != nil:
-			return keys, r.Offset(), err
+			return found, err
 		case ctx.Err() != nil:
-			return keys, r.Offset(), context.Cause(ctx)
+			return found, context.Cause(ctx)
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
-			keys++
+			found.Keys++
 		}
-		keysRead.Store(int64(keys))
+		switch rec.Module.DataType() {
+		case rdb.JSON:
+			found.JSONDocuments++
+		case rdb.Bloom:
+			found.BloomFilters++
+		}
+		keysRead.Store(int64(found.Keys))
 		bytesRead.Store(r.Offset())
 	}
 }

@@ -51,7 +51,7 @@ func reportImport(ctx context.Context, p *cli.Program, err error, targets []*imp
 	return nil
 }
 
-// noteLine returns a line such as `Left out: module ReJSON-RL: 25 ("a", "b", ...)`.
+// noteLine returns a line such as `Left out: module MBbloomCF: 25 ("a", "b", ...)`.
 func noteLine(n importer.Note) string {
 	outcomes := map[importer.Outcome]string{importer.LeftOut: "Left out", importer.Converted: "Converted", importer.Unselected: "Not selected"}
 	line := fmt.Sprintf("%s: %s: %d", outcomes[n.Outcome], n.Kind, n.Count)

@@ -1,0 +1,202 @@
+package datatype
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+// The encoding versions of RedisJSON's values.
+const (
+	jsonTree    = 0 // RedisJSON 1: items for each node of the document.
+	jsonIndexed = 2 // Previews of RedisJSON 2: the text, and the search index that the document is in.
+	jsonText    = 3 // RedisJSON 2 to 8.6. DUMP writes it, because later versions read it too.
+	jsonCBOR    = 4 // RedisJSON 8.8
+)
+
+func (w *dumpWriter) json(s Space, key []byte) {
+	row, _ := s.Row(key)
+	w.b = appendJSONStart(append(w.b, rdb.TypeModule))
+	if size := StringLen(&row); w.longText(s.Tx, size, s.Parts(key, &row, 0, size)) {
+		w.b = rdb.AppendModuleEnd(w.b)
+	}
+}
+
+func appendJSONStart(dst []byte) []byte {
+	return rdb.AppendModuleStringMark(rdb.AppendModuleID(dst, rdb.ModuleJSON, jsonText))
+}
+
+// EncodeJSON returns the body of an rdb.TypeModule value that holds the JSON text. It doesn't validate the text.
+func EncodeJSON(text []byte) []byte {
+	return rdb.AppendModuleEnd(append(rdb.AppendLength(appendJSONStart(nil), uint64(len(text))), text...))
+}
+
+// document validates a dump of RedisJSON, and returns the document's stored form. The errors are ErrDump,
+// jsondoc.ErrSize and jsondoc.ErrDepth.
+func (d *Dump) document() ([]byte, error) {
+	r := jsonDump{dumpReader: d.reader()}
+	switch version := r.ModuleID().Version(); version {
+	case jsonTree:
+		r.node(0)
+	case jsonIndexed, jsonText:
+		r.json = r.moduleText()
+		if version == jsonIndexed && r.ModuleUint() != 0 {
+			r.ModuleString()
+			r.ModuleString()
+		}
+	case jsonCBOR:
+		r.cbor(r.moduleText())
+	default:
+		r.Fail()
+	}
+	if r.ModuleEnd(); r.Err != nil {
+		return nil, r.Err
+	}
+	// Converted text is parsed too, because it may have invalid UTF-8 or duplicate names.
+	d.memory.grow(jsondoc.CompactMemory * min(len(r.json), jsondoc.BytesMax))
+	text, err := jsondoc.Compact(nil, r.json)
+	switch syntax, ok := errors.AsType[*jsondoc.SyntaxError](err); {
+	case ok && syntax.Problem == jsondoc.TooDeep:
+		return nil, jsondoc.ErrDepth
+	case ok, errors.Is(err, jsondoc.ErrEncoding):
+		return nil, ErrDump
+	}
+	return text, err
+}
+
+// prepareJSON validates the dump of a document, and returns a function that writes it to key.
+func (s Space) prepareJSON(key []byte, d *Dump, expireMS int64) (write func(), err error) {
+	text, err := d.document()
+	if err == nil {
+		err = s.MayStoreJSON(0, len(text))
+	}
+	return func() { s.SetJSON(key, text, expireMS) }, err
+}
+
+// json sends a document as one command, which takes the node less memory than decoding the dump would.
+func (s *splitter) json() error {
+	text, err := s.dump.document()
+	if err == nil {
+		err = s.start()
+	}
+	if err != nil {
+		return err
+	}
+	return s.send("JSON.SET", []byte("$"), text)
+}
+
+// jsonDump converts a value of RedisJSON to JSON text. It keeps the order of members.
+type jsonDump struct {
+	dumpReader
+	json []byte // The text so far.
+	buf  []byte // Holds the last string, if it was compressed.
+}
+
+func (r *jsonDump) moduleText() []byte { return r.decode(r.ModuleString(), &r.buf) }
+
+// room makes room for n more bytes of text, and reports whether the conversion continues.
+func (r *jsonDump) room(n int) bool {
+	need := len(r.json) + n
+	if need > jsondoc.BytesMax {
+		r.Stop(jsondoc.ErrSize)
+	}
+	if r.Err == nil && need > cap(r.json) {
+		size := min(max(2*need, 256), jsondoc.BytesMax)
+		r.memory.grow(size)
+		r.json = slices.Grow(r.json, size-len(r.json))
+	}
+	return r.Err == nil
+}
+
+func (r *jsonDump) add(text ...byte) {
+	if r.room(len(text)) {
+		r.json = append(r.json, text...)
+	}
+}
+
+func (r *jsonDump) word(word string) { r.add([]byte(word)...) }
+
+func (r *jsonDump) quote(s []byte) {
+	n := len(s) + len(`""`)
+	for _, c := range s {
+		switch {
+		case c == '"', c == '\\', c == '\b', c == '\f', c == '\n', c == '\r', c == '\t':
+			n++
+		case c < ' ':
+			n += len(`u0000`)
+		}
+	}
+	if r.room(n) {
+		r.json = jsondoc.AppendString(r.json, s)
+	}
+}
+
+// jsonNumberMax is enough bytes for the text of any number.
+const jsonNumberMax = 32
+
+func (r *jsonDump) signed(n int64) {
+	r.add(strconv.AppendInt(make([]byte, 0, jsonNumberMax), n, 10)...)
+}
+
+func (r *jsonDump) unsigned(n uint64) {
+	r.add(strconv.AppendUint(make([]byte, 0, jsonNumberMax), n, 10)...)
+}
+
+// float appends a number that has a precision of 32 or 64 bits.
+func (r *jsonDump) float(f float64, bits int) {
+	if math.IsNaN(f) || math.IsInf(f, 0) {
+		r.Fail()
+		return
+	}
+	r.add(jsondoc.AppendFloat(make([]byte, 0, jsonNumberMax), f, bits)...)
+}
+
+// container appends an array or an object that is nested in depth others. It calls element n times. Each call consumes
+// input or fails, so the size of the input bounds the work, whatever n is.
+func (r *jsonDump) container(brackets string, depth int, n uint64, element func()) {
+	if depth >= jsondoc.DepthMax {
+		r.Stop(jsondoc.ErrDepth)
+	}
+	r.add(brackets[0])
+	for i := uint64(0); i < n && r.Err == nil; i++ {
+		if i > 0 {
+			r.add(',')
+		}
+		element()
+	}
+	r.add(brackets[1])
+}
+
+// node reads a node in the encoding of RedisJSON 1.
+func (r *jsonDump) node(depth int) {
+	const null, text, number, integer, boolean, object, array, member = 1, 2, 4, 8, 16, 32, 64, 128
+	switch r.ModuleUint() {
+	case null:
+		r.word("null")
+	case text:
+		r.quote(r.moduleText())
+	case number:
+		r.float(r.ModuleDouble(), 64)
+	case integer:
+		r.signed(int64(r.ModuleUint()))
+	case boolean:
+		r.word(strconv.FormatBool(string(r.moduleText()) == "1"))
+	case array:
+		r.container("[]", depth, r.ModuleUint(), func() { r.node(depth + 1) })
+	case object:
+		r.container("{}", depth, r.ModuleUint(), func() {
+			if r.ModuleUint() != member {
+				r.Fail()
+			}
+			r.quote(r.moduleText())
+			r.add(':')
+			r.node(depth + 1)
+		})
+	default:
+		r.Fail()
+	}
+}

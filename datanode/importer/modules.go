@@ -1,0 +1,72 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+// modulesFormat is the format version from which a cluster stores JSON documents and Bloom filters.
+const modulesFormat = 3
+
+// NeedsUpgrade ends a message about a JSON document or a Bloom filter that the target can't store.
+const NeedsUpgrade = "until every node of the cluster runs this version of Atoll"
+
+// StoresModules reports whether the Atoll node at c can store JSON documents and Bloom filters. It can't while its cluster
+// has nodes of an older version, or if it is such a node, whose INFO shows no format version.
+func StoresModules(ctx context.Context, c *Conn) (bool, error) {
+	info, err := infoOf(ctx, c, "server")
+	format, _ := strconv.Atoi(info["atoll_format_version"])
+	return format >= modulesFormat, err
+}
+
+// StoresModules reports whether the namespace can store JSON documents and Bloom filters. The answer is that of the first
+// Open, so that one run treats all values alike.
+func (t *Target) StoresModules() bool { return t.modules }
+
+// JSONValue returns the value of a JSON document with the given text.
+func JSONValue(text []byte) Value {
+	return Value{Form: rdb.TypeModule, Body: datatype.EncodeJSON(text)}
+}
+
+// ErrBloom means that a Bloom filter is beyond Atoll's limits, or has a format that isn't known.
+var ErrBloom = errors.New("the Bloom filter can't be imported")
+
+// ReadBloom reads a Bloom filter with BF.SCANDUMP. Items that are added meanwhile may be missing in the result. The
+// errors are ErrBloom, a ReplyError, and those of the connection. complete is false if the filter was replaced while it
+// was read.
+func ReadBloom(ctx context.Context, c *Conn, key string) (v Value, complete bool, err error) {
+	var header datatype.BloomHeader
+	var arrays []byte
+	for iterator := int64(0); iterator == 0 || int64(len(arrays)) < header.Bytes(); {
+		reply, err := c.Do(ctx, "BF.SCANDUMP", key, strconv.FormatInt(iterator, 10))
+		if err != nil {
+			return v, false, err
+		}
+		next, chunk := bloomChunk(reply)
+		if iterator == 0 {
+			if header = chunk; header.Check() != nil {
+				return v, false, fmt.Errorf("%w: %w", ErrBloom, header.Check())
+			}
+			chunk = nil
+		}
+		if arrays = append(arrays, chunk...); next != 1+int64(len(arrays)) || next == iterator {
+			return v, false, nil
+		}
+		iterator = next
+	}
+	return Value{Form: rdb.TypeModule, Body: datatype.EncodeBloom(header, arrays)}, true, nil
+}
+
+// bloomChunk parses a reply of BF.SCANDUMP. The iterator is 0 after the last chunk, and for any other reply.
+func bloomChunk(reply any) (iterator int64, chunk []byte) {
+	if pair := listOf(reply); len(pair) == 2 {
+		iterator, _ = pair[0].(int64)
+		return iterator, textOf(pair[1])
+	}
+	return 0, nil
+}

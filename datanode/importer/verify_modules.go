@@ -1,0 +1,100 @@
+package importer
+
+import (
+	"bytes"
+	"encoding/json"
+	"hash/maphash"
+	"math"
+	"math/big"
+	"strconv"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+)
+
+// CanonicalJSON returns a text that is the same for documents with the same content. Servers differ in the order of
+// members, in escapes, and in how they spell numbers, so numbers are compared by value. Invalid text is returned as it is.
+func CanonicalJSON(text []byte) []byte {
+	decoder := json.NewDecoder(bytes.NewReader(text))
+	decoder.UseNumber()
+	var document any
+	if decoder.Decode(&document) != nil {
+		return text
+	}
+	canonical, err := json.Marshal(canonicalNumbers(document, false)) // Marshal sorts the members.
+	if err != nil {
+		return text
+	}
+	return canonical
+}
+
+func canonicalNumbers(v any, inArray bool) any {
+	switch v := v.(type) {
+	case map[string]any:
+		for name, member := range v {
+			v[name] = canonicalNumbers(member, false)
+		}
+	case []any:
+		for i, element := range v {
+			v[i] = canonicalNumbers(element, true)
+		}
+	case json.Number:
+		return canonicalNumber(v, inArray)
+	}
+	return v
+}
+
+// canonicalNumber keeps an integer of up to 64 bits exact, and treats any other number as a float64, as Redis does.
+func canonicalNumber(n json.Number, inArray bool) json.Number {
+	if i, err := n.Int64(); err == nil {
+		return json.Number(strconv.FormatInt(i, 10))
+	}
+	_, notUint := strconv.ParseUint(string(n), 10, 64)
+	f, err := n.Float64()
+	if notUint == nil || err != nil {
+		return n
+	}
+	if inArray {
+		f = datatype.ShortestElement(f)
+	}
+	if f == math.Trunc(f) {
+		exact, _ := big.NewFloat(f).Int(nil)
+		return json.Number(exact.String())
+	}
+	return json.Number(strconv.FormatFloat(f, 'g', -1, 64))
+}
+
+func (in *inspector) document(c *content, key string) {
+	in.ask(func(v any) { c.value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v))) }, "JSON.GET", key)
+}
+
+// filter reads a Bloom filter's parameters and bits. Servers differ in the size of their chunks, so the bits are hashed
+// as one stream.
+func (in *inspector) filter(c *content, key string) {
+	sum := new(maphash.Hash)
+	sum.SetSeed(in.seed)
+	in.ask(func(v any) {
+		iterator, chunk := bloomChunk(v)
+		h := datatype.BloomHeader(chunk)
+		if h.Check() != nil {
+			c.value = maphash.Bytes(in.seed, h)
+			return
+		}
+		maphash.WriteComparable(sum, [2]uint32{uint32(h.Options()), h.Expansion()})
+		for i := range h.Filters() {
+			f := h.Filter(i)
+			f.BitsPerItem = 0 // It is a logarithm, whose last bit depends on the math library.
+			maphash.WriteComparable(sum, f)
+		}
+		in.bits(c, key, iterator, sum, h.Bytes() > pageBytes)
+	}, "BF.SCANDUMP", key, "0")
+}
+
+func (in *inspector) bits(c *content, key string, iterator int64, sum *maphash.Hash, large bool) {
+	in.queue = append(in.queue, request{args: []string{"BF.SCANDUMP", key, strconv.FormatInt(iterator, 10)}, large: large, take: func(v any) {
+		next, chunk := bloomChunk(v)
+		_, _ = sum.Write(chunk) // It never fails.
+		if c.value = sum.Sum64(); next > iterator {
+			in.bits(c, key, next, sum, large)
+		}
+	}})
+}
