@@ -1,0 +1,166 @@
+package evict
+
+import (
+	"slices"
+	"sync/atomic"
+)
+
+const (
+	// DefaultBytes is the memory of a node's trackers if the node has no memory budget.
+	DefaultBytes = 64 << 20
+
+	// A table is sized for slotsPerKey slots per key, and grows when it has fewer than slotsPerKeyMin. The spare slots
+	// make full buckets rare, and hold the records of evicted keys.
+	slotsPerKey    = 3
+	slotsPerKeyMin = 2
+	tableBytesMin  = 16 << 10 // A table's size for few keys, if the pool has enough memory.
+	queueBytesMin  = 1 << 10
+	// trackerBytes is the memory of a tracker without its buckets and its queue.
+	trackerBytes     = 384
+	nameBytesDefault = 32
+)
+
+// Pool divides a node's memory for eviction among its trackers, by max-min fairness: no tracker gets more than the
+// share, and the share is the largest that fits, given that some trackers need less. A tracker's traffic has no
+// influence on it, only its number of keys. Every tracker gets at least one bucket, whatever the limit.
+type Pool struct {
+	limit       int64
+	used, share atomic.Int64
+}
+
+// NewPool returns a pool of the given size in bytes. It allocates nothing until it has trackers.
+func NewPool(bytes int64) *Pool {
+	p := &Pool{limit: bytes}
+	p.share.Store(bytes)
+	return p
+}
+
+// Limit returns the pool's size in bytes.
+func (p *Pool) Limit() int64 { return p.limit }
+
+// Used returns the bytes that the trackers hold.
+func (p *Pool) Used() int64 { return p.used.Load() }
+
+// Divide sets the share from the results of Need for all namespaces with a policy, and reorders needs. Trackers adapt
+// to it in Resize.
+func (p *Pool) Divide(needs []int64) {
+	slices.Sort(needs)
+	left, share := p.limit, p.limit
+	for i, need := range needs {
+		if share = left / int64(len(needs)-i); need >= share {
+			break
+		}
+		left -= need
+	}
+	p.share.Store(share)
+}
+
+// NewTracker returns a tracker for a namespace that has the given number of keys. The caller must Close it.
+func (p *Pool) NewTracker(policy Policy, keys, nowMS int64) *Tracker {
+	t := &Tracker{policy: policy, pool: p, createdMS: nowMS}
+	t.nameBytes.Store(nameBytesDefault)
+	t.table.Store(&table{buckets: make([]bucket, 1)})
+	t.held.Store(trackerBytes + bucketBytes)
+	p.used.Add(trackerBytes + bucketBytes)
+	t.Resize(min(keys, keysAtStart))
+	return t
+}
+
+// keysAtStart limits a new table, which a client's command waits for. Resize grows it later.
+const keysAtStart = 16 << 10
+
+// Close returns the tracker's memory to the pool. Late calls of the other methods are harmless.
+func (t *Tracker) Close() {
+	t.pool.used.Add(-max(t.held.Swap(-1), 0))
+	t.names.drop()
+}
+
+// Need returns the bytes that the tracker of a namespace with this many keys can use. t is nil if the namespace has no
+// tracker yet.
+func (t *Tracker) Need(keys int64) int64 {
+	return trackerBytes + tableBytesFor(keys) + t.queueBytesFor(keys)
+}
+
+func tableBytesFor(keys int64) int64 { return max(keys*slotsPerKey*slotBytes, tableBytesMin) }
+
+// queueBytesFor leaves as much room again for new keys and for the names of deleted keys.
+func (t *Tracker) queueBytesFor(keys int64) int64 {
+	name := int64(nameBytesDefault)
+	if t != nil {
+		name = t.nameBytes.Load()
+	}
+	return 2*keys*(entryHeader+name) + queueBytesMin
+}
+
+// sizes divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing
+// unless the table has enough.
+func (t *Tracker) sizes(keys int64) (tableBytes, queueBytes int64) {
+	share := t.pool.share.Load() - trackerBytes
+	if queueBytes = t.queueBytesFor(keys); t.policy.Order == TTL || keys*slotsPerKeyMin*slotBytes+queueBytes > share {
+		queueBytes = 0
+	}
+	return max(min(tableBytesFor(keys), share-queueBytes)/bucketBytes, 1) * bucketBytes, queueBytes
+}
+
+// hold changes the memory that the tracker has taken from the pool. It returns false if the pool has too little.
+func (t *Tracker) hold(tableBytes, queueBytes int64) bool {
+	was, now := t.held.Load(), trackerBytes+tableBytes+queueBytes
+	if was < 0 {
+		return false
+	}
+	if t.pool.used.Add(now-was) > t.pool.limit && now > was || !t.held.CompareAndSwap(was, now) {
+		t.pool.used.Add(was - now)
+		return false
+	}
+	return true
+}
+
+// Crowded reports whether Resize would enlarge the table for this many keys.
+func (t *Tracker) Crowded(keys int64) bool {
+	have := t.table.Load().bytes()
+	if have >= max(keys*slotsPerKeyMin*slotBytes, tableBytesMin) {
+		return false
+	}
+	want, _ := t.sizes(keys)
+	return want > have+have/4 && t.pool.Used()+want-have <= t.pool.limit
+}
+
+// Resize adapts the tracker's memory to its number of keys and to its share of the pool. It takes time in proportion to
+// the table if that changes, and accesses during that time may be lost.
+func (t *Tracker) Resize(keys int64) {
+	old := t.table.Load()
+	want, wantQueue := t.sizes(keys)
+	queueBytes, _, _ := t.names.status()
+	over := trackerBytes+old.bytes()+queueBytes > t.pool.share.Load()
+	if over && queueBytes > wantQueue || queueBytes > 4*wantQueue {
+		t.names.drop()
+		queueBytes = 0
+	}
+	shrinks := want < old.bytes() && (over || want < old.bytes()/4)
+	if over && shrinks { // Go a little further, so that a share that keeps sinking doesn't cause a copy every time.
+		want = max(want-want/8, bucketBytes) / bucketBytes * bucketBytes
+	}
+	if !shrinks && !t.Crowded(keys) || !t.hold(want, queueBytes) {
+		t.hold(old.bytes(), queueBytes)
+		return
+	}
+	next, by := &table{buckets: make([]bucket, want/bucketBytes)}, t.ranking()
+	for i := range old.buckets {
+		for k := range ways {
+			if r := record(old.buckets[i].records[k].Load()); r.state() != unused {
+				next.insert(old.buckets[i].hashes[k].Load(), r, by, false)
+			}
+		}
+	}
+	t.table.Store(next)
+	// A key that was added during the copy may still have the state gone here, and the queue would then drop its name.
+	t.names.drop()
+}
+
+// startQueue begins a new queue at the start of a pass, if the tracker's share has room for it.
+func (t *Tracker) startQueue(keys int64) {
+	t.names.drop()
+	if _, bytes := t.sizes(keys); bytes > 0 && t.hold(t.table.Load().bytes(), bytes) {
+		t.names.start(bytes)
+	}
+}
