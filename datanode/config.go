@@ -56,6 +56,7 @@ type Config struct {
 	RowCacheBytes    int
 	WriteBufferBytes int
 	RunsBytes        int           // Memory budget for commands and scripts. 0 means budget.DefaultBytes.
+	EvictionBytes    int           // Memory for the access records of namespaces with an eviction policy. 0 means 64 MiB.
 	SegmentBytes     int64         // Size of a log segment.
 	RetainBytes      int64         // Retention limit of the log, by size.
 	RetainAge        time.Duration // Retention limit of the log, by age.

@@ -215,6 +215,7 @@ func (n *Node) Run(ctx context.Context) error {
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
 	start("publish the events of committed writes", unfailing(n.executor.TellKept))
+	start("evict keys", unfailing(n.executor.RunEviction))
 	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })
 	all.Wait()
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {

@@ -41,7 +41,7 @@ func (n *Node) buildServer() error {
 	sessions := command.NewRegistry()
 	limits := n.cfg.Run
 	limits.BulkBytes, limits.Threads, limits.BudgetBytes = serverLimits.Reader.BulkBytes, serverLimits.Threads, n.cfg.RunsBytes
-	limits.TimeoutScale = n.cfg.TimeoutScale
+	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
 	ex := command.NewExecutor(command.Config{
 		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log,

@@ -95,6 +95,9 @@ func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.
 		e.stopWaiting(s)
 		s.script.needsOwnBatch, s.script.lockFreed, s.retry = false, nil, retryState{}
 	}
+	if n > 0 && !s.room.wanted {
+		s.room.end()
+	}
 	e.countErrors(s)
 	if s.auth.penalty > 0 {
 		s.conn.sleep(ctx, s.auth.penalty)

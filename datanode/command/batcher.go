@@ -238,7 +238,7 @@ func (b *Batcher) Begin() bool {
 // another client. Otherwise it returns false, and none of the commands is executed.
 func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
-	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
+	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch || s.room.active ||
 		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
 		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
 		return false
@@ -464,7 +464,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
 			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
-			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.Out.Len() > e.limits.RunBytes/16) {
+			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.room.wanted || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {
 					part.rest = part.cmds
 				}

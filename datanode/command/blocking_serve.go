@@ -242,6 +242,9 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 	refusal := noRefusal
 	if r != nil {
 		refusal = r.checkQuota(sc, s.ns.state, k.db, w.cmd, w.args)
+		if r.evicts && isQuotaError(refusal) { // The command only moves data, and the worker evicts what little it adds.
+			refusal = noRefusal
+		}
 	}
 	if refusal == noRefusal {
 		e.invoke(sc, &c, &planned{cmd: w.cmd, flags: w.cmd.Flags, kind: kindData}, w.args)

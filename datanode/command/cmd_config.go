@@ -155,7 +155,7 @@ func parseInteger(b []byte) (v int64, refusal string) {
 }
 
 // parseMemory parses a size with a unit as Redis does: k is 1,000 bytes, and kb is 1,024. It refuses a percentage,
-// which in Redis refers to maxmemory, because Atoll has no such setting.
+// which in Redis refers to maxmemory, because Atoll has that setting only for namespaces.
 func parseMemory(b []byte) (v int64, refusal string) {
 	const bad = "argument must be a memory or percent value"
 	digits, by := strings.ToLower(string(b)), int64(1)
@@ -183,7 +183,15 @@ func parseMemory(b []byte) (v int64, refusal string) {
 // All other settings are fixed when the node starts.
 func configSet(c *Ctx) {
 	for i := 2; i < len(c.Args); i += 2 {
-		if !is(c.Args[i], settingNotify) && !c.Session.auth.grant.Admin() {
+		const hint = "can't set immutable config: it belongs to the namespace, and an operator changes it with atoll ns update NAME "
+		switch {
+		case is(c.Args[i], "maxmemory"):
+			c.failSetting(i, hint+"--limit bytes=SIZE")
+			return
+		case is(c.Args[i], "maxmemory-policy"):
+			c.failSetting(i, hint+"--eviction POLICY")
+			return
+		case !is(c.Args[i], settingNotify) && !c.Session.auth.grant.Admin():
 			c.Fail(errAdmin)
 			return
 		}

@@ -207,7 +207,7 @@ func infoStats(w *infoWriter) {
 	w.line("expired_keys", sum.expired)
 	w.line("expired_subkeys", sum.fields)
 	w.line("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
-	w.line("evicted_keys", 0)
+	w.line("evicted_keys", sum.evictedKeys)
 	w.line("evicted_clients", sum.evicted)
 	w.line("keyspace_hits", sum.hits)
 	w.line("keyspace_misses", sum.misses)

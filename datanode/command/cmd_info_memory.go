@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"runtime"
 	"runtime/metrics"
@@ -37,12 +38,26 @@ func infoMemory(w *infoWriter) {
 	}
 	w.line("memory_budget_used", w.sum(func(st *namespaceState) int { return st.memory.Used() }))
 	infoScripts(w)
-	w.line("maxmemory", 0)
-	w.line("maxmemory_human", "0B")
-	w.line("maxmemory_policy", "noeviction")
+	limit, policy := w.Session.maxmemory()
+	if w.admin { // Tools divide used_memory by maxmemory, and a namespace's limit doesn't apply to the process.
+		limit = 0
+	}
+	w.line("maxmemory", limit)
+	w.line("maxmemory_human", humanBytes(limit))
+	w.line("maxmemory_policy", policy)
 	w.line("mem_fragmentation_ratio", strconv.FormatFloat(float64(max(1, resident))/float64(max(1, used)), 'f', 2, 64))
 	w.line("mem_fragmentation_bytes", resident-used)
 	w.line("mem_allocator", "go")
+}
+
+// maxmemory returns the settings of the session's namespace that stand for Redis' maxmemory and maxmemory-policy: the
+// hard limit on bytes, or 0 without one, and the name of the eviction policy.
+func (s *Session) maxmemory() (bytes int64, policy string) {
+	ns := s.auth.view.Namespace(s.auth.grant.NamespaceID)
+	if ns.Limits != nil {
+		bytes = int64(min(ns.Limits.Bytes.Hard, math.MaxInt64))
+	}
+	return bytes, ns.Eviction.Name()
 }
 
 // infoScripts writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so

@@ -240,7 +240,7 @@ func exec(c *Ctx) {
 		return
 	}
 	defer func() {
-		if s.retry.pending { // EXEC will be retried, so the queued commands must stay.
+		if s.retry.pending || s.room.wanted { // EXEC will be retried, so the queued commands must stay.
 			s.multi.running = false
 			return
 		}
@@ -300,7 +300,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	}
 	*c = candidate{}
 	e.transact(&s.scratch, part[:], handle, data)
-	return !s.script.needsOwnBatch
+	return !s.script.needsOwnBatch || s.room.wanted
 }
 
 // undo reverts the effects of a failed batch on one session. It discards the session's replies and unpublished

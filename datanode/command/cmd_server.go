@@ -67,6 +67,7 @@ func settings(c *Ctx) [][2]string {
 		readOnly = "no"
 	}
 	_, port, _ := net.SplitHostPort(c.ex.node.Facts().RESPAddr)
+	maxmemory, policy := c.Session.maxmemory()
 	list := [][2]string{
 		{"appendfsync", "everysec"},
 		{"appendonly", "yes"},
@@ -74,8 +75,8 @@ func settings(c *Ctx) [][2]string {
 		{"databases", strconv.Itoa(databases)},
 		{"io-threads", strconv.Itoa(c.ex.limits.Threads)},
 		{"hz", "10"},
-		{"maxmemory", "0"},
-		{"maxmemory-policy", "noeviction"},
+		{"maxmemory", strconv.FormatInt(maxmemory, 10)},
+		{"maxmemory-policy", policy},
 		{settingNotify, c.Session.auth.view.Namespace(c.Session.auth.grant.NamespaceID).Notify.String()},
 		{"port", port},
 		{"proto-max-bulk-len", strconv.Itoa(c.ex.limits.BulkBytes)},

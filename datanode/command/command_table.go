@@ -40,6 +40,7 @@ type command struct {
 	order  int    // The index in Table.list, and of the command's counters.
 	family int    // The index of the command's group in Table.families.
 	subs   map[string]*command
+	access access
 }
 
 // Table finds commands by name. It is immutable.
@@ -91,6 +92,7 @@ func (t *Table) add(s family.Spec, into map[string]*command, prefix string) *com
 		s.Run = onSession(help)
 	}
 	c := &command{Spec: s, full: prefix + s.Name, order: len(t.list), family: group}
+	c.access = accessOf(c)
 	into[s.Name] = c
 	t.list = append(t.list, c)
 	return c

@@ -98,13 +98,18 @@ func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.auth.
 // ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
 func (c *Ctx) ReplyBytes() int64 { return c.ex.Edge().MemoryBytes.Load() }
 
-// Room returns how many more bytes the namespace may store, after subtracting the current batch's writes.
+// Room returns how many more bytes the namespace may store, after subtracting the current batch's writes. A cache
+// may briefly exceed its limit by its spare room, because eviction follows.
 func (c *Ctx) Room() int64 {
 	r := c.Session.ns.rules
 	if r.limits.Bytes.Hard == 0 {
 		return math.MaxInt64
 	}
-	return int64(min(r.limits.Bytes.Hard, math.MaxInt64)) - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
+	limit := r.hardLimits().bytes
+	if r.evicts {
+		limit += limit / spareShare
+	}
+	return limit - c.NS.Counters().Bytes - c.Tx.Growth().Bytes
 }
 
 // RefuseName returns an error if name is longer than the namespace's limit on the size of a value.

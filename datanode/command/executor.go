@@ -3,12 +3,14 @@ package command
 import (
 	"cmp"
 	"log/slog"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
@@ -36,6 +38,7 @@ type Executor struct {
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables
+	eviction          evictionState
 	blocked           atomic.Int64 // The number of sessions that are blocked on keys.
 	outage            writeOutage
 	publishQueues     [2]publishQueue // One for replicated writes, and one for durable writes.
@@ -46,6 +49,7 @@ type Executor struct {
 	trackedStoreMu sync.Mutex
 	trackedStore   atomic.Pointer[store.Store]
 	shutdown       func()
+	yield          func()
 	started        time.Time
 	version        string
 }
@@ -77,6 +81,12 @@ type Limits struct {
 	ScriptTime time.Duration
 	// BudgetBytes is the node's memory budget, which the namespaces' commands and scripts share; default budget.DefaultBytes.
 	BudgetBytes int
+	// EvictionBytes is the memory for the access records of all namespaces with an eviction policy; default
+	// evict.DefaultBytes.
+	EvictionBytes int
+	// EvictTimeout is how long a write to a full cache may wait for eviction before it gets OOM; default 3 s, which
+	// TimeoutScale multiplies.
+	EvictTimeout time.Duration
 	// ScriptBytes limits the memory of scripts: the Lua values of one script may use a quarter of it; default 256 MiB.
 	// All scripts together are limited by BudgetBytes.
 	ScriptBytes int
@@ -99,7 +109,7 @@ type Config struct {
 	Limits   Limits
 	Version  string // Atoll's version.
 	Shutdown func() // Starts stopping the process and returns at once. If nil, SHUTDOWN is refused.
-	Yield    func() // Yields the processor. Long scripts call it.
+	Yield    func() // Yields the processor. Long scripts and eviction call it.
 	Log      *slog.Logger
 }
 
@@ -115,6 +125,8 @@ func NewExecutor(c Config) *Executor {
 	setDefault(&l.SecretBytesMin, 1)
 	setDefault(&l.ScriptTime, time.Minute)
 	setDefault(&l.BudgetBytes, budget.DefaultBytes)
+	setDefault(&l.EvictionBytes, evict.DefaultBytes)
+	setDefault(&l.EvictTimeout, l.TimeoutScale.Of(3*time.Second))
 	setDefault(&l.ScriptBytes, 256<<20)
 	if len(l.SentinelNames) == 0 {
 		l.SentinelNames = []string{"mymaster"}
@@ -124,6 +136,10 @@ func NewExecutor(c Config) *Executor {
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
 	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
+	e.eviction.pool, e.eviction.wake = evict.NewPool(int64(l.EvictionBytes)), make(chan struct{}, 1)
+	if e.yield = c.Yield; e.yield == nil {
+		e.yield = runtime.Gosched
+	}
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	for i := range e.publishQueues {
 		e.publishQueues[i].ready = make(chan struct{}, 1)

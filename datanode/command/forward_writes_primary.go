@@ -52,6 +52,7 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 	for done := false; !done; {
 		reply, done = f.ex.executeForwarded(ctx, s, from, args)
 	}
+	s.room.end()
 	s.forwarded.memory.Reset(nil)
 	return reply, func() {
 		s.Out.ChargeTo(nil)
@@ -98,13 +99,16 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 	epoch := handle.Store().Applied().Epoch
 	n := e.executeBatch(s, handle, cmds, p.kind == kindData)
 	e.resolveUnconfirmed(ctx, s)
+	if s.room.wanted {
+		e.makeRoom(ctx, s)
+	}
 	switch {
 	case s.retry.pending && e.awaitPromotion(ctx, s):
 		s.retry = retryState{}
 		return reply, false
 	case s.retry.pending:
 		return ForwardReply{Refused: refusedPrimaryChange}, true
-	case n == 0: // A script must be restarted, or holds a lock that the command needs.
+	case n == 0: // The cache was full, a script must be restarted, or a script holds a lock that the command needs.
 		return reply, false
 	}
 	s.script.needsOwnBatch = false

@@ -139,10 +139,11 @@ func eventChannel(kind string, db, more int) []byte {
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }
 
-// Swept is called after the store's background expiry has deleted keys or hash fields, while the keys are still locked.
-// It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
+// Swept is called after the store's background expiry or eviction has deleted keys or hash fields, while the keys are
+// still locked. It notifies blocked clients, invalidates clients' cached keys and publishes keyspace events.
 func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
+		st.(*namespaceState).counters.countEvicted(swept.Keys)
 		st.(*namespaceState).blocked.noteExpired(&swept)
 		e.sweptTracked(st.(*namespaceState), &swept)
 	}
@@ -158,13 +159,15 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	}
 	for i := range swept.Keys {
 		k := &swept.Keys[i]
-		if !k.Fields {
+		switch {
+		case k.Evicted:
+			publish(k, "evicted")
+		case !k.Fields:
 			publish(k, datatype.EventExpired)
-			continue
-		}
-		publish(k, datatype.EventFieldsExpired)
-		if k.Gone {
-			publish(k, "del")
+		default:
+			if publish(k, datatype.EventFieldsExpired); k.Gone {
+				publish(k, "del")
+			}
 		}
 	}
 }

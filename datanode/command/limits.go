@@ -43,6 +43,7 @@ type rules struct {
 	limits   tenant.Limits
 	// counted is true if there is a hard limit on the number of keys or on stored bytes.
 	counted bool
+	evicts  bool // The namespace has an eviction policy.
 }
 
 // rulesOf returns the rules of a namespace, or nil if it has none. The result is cached, and shared by all sessions of
@@ -58,6 +59,7 @@ func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 	if ns.Limits != nil {
 		r.limits = *ns.Limits
 		r.counted = r.limits.Keys.Hard != 0 || r.limits.Bytes.Hard != 0
+		r.evicts = r.counted && evicts(ns)
 	}
 	st.rules.Store(r)
 	return r
@@ -129,6 +131,9 @@ type quotaReservation struct {
 	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
 	// as of the last measurement by the cover method.
 	grown, size int64
+	refused     usage // What the last refused command would have added.
+	// overdrawn is set while a MULTI or a script runs on beyond the limits of a namespace with an eviction policy.
+	overdrawn bool
 }
 
 // add changes the reservation by the given amounts, which may be negative.
@@ -157,6 +162,9 @@ func (r *quotaReservation) cover(tx *store.Tx) {
 func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
+		if c := r.stats.cache.Load(); c != nil {
+			signal(c.released)
+		}
 		*r = quotaReservation{}
 	}
 }
@@ -175,6 +183,9 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
 		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
+		if s.ns.rules.evicts && isQuotaError(refusal) {
+			refusal = sc.atLimit(s, p.cmd, refusal)
+		}
 	}
 	// MULTI is never refused, because the rest of a pipelined transaction would then be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
@@ -204,8 +215,10 @@ func (r *rules) checkCommand(s *Session, cmd *command, c *redcon.Command, now in
 // chargeRates charges a command to the namespace's rate limiters, and returns an error if a rate is exceeded.
 func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int64) Error {
 	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
-	// DISCARD are covered by the commands that they have queued.
-	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
+	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
+	// its first attempt.
+	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
+		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
 	l, st := &r.limits, s.ns.state
@@ -329,6 +342,9 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
+	if sc.reserved.overdrawn { // checkOverdraft decides at the end.
+		return noRefusal
+	}
 	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so
 	// in this order no write is missed.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
@@ -354,6 +370,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 		}
 	}
 	if refusal != noRefusal {
+		sc.reserved.refused = usage{max(keys, 0), max(bytes, 0)}
 		sc.reserved.add(-max(keys, 0), -max(bytes, 0))
 	}
 	return refusal

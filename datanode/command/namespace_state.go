@@ -20,7 +20,8 @@ type namespaceState struct {
 
 	rules                       atomic.Pointer[rules] // A cache for rulesOf.
 	rates                       namespaceRates
-	reservedKeys, reservedBytes atomic.Int64 // Quota that batches in flight have reserved.
+	reservedKeys, reservedBytes atomic.Int64          // Quota that batches in flight have reserved.
+	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
 
 	blocked     blockedClients
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -40,7 +41,8 @@ import (
 //
 // The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
 // before they start. execute_without_batch.go has commands without a transaction, forward_*.go has writes on a
-// replica, blocking*.go has commands such as BLPOP, and primary_change_*.go has batches that a failover interrupts.
+// replica, blocking*.go has commands such as BLPOP, primary_change_*.go has batches that a failover interrupts, and
+// eviction_wait.go has writes to a full cache.
 
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error.
@@ -54,6 +56,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	s.activity.commands.Add(uint64(len(cmds)))
 	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
 	defer e.stopWaiting(s)
+	defer s.room.end()
 	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.isForwarded && s.retry.pending) {
 		n := e.runBatch(ctx, s, cmds, now)
 		e.finishAttempt(ctx, s, cmds, n)
@@ -73,8 +76,12 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 // runBatch executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. It
 // returns 0 if the commands must be planned again, usually after it has waited for something.
 func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
-	if s.retry.pending {
+	switch {
+	case s.retry.pending:
 		e.awaitRetry(ctx, s)
+		return 0
+	case s.room.wanted:
+		e.makeRoom(ctx, s)
 		return 0
 	}
 	handle, refused := e.acquireHandle(s, cmds, nowMS)
@@ -100,7 +107,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	}
 
 	e.resolveUnconfirmed(ctx, s)
-	if n == 0 || s.retry.pending {
+	if n == 0 || s.retry.pending || s.room.wanted && handled { // In the last case, EXEC has found the cache full.
 		return 0
 	}
 	if s.Out.Overflowed() {
@@ -137,10 +144,15 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		sc.ctx.NS = s.namespaceIn(handle.Store())
 		sc.ctx.NS.Promise(s.ns.durability, handle.View().Revision())
 		locks := e.lockPlan(sc, parts, handle)
+		var tracker *evict.Tracker
+		if r := s.ns.rules; r != nil && r.evicts {
+			tracker = e.prepareCache(s, sc.ctx.NS, &locks)
+		}
 		if !sc.ctx.NS.Begin(&sc.tx, locks) {
 			sc.yieldToScript(parts)
 			return
 		}
+		sc.tx.Track(tracker)
 		sc.ctx.Tx, onlyFrees = &sc.tx, locks.Frees
 		sc.listen(s.ns.state)
 	}
@@ -201,6 +213,9 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, part.session
 	c.bindSession(s)
+	if s.room.wanted { // A batch that has failed is being executed again, from an earlier command.
+		s.room.end()
+	}
 	if c.changes != nil {
 		s.takeInvalidations(true)
 		part.replyStart = s.Out.Len()
@@ -217,7 +232,9 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 		p := &part.plan[i]
 		if s.ns.rules != nil && p.kind != kindRefused {
-			e.checkLimits(sc, s, p, &part.cmds[i])
+			if e.checkLimits(sc, s, p, &part.cmds[i]); s.room.wanted {
+				return true, nil
+			}
 			if part.isMulti && p.kind == kindRefused {
 				return false, Error(p.refusal)
 			}
@@ -243,9 +260,13 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			}
 			continue
 		}
+		s.room.end()
 		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
 			return false, nil
 		}
+	}
+	if err := sc.checkOverdraft(s); err != nil {
+		return false, err
 	}
 	if len(sc.ready) > 0 {
 		e.serveWaiters(sc, s)
@@ -301,7 +322,13 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 			c.Tx.Use(len(args) * argBytes)
 		}
 	}
-	p.cmd.Run(&c.Ctx)
+	if r := s.ns.rules; r != nil && r.evicts && p.kind == kindData && p.cmd.touches(s) {
+		c.Tx.BeginAccess()
+		p.cmd.Run(&c.Ctx)
+		c.Tx.EndAccess()
+	} else {
+		p.cmd.Run(&c.Ctx)
+	}
 	p.failed = c.Out.Erred()
 	if c.changes != nil {
 		e.trackCommand(sc, c, p.cmd)

@@ -116,6 +116,10 @@ func (c *Ctx) runScript(x *script.Execution) {
 	from := c.Out.Len()
 	err := h.execute(x)
 	h.stats.flush(c)
+	if s := c.Session; err == nil && h.panicked == nil && !h.restart && !s.multi.running {
+		err = sc.checkOverdraft(s)
+		h.restart = errors.Is(err, errRestartBatch)
+	}
 	panicked, again := h.panicked, h.restart
 	if panicked == nil && err != nil && !again && c.shared {
 		x.Script.SetAlone()

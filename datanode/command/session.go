@@ -33,6 +33,7 @@ type Session struct {
 	multi         transaction
 	block         blockState
 	script        scriptState
+	room          roomState
 	push          pushState
 	pubsub        pubsubState
 	tracking      trackingState

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 // namespaceCounters count what one namespace has done on this node since the node started.
@@ -19,6 +20,7 @@ type namespaceCounters struct {
 	hits, misses atomic.Uint64 // Lookups of keys by reads.
 	expired      atomic.Uint64 // Keys that were deleted because they expired.
 	fields       atomic.Uint64 // Hash fields that were deleted because they expired.
+	evictedKeys  atomic.Uint64 // Keys that were deleted to make room.
 
 	families  [familiesMax]atomic.Pointer[familyStats] // Indexed by command.family; nil before the first call.
 	errors    [family.ErrorCodes]atomic.Uint64         // Error replies, by code.
@@ -31,6 +33,7 @@ type namespaceCounters struct {
 type counts struct {
 	in, out, limited, connections, commands uint64
 	hits, misses, expired, fields           uint64
+	evictedKeys                             uint64
 	rejected, evicted                       uint64 // Connections; counted only for the node.
 	errors                                  [family.ErrorCodes]uint64
 }
@@ -46,6 +49,7 @@ func (c *counts) plus(o *counts, by uint64) {
 	c.misses += by * o.misses
 	c.expired += by * o.expired
 	c.fields += by * o.fields
+	c.evictedKeys += by * o.evictedKeys
 	c.rejected += by * o.rejected
 	c.evicted += by * o.evicted
 	for i, n := range o.errors {
@@ -72,7 +76,7 @@ func (c *counts) errorReplies() (n uint64) {
 func (nc *namespaceCounters) snapshot() counts {
 	c := counts{
 		in: nc.in.Load(), out: nc.out.Load(), limited: nc.limited.Load(), connections: nc.connections.Load(), commands: nc.commands.Load(),
-		hits: nc.hits.Load(), misses: nc.misses.Load(), expired: nc.expired.Load(), fields: nc.fields.Load(),
+		hits: nc.hits.Load(), misses: nc.misses.Load(), expired: nc.expired.Load(), fields: nc.fields.Load(), evictedKeys: nc.evictedKeys.Load(),
 	}
 	for i := range nc.errors {
 		c.errors[i] = nc.errors[i].Load()
@@ -88,6 +92,17 @@ func (nc *namespaceCounters) countLookups(l *datatype.Lookups) {
 	if l.Misses > 0 {
 		nc.misses.Add(l.Misses)
 	}
+}
+
+// countEvicted counts the evicted keys among those that the store has deleted in the background.
+func (nc *namespaceCounters) countEvicted(keys []store.SweptKey) {
+	n := uint64(0)
+	for i := range keys {
+		if keys[i].Evicted {
+			n++
+		}
+	}
+	nc.evictedKeys.Add(n)
 }
 
 // Expired counts keys and hash fields of a namespace that were deleted because they had expired.

@@ -39,6 +39,8 @@ func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_scripts_ended_total", "Scripts aborted by SCRIPT KILL, the time limit, the memory limit, another limit, or a full disk.", func(e *Executor) float64 { return float64(e.stats.scriptsEnded.Load()) }),
 			of("atoll_scripts_memory_bytes", "Memory that is reserved for the Lua values of running scripts.", func(e *Executor) float64 { return float64(e.scripts.Held()) }),
 			of("atoll_scripts_kept_bytes", "Memory used by cached compiled scripts and function libraries.", func(e *Executor) float64 { return float64(e.stats.scripts.Load()) }),
+			of("atoll_eviction_memory_bytes", "Memory used to record accesses and key names in namespaces with an eviction policy.", func(e *Executor) float64 { return float64(e.eviction.pool.Used()) }),
+			of("atoll_eviction_memory_limit_bytes", "Memory that eviction may use. Near this limit, caches keep records only for their hottest keys.", func(e *Executor) float64 { return float64(e.eviction.pool.Limit()) }),
 			of("atoll_tracking_clients", "Connections with client-side caching enabled.", func(e *Executor) float64 { return float64(e.sessions.tracked.clients.Load()) }),
 			of("atoll_tracking_keys", "Keys tracked for invalidation because connections with client-side caching have read them.", func(e *Executor) float64 { return float64(e.sessions.tracked.keys.Load()) }),
 			of("atoll_tracking_bytes", "Approximate memory used by tracked keys.", func(e *Executor) float64 { return float64(e.sessions.tracked.bytes.Load()) }),
@@ -140,6 +142,7 @@ func plainMetrics(s *metricSums, g gauges) []plainMetric {
 		{"atoll_namespace_stored_bytes", "Bytes of keys and values of the namespace on this node, before compression.", float64(max(0, g.counters.Bytes))},
 		{"atoll_namespace_keyspace_hits_total", "Key lookups for reads on this node that found the key.", float64(s.hits)},
 		{"atoll_namespace_keyspace_misses_total", "Key lookups for reads on this node that did not find the key.", float64(s.misses)},
+		{"atoll_namespace_evicted_keys_total", "Keys deleted by the namespace's eviction policy. Counted on the primary.", float64(s.evictedKeys)},
 		{"atoll_namespace_expired_keys_total", "Keys deleted or replaced because they expired. Counted on the primary.", float64(s.expired)},
 		{"atoll_namespace_expired_fields_total", "Hash fields deleted because they expired. Counted on the primary.", float64(s.fields)},
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -43,6 +44,7 @@ type Namespace struct {
 	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	watches             watches
+	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.
 	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine
 	// accesses the field.
 	applierLocks *namespaceLocks
@@ -56,6 +58,9 @@ type Namespace struct {
 	mu  sync.Mutex // Guards spaces, imports and durabilityRevision.
 	// spaces holds, by number, every keyspace that was used or has counters, including dropped keyspaces.
 	spaces map[uint64]*keyspace
+	// created has bit i set if keyspace i was ever in spaces. Counters, which limited namespaces call for every write,
+	// then needs no lock for the unused databases.
+	created atomic.Uint64
 }
 
 // stripe is the lock for all keys of a namespace that hash to it.
@@ -78,6 +83,7 @@ type keyspace struct {
 	removed         atomic.Int64 // Bytes deleted since compactEmptied last compacted the keyspace.
 	due             dueTime
 	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
+	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is lowered again. Eviction uses it too.
 	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
@@ -151,6 +157,7 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 	if ks == nil {
 		ks = &keyspace{ns: n, number: number, prefix: keyspacePrefix(n.id, number)}
 		n.spaces[number] = ks
+		n.created.Or(1 << number)
 	}
 	return ks
 }
@@ -158,6 +165,9 @@ func (n *Namespace) keyspace(number uint64) *keyspace {
 // findKeyspace returns the keyspace with the given number, or nil if there is none. Unlike keyspace, it never creates
 // one.
 func (n *Namespace) findKeyspace(number uint64) *keyspace {
+	if number < 64 && n.created.Load()&(1<<number) == 0 {
+		return nil
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.spaces[number]

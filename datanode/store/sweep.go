@@ -122,18 +122,7 @@ func (n *Namespace) keyspaces() []*keyspace {
 // sweepKeyspace deletes one batch of a keyspace's expired keys and garbage. It returns the number of items deleted, and
 // the time at which there will be more to delete, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
-	defer func() {
-		switch r := recover().(type) {
-		case nil:
-		case Refusal:
-			err = r.Err
-		case Damage:
-			err = r.Err
-			s.NoteDamage(err)
-		default:
-			panic(r)
-		}
-	}()
+	defer s.recoverBackground(&err)
 	next = math.MaxInt64
 	if ks.dropped.Load() {
 		return 1, next, s.sweepDropped(tx, ks)
@@ -165,7 +154,22 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	return done, next, nil
 }
 
-// Swept describes the expired keys, and the hashes with expired fields, that one background transaction has cleaned up.
+// recoverBackground is deferred around background work, and turns the store's deliberate panics into an error.
+func (s *Store) recoverBackground(err *error) {
+	switch r := recover().(type) {
+	case nil:
+	case Refusal:
+		*err = r.Err
+	case Damage:
+		*err = r.Err
+		s.NoteDamage(r.Err)
+	default:
+		panic(r)
+	}
+}
+
+// Swept describes the expired or evicted keys, and the hashes with expired fields, that one background transaction has
+// cleaned up.
 type Swept struct {
 	Namespace uint64
 	Database  int
@@ -174,11 +178,13 @@ type Swept struct {
 	Store     *Store // The store in which the keys were deleted.
 }
 
-// SweptKey is a key that was deleted in the background because it expired, or a hash whose expired fields were deleted.
+// SweptKey is a key that was deleted in the background because it expired or was evicted, or a hash whose expired
+// fields were deleted.
 type SweptKey struct {
-	Key    []byte
-	Fields bool // Fields of the hash have expired, rather than the key itself.
-	Gone   bool // The key no longer exists.
+	Key     []byte
+	Fields  bool // Fields of the hash have expired, rather than the key itself.
+	Gone    bool // The key no longer exists.
+	Evicted bool // The key had not expired, but was deleted to make room.
 }
 
 // errScript means that background work couldn't start a transaction because a script holds the locks. The work is
@@ -292,6 +298,10 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 // sweepExpired deletes a batch of expired keys and hash fields, and returns when the next expiry is due. It reads the
 // expiry index without locks, and then checks each key again under its lock.
 func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
+	if !ks.expiryScan.TryLock() { // Waiting for this namespace's eviction would delay the sweep of all others.
+		return 0, now + 1, nil
+	}
+	defer ks.expiryScan.Unlock()
 	from := ks.expiryCursor.take()
 	defer func() { ks.expiryCursor.lower(from) }() // The cursor must be restored after a failure too.
 	list, next, rest := s.dueRows(ks, from, now)
@@ -337,7 +347,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 			}
 			p = tx.peek(db, r.key)
 			p.quiet = true // WATCH detects an expiry by itself, so this write must not count as a change.
-			swept.Keys = append(swept.Keys, SweptKey{r.key, fields, !p.exists})
+			swept.Keys = append(swept.Keys, SweptKey{Key: r.key, Fields: fields, Gone: !p.exists})
 		}
 	}, func() { s.notifySwept(tx, ks, &swept) })
 	if err == nil {

@@ -109,6 +109,7 @@ type Tx struct {
 	mem       txMemory
 	spill     txSpill
 	changes   txChanges
+	access    txAccess
 	functions txFunctions
 	expired   struct{ keys, fields int } // Expired keys and hash fields that the transaction removes or replaces.
 	entry     txEntry
@@ -168,6 +169,7 @@ func (tx *Tx) End() {
 	tx.release()
 	tx.closeSnapshot()
 	tx.store, tx.ns, tx.changes.listener = nil, nil, nil
+	tx.access = txAccess{rows: tx.access.rows[:0]}
 }
 
 // release releases the locks first, and then the memory.
@@ -222,6 +224,9 @@ func (tx *Tx) mustBeExclusive(what string) {
 		panic("store: " + what + " outside an exclusive transaction")
 	}
 }
+
+// Importing reports whether Imports has marked the transaction as part of an import.
+func (tx *Tx) Importing() bool { return tx.isImport }
 
 // Adds declares that the transaction may add data after all, although it began with TxOptions.Frees. It then can't
 // commit on a nearly full disk.
@@ -512,6 +517,9 @@ func (tx *Tx) Commit(d Durability) error {
 	tx.bumpWatches()
 	tx.publishTombstoneSpans()
 	tx.publishDerived()
+	if t := tx.ns.tracker.Load(); t != nil {
+		tx.reportToTracker(t)
+	}
 	tx.recordReplicatedWrite()
 	if tx.expired.keys+tx.expired.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, tx.expired.keys, tx.expired.fields)

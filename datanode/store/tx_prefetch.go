@@ -46,6 +46,11 @@ func (tx *Tx) queuePrefetch(row []byte) {
 // Gather prefetches the row cache slots and values of the queued rows into the CPU cache, and empties the queue.
 func (tx *Tx) Gather() {
 	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
+	if t := tx.access.tracker; t != nil {
+		for _, row := range tx.prefetchQueue {
+			t.Prefetch(row.Hash)
+		}
+	}
 	tx.store.prefetchValues(tx.prefetchQueue)
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }

@@ -70,10 +70,13 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
-	if p := tx.keys.find(h, tx.key); p != nil {
-		return p, false
+	if p = tx.keys.find(h, tx.key); p == nil {
+		p, fresh = tx.keys.add(h, tx.key), true
 	}
-	return tx.keys.add(h, tx.key), true
+	if tx.access.recording {
+		tx.noteAccess(db, p)
+	}
+	return p, fresh
 }
 
 // load returns the main row of a Redis key with its value loaded, as the transaction sees it.

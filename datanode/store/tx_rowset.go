@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
@@ -24,6 +25,8 @@ type txRow struct {
 	exists bool
 	dirty  bool
 	quiet  bool // The change doesn't invalidate a WATCH on the key.
+	// accessed is set while the row is listed in txAccess.rows.
+	accessed bool
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
@@ -77,6 +80,11 @@ func (s *rowSet) find(hash uint64, key []byte) *txRow {
 		}
 	}
 	return nil
+}
+
+// indexOf returns the index of one of the set's rows. Unlike the pointer, it stays valid when rows are added.
+func (s *rowSet) indexOf(p *txRow) int32 {
+	return int32((uintptr(unsafe.Pointer(p)) - uintptr(unsafe.Pointer(&s.rows[0]))) / unsafe.Sizeof(*p))
 }
 
 // add appends a row whose key is not in the set yet. The returned pointer is valid until the next add.

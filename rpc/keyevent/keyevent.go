@@ -21,7 +21,7 @@ const (
 	Hash
 	ZSet
 	Expired // an expired key was deleted
-	Evicted // never published, because Atoll doesn't evict keys
+	Evicted // a key was deleted to make room
 	Stream
 	Module // JSON documents and Bloom filters, which are modules in Redis
 	Missed // a lookup found no key
@@ -101,6 +101,8 @@ func classOf(event string) Classes {
 		return Stream
 	case "expired":
 		return Expired
+	case "evicted":
+		return Evicted
 	case "keymiss":
 		return Missed
 	case "new":

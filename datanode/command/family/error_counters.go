@@ -14,8 +14,8 @@ const codeBytesMax = 32
 // errorCodes lists the error codes, the first words of error replies, that have their own counters. The last entry
 // stands for all other codes.
 var errorCodes = [...]string{
-	"ERR", "BUSY", "BUSYKEY", "DAMAGED", "EXECABORT", "INVALIDOBJ", "LIMIT", "LOADING", "MAYBE", "MISCONF", "NOAUTH", "NOPERM", "NOPROTO", "NOSCRIPT", "NSREADONLY", "NSSUSPENDED",
-	"READONLY", "STALEVIEW", "TRYAGAIN", "WRONGPASS", "WRONGTYPE", "other",
+	"ERR", "BUSY", "BUSYGROUP", "BUSYKEY", "DAMAGED", "EXECABORT", "INVALIDOBJ", "LIMIT", "LOADING", "MAYBE", "MISCONF", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
+	"NOSCRIPT", "NSREADONLY", "NSSUSPENDED", "OOM", "READONLY", "STALEVIEW", "TRYAGAIN", "UNBLOCKED", "WRONGPASS", "WRONGTYPE", "other",
 }
 
 // note counts an error reply by its code. The executor later moves the counts to the namespace's counters.

@@ -13,7 +13,7 @@ const (
 	// make full buckets rare, and hold the records of evicted keys.
 	slotsPerKey    = 3
 	slotsPerKeyMin = 2
-	tableBytesMin  = 16 << 10 // A table's size for few keys, if the pool has enough memory.
+	tableBytesMin  = 1 << 10
 	queueBytesMin  = 1 << 10
 	// trackerBytes is the memory of a tracker without its buckets and its queue.
 	trackerBytes     = 384
@@ -41,7 +41,7 @@ func (p *Pool) Limit() int64 { return p.limit }
 // Used returns the bytes that the trackers hold.
 func (p *Pool) Used() int64 { return p.used.Load() }
 
-// Divide sets the share from the results of Need for all namespaces with a policy, and reorders needs. Trackers adapt
+// Divide sets the share from the results of Need for all trackers, and reorders needs. Trackers adapt
 // to it in Resize.
 func (p *Pool) Divide(needs []int64) {
 	slices.Sort(needs)
@@ -75,8 +75,7 @@ func (t *Tracker) Close() {
 	t.names.drop()
 }
 
-// Need returns the bytes that the tracker of a namespace with this many keys can use. t is nil if the namespace has no
-// tracker yet.
+// Need returns the bytes that the tracker of a namespace with this many keys can use.
 func (t *Tracker) Need(keys int64) int64 {
 	return trackerBytes + tableBytesFor(keys) + t.queueBytesFor(keys)
 }
@@ -85,11 +84,7 @@ func tableBytesFor(keys int64) int64 { return max(keys*slotsPerKey*slotBytes, ta
 
 // queueBytesFor leaves as much room again for new keys and for the names of deleted keys.
 func (t *Tracker) queueBytesFor(keys int64) int64 {
-	name := int64(nameBytesDefault)
-	if t != nil {
-		name = t.nameBytes.Load()
-	}
-	return 2*keys*(entryHeader+name) + queueBytesMin
+	return 2*keys*(entryHeader+t.nameBytes.Load()) + queueBytesMin
 }
 
 // sizes divides the tracker's share between the table and the queue. The queue only saves time, so it gets nothing

@@ -245,13 +245,13 @@ func (t *Tracker) Unused(v *Victim) bool {
 }
 
 // Settle ends a selection. Victims that the caller has marked neither Evicted nor Gone become candidates again. keys is
-// the number that was passed to Select.
-func (t *Tracker) Settle(v *Victims, keys int64) {
+// the number that was passed to Select. If committed is false, the deletions have failed.
+func (t *Tracker) Settle(v *Victims, keys int64, committed bool) {
 	for i := range v.List {
 		switch k := &v.List[i]; {
-		case k.Evicted:
+		case k.Evicted && committed:
 			t.evictions++
-		case !k.Gone:
+		case !k.Gone || !committed:
 			t.names.add(k.Key)
 		}
 	}

@@ -85,7 +85,7 @@ func (c *simulatedCache) shrinkTo(keys int) {
 				c.Remove(v.Hash, true)
 			}
 		}
-		c.Settle(&c.victims, before)
+		c.Settle(&c.victims, before, true)
 	}
 }
 

@@ -152,18 +152,14 @@ func (t *Tracker) Frequency(hash uint64) int64 {
 	return 0
 }
 
-// SetIdle moves a key's last access back by up to a year. As in Redis, LFU ignores it.
+// SetIdle sets a key's last access to the given number of seconds ago, at most a year.
 func (t *Tracker) SetIdle(hash uint64, expires bool, seconds, nowMS int64) {
-	if t.policy.Order != LFU {
-		t.put(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
-	}
+	t.put(hash, expires, t.stampOf(nowMS-min(seconds, historyMS/1000)*1000), 0)
 }
 
-// SetFrequency sets a key's hits from a value on the scale of OBJECT FREQ. As in Redis, only LFU uses it.
+// SetFrequency sets a key's hits from a value on the scale of OBJECT FREQ.
 func (t *Tracker) SetFrequency(hash uint64, expires bool, frequency, nowMS int64) {
-	if t.policy.Order == LFU {
-		t.put(hash, expires, t.tick(nowMS), counterOf(hitsAt(frequency)))
-	}
+	t.put(hash, expires, t.tick(nowMS), counterOf(hitsAt(frequency)))
 }
 
 func (t *Tracker) put(hash uint64, expires bool, stamp, counter uint64) {

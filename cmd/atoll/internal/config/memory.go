@@ -59,6 +59,11 @@ func CommandMemory(c *Config) int64 {
 	return max(memory-CacheMemory(c)-ProcessOverhead(memory), c.Int("client-memory"))
 }
 
+// EvictionMemory returns the memory for the access records of namespaces with an eviction policy: a twentieth of the
+// memory budget, or 0 if there is none. Like CommandMemory, it overlaps the memory for client buffers, so that a node
+// without such namespaces keeps its caches at full size.
+func EvictionMemory(c *Config) int64 { return c.Int(MemoryKey) / 20 }
+
 // shareMemory derives the cache and buffer sizes that the user hasn't set from the memory budget. Without a budget,
 // these sizes keep their defaults.
 func (c *Config) shareMemory() error {

@@ -1,0 +1,284 @@
+package command
+
+import (
+	"errors"
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Eviction.
+//
+// A namespace with an eviction policy is a cache: it deletes keys to stay within its hard limits on keys and bytes.
+//
+// The simple way is Redis': a write that finds the cache full first evicts a key. But a batch checks its limits under
+// its locks, and must take no further locks. And a transaction for each victim would cost more than the write. So once
+// a cache has been full, a background worker keeps a little room free in it, with a few hundred deletions in each
+// transaction. Most writes then pass the ordinary check of limits.go. A write that finds no room leaves its batch,
+// evicts on its own goroutine, and is tried again (eviction_wait.go). A small cache has no spare room, so each write to
+// it takes that path, and evicts exactly what Redis would.
+//
+// What must hold:
+//
+//   - Only the primary evicts, and not while the namespace is importing, paused, read-only or suspended.
+//   - One goroutine at a time evicts in a namespace (cache.turn). It takes its turn before the store handle.
+//   - The worker serves the caches in turn, one bounded step each. If it falls behind, writers evict for themselves, so
+//     no tenant's writes wait for another tenant's eviction.
+//   - Data that has always fitted into the limits loses no key.
+//
+// Package evict chooses the victims, and store.Evictor deletes them.
+
+// evictionPolicies maps a namespace's setting to the tracker's policy. It has no entry for noeviction.
+var evictionPolicies = map[atollpb.EvictionPolicy]evict.Policy{
+	atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LRU:     {Order: evict.LRU},
+	atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LFU:     {Order: evict.LFU},
+	atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_RANDOM:  {Order: evict.Random},
+	atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_LRU:    {Order: evict.LRU, Volatile: true},
+	atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_LFU:    {Order: evict.LFU, Volatile: true},
+	atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_RANDOM: {Order: evict.Random, Volatile: true},
+	atollpb.EvictionPolicy_EVICTION_POLICY_VOLATILE_TTL:    {Order: evict.TTL, Volatile: true},
+}
+
+const (
+	// A full cache keeps 1/spareShare of its limits free, up to the two bounds below. Eviction then frees half as much
+	// again.
+	spareShare    = 64
+	spareKeysMax  = 16 << 10
+	spareBytesMax = 64 << 20
+	// The worker reviews all caches this often, and soon after a change of the view.
+	reviewEvery = time.Second
+	reviewDelay = 50 * time.Millisecond
+	// resizeKeysMax is the number of keys up to which a writer enlarges the tracker itself, which takes microseconds.
+	resizeKeysMax = 4096
+)
+
+// errNotEvicting means that the node's role or the namespace's settings don't allow eviction now.
+var errNotEvicting = errors.New("the namespace doesn't evict")
+
+// cache is the eviction state of one namespace. A new policy or a new store gets a new cache.
+type cache struct {
+	state    *namespaceState
+	data     *store.Namespace
+	policy   atollpb.EvictionPolicy
+	revision uint64 // Of the namespace's record with that policy.
+	tracker  *evict.Tracker
+
+	turn     chan struct{} // A semaphore for evictor and for resizing the tracker.
+	evictor  *store.Evictor
+	released chan struct{} // Signaled when a batch releases its reserved quota.
+	full     atomic.Bool   // A write has found no room, and the cache has stayed nearly full since.
+	queued   atomic.Bool   // The cache is in evictionState.queue.
+}
+
+// evictionState is the state of a node's background worker.
+type evictionState struct {
+	pool    *evict.Pool
+	scratch sync.Pool // Of *store.EvictScratch.
+	wake    chan struct{}
+
+	mu     sync.Mutex
+	caches map[uint64]*cache
+	queue  []*cache
+}
+
+// usage is an amount of keys and bytes.
+type usage struct{ keys, bytes int64 }
+
+func (u usage) plus(o usage) usage { return usage{u.keys + o.keys, u.bytes + o.bytes} }
+func (u usage) positive() bool     { return u.keys > 0 || u.bytes > 0 }
+
+// hardLimits returns the limits on keys and bytes. A missing limit is far above any usage.
+func (r *rules) hardLimits() usage {
+	bound := func(l tenant.Limit) int64 { return int64(min(l.Hard-1, math.MaxInt64/2)) + 1 }
+	return usage{bound(r.limits.Keys), bound(r.limits.Bytes)}
+}
+
+// excess returns by how much the counters would exceed the limits after adding more. Free room is negative.
+func (r *rules) excess(now store.Counters, more usage) usage {
+	limit := r.hardLimits()
+	return usage{now.Keys + more.keys - limit.keys, now.Bytes + more.bytes - limit.bytes}
+}
+
+// spare returns the room that eviction keeps free.
+func (c *cache) spare(r *rules, now store.Counters) usage {
+	if now.Keys <= evict.ExactKeys || !c.full.Load() {
+		return usage{}
+	}
+	limit := r.hardLimits()
+	return usage{min(limit.keys/spareShare, spareKeysMax), min(limit.bytes/spareShare, spareBytesMax)}
+}
+
+// cacheOf returns the cache of a namespace with a policy, and creates it on first use.
+func (e *Executor) cacheOf(st *namespaceState, data *store.Namespace, ns *tenant.Namespace) *cache {
+	// A batch with an older view must not bring back an earlier policy.
+	current := func(c *cache) bool {
+		return c != nil && c.data == data && (c.policy == ns.Eviction || c.revision > ns.ModifiedRevision)
+	}
+	if c := st.cache.Load(); current(c) {
+		return c
+	}
+	v := &e.eviction
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if c := st.cache.Load(); current(c) {
+		return c
+	}
+	v.close(v.caches[ns.ID])
+	c := &cache{state: st, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision, turn: make(chan struct{}, 1), released: make(chan struct{}, 1)}
+	c.tracker = v.pool.NewTracker(evictionPolicies[ns.Eviction], data.Counters().Keys, e.env.NowMS())
+	c.evictor = data.NewEvictor(c.tracker)
+	data.Track(c.tracker)
+	if v.caches == nil {
+		v.caches = make(map[uint64]*cache)
+	}
+	v.caches[ns.ID] = c
+	st.cache.Store(c)
+	return c
+}
+
+// close frees the memory of a cache, if c is not nil. The caller holds v.mu.
+func (v *evictionState) close(c *cache) {
+	if c != nil {
+		delete(v.caches, c.state.id)
+		c.state.cache.Store(nil)
+		c.data.Track(nil)
+		c.tracker.Close()
+	}
+}
+
+// signal notifies the receiver of a channel with a buffer of one, without blocking.
+func signal(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// prepareCache is called before a batch in a namespace with a policy takes its locks. It returns the tracker for the
+// batch's accesses, and wakes the worker if the batch writes and the cache is short of room.
+func (e *Executor) prepareCache(s *Session, data *store.Namespace, locks *store.TxOptions) *evict.Tracker {
+	r := s.ns.rules
+	c := e.cacheOf(s.ns.state, data, r.of)
+	if !locks.Write {
+		return c.tracker
+	}
+	now := data.Counters()
+	keys := now.Keys + int64(len(locks.Hashes))
+	crowded := c.tracker.Crowded(keys)
+	if crowded && keys <= resizeKeysMax {
+		c.tryResize(keys)
+	} else if crowded || r.excess(now, c.spare(r, now)).positive() {
+		e.eviction.enqueue(c)
+	}
+	return c.tracker
+}
+
+// tryResize adapts the tracker's memory, unless another goroutine is evicting, which does that too.
+func (c *cache) tryResize(keys int64) {
+	select {
+	case c.turn <- struct{}{}:
+		c.tracker.Resize(keys)
+		<-c.turn
+	default:
+	}
+}
+
+func (v *evictionState) enqueue(c *cache) {
+	if c.queued.Load() || c.queued.Swap(true) {
+		return
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.queue = append(v.queue, c)
+	signal(v.wake)
+}
+
+// dequeue returns the next cache that needs the worker, or nil.
+func (v *evictionState) dequeue() *cache {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if len(v.queue) == 0 {
+		return nil
+	}
+	c := v.queue[0]
+	if v.queue[0], v.queue = nil, v.queue[1:]; len(v.queue) > 0 {
+		signal(v.wake)
+	}
+	c.queued.Store(false)
+	return c
+}
+
+// evictStep evicts one batch of keys if the cache lacks room for more, besides its spare room. It returns what it has
+// freed, and whether there was anything to do. The caller has the cache's turn, and holds no store handle.
+func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, err error) {
+	c.tracker.Resize(c.data.Counters().Keys)
+	handle, err := e.node.Acquire(c.state.id)
+	if err != nil {
+		return freed, false, errNotEvicting
+	}
+	defer handle.Release()
+	ns := handle.View().Namespace(c.state.id)
+	if !handle.Primary() || !evicts(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.state.cache.Load() != c ||
+		handle.Store().Namespace(ns.ID) != c.data || e.Paused(ns.ID) {
+		return freed, false, errNotEvicting
+	}
+	r, now := c.state.rulesOf(ns), c.data.Counters()
+	spare := c.spare(r, now)
+	if !r.excess(now, more.plus(spare)).positive() {
+		return freed, false, nil
+	}
+	goal := r.excess(now, more.plus(spare).plus(usage{spare.keys / 2, spare.bytes / 2}))
+	sc, _ := e.eviction.scratch.Get().(*store.EvictScratch)
+	if sc == nil {
+		sc = new(store.EvictScratch)
+	}
+	defer e.eviction.scratch.Put(sc)
+	c.data.Promise(durabilities[ns.Durability], handle.View().Revision())
+	done, err := c.evictor.Evict(sc, store.Counters{Keys: goal.keys, Bytes: goal.bytes}, handle.View().Revision())
+	return usage{done.Keys, done.Bytes}, true, err
+}
+
+// evicts reports whether a namespace is served and has a policy that this node knows. ns may be nil.
+func evicts(ns *tenant.Namespace) bool {
+	if ns == nil || !ns.Eviction.Evicts() || !ns.Active() {
+		return false
+	}
+	_, known := evictionPolicies[ns.Eviction]
+	return known && ns.Limits != nil
+}
+
+// access says whether a command's use of a key counts as an access for eviction.
+type access uint8
+
+const (
+	accessNever   access = iota
+	accessUsually        // Unless the client has set CLIENT NO-TOUCH.
+	accessAlways
+)
+
+// accessOf follows Redis, where commands that only inspect a key don't count. A script's commands count one by one.
+func accessOf(c *command) access {
+	switch name, _, _ := strings.Cut(c.full, "|"); name {
+	case "touch":
+		return accessAlways
+	case "exists", "type", "ttl", "pttl", "expiretime", "pexpiretime", "object", "memory", "scan", "keys", "randomkey", "watch", "import":
+		return accessNever
+	}
+	if c.Flags&family.FlagScript != 0 {
+		return accessNever
+	}
+	return accessUsually
+}
+
+// touches reports whether a call of the command by session s counts as an access to its keys.
+func (c *command) touches(s *Session) bool {
+	return c.access == accessAlways || c.access == accessUsually && !s.noTouch.Load()
+}

@@ -1,0 +1,204 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// This file has the path of a write that finds its cache full. eviction.go gives the overview.
+//
+// The batch ends before the command, and commits the earlier ones. The session then releases its locks and its store
+// handle, reserves the quota that the command needs, and evicts until the reservation fits. Since other writes can't
+// take reserved room, the second attempt is sure to pass, and a large value isn't starved by small ones.
+//
+// A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs on beyond the limit,
+// is discarded if its writes don't fit, and runs again once there is room for all of them.
+
+// errOOM is Redis' error for a write that eviction can't make room for.
+const errOOM = Error("OOM command not allowed when used memory > 'maxmemory'.")
+
+// releaseWait is how long a writer waits for other batches to release their reserved quota before it evicts for them
+// too. Reservations are estimates, so evicting for them at once would empty a small cache.
+const releaseWait = 10 * time.Millisecond
+
+// roomState is the state of a session whose next command has found the cache full.
+type roomState struct {
+	active   bool // The command has been tried before. All other fields are zero otherwise.
+	wanted   bool // makeRoom must be called before the next attempt.
+	need     usage
+	reserved quotaReservation // Set if makeRoom has made room.
+	refusal  Error            // Set if makeRoom has failed.
+}
+
+// end releases the room after the command was answered or abandoned.
+func (r *roomState) end() {
+	if r.active {
+		r.reserved.release()
+		*r = roomState{}
+	}
+}
+
+// isQuotaError reports whether a refusal is that of the limit on keys or on bytes.
+func isQuotaError(refusal Error) bool {
+	return refusal == errLimitKeys || refusal == family.ErrLimitBytes
+}
+
+// atLimit decides about a command for which a cache has too little quota. It returns noRefusal if the command may run,
+// or if it must wait, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because their users expect all
+// of the data to be there afterwards.
+func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
+	switch {
+	case sc.tx.Importing() || cmd.Exchange != nil:
+		return refusal
+	case s.multi.running: // This covers scripts too.
+		sc.reserved.overdrawn = true
+	case s.room.reserved.stats == nil:
+		return sc.wantRoom(s, sc.reserved.refused)
+	}
+	sc.reserved.add(sc.reserved.refused.keys, sc.reserved.refused.bytes)
+	return noRefusal
+}
+
+// wantRoom makes the session evict before it tries its command again, or returns the reason why that wouldn't help.
+func (sc *scratch) wantRoom(s *Session, need usage) Error {
+	if refusal := sc.exceedsCache(s, need); refusal != noRefusal {
+		return refusal
+	}
+	if s.room.refusal != noRefusal {
+		return s.room.refusal
+	}
+	s.room = roomState{active: true, wanted: true, need: need}
+	return noRefusal
+}
+
+// exceedsCache returns an error if a write wouldn't fit even if all keys were evicted.
+func (sc *scratch) exceedsCache(s *Session, need usage) Error {
+	const format = "OOM the write needs %d %s, and the namespace's limit on %[2]s leaves room for at most %d; nothing was written or evicted"
+	limit := s.ns.rules.hardLimits()
+	if need.keys > limit.keys {
+		return Error(fmt.Sprintf(format, need.keys, "keys", limit.keys))
+	}
+	if room := limit.bytes - sc.ctx.NS.FunctionBytes(); need.bytes > room {
+		return Error(fmt.Sprintf(format, need.bytes, "bytes", max(room, 0)))
+	}
+	return noRefusal
+}
+
+// checkOverdraft is called at the end of a MULTI or a script. If their writes don't fit, it returns errRestartBatch or
+// the error for the client.
+func (sc *scratch) checkOverdraft(s *Session) error {
+	if !sc.reserved.overdrawn {
+		return nil
+	}
+	sc.reserved.overdrawn = false
+	st, grown := s.ns.state, sc.tx.Growth()
+	need := usage{max(grown.Keys, 0), max(grown.Bytes, 0)}
+	others := usage{st.reservedKeys.Load() - sc.reserved.keys, st.reservedBytes.Load() - sc.reserved.bytes}
+	refusal := noRefusal
+	switch {
+	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
+	case sc.ctx.shared: // The growth includes other commands' writes, so run the script by itself first.
+		return errRestartBatch
+	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
+		refusal = sc.exceedsCache(s, need)
+	default:
+		if refusal = sc.wantRoom(s, need); refusal == noRefusal {
+			return errRestartBatch
+		}
+	}
+	if refusal != noRefusal {
+		st.counters.limited.Add(1)
+		return refusal
+	}
+	return nil
+}
+
+// lacks reports whether adding all would exceed a limit that matters to a write, which adds need.
+func (r *rules) lacks(now store.Counters, need, all usage) bool {
+	over := r.excess(now, all)
+	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
+}
+
+// makeRoom evicts until the session's next command fits, for at most Limits.EvictTimeout. The next attempt at the
+// command finds the result in s.room. If the namespace or the node's role has changed, there is no result, and that
+// attempt takes the new path. The caller must hold no lock and no store handle.
+func (e *Executor) makeRoom(ctx context.Context, s *Session) {
+	s.room.wanted = false
+	c := s.ns.state.cache.Load()
+	if c == nil {
+		return
+	}
+	ctx, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
+	defer done()
+	err := e.evictFor(ctx, s, c)
+	if err == nil {
+		return
+	}
+	s.room.reserved.release()
+	switch {
+	case errors.Is(err, errNotEvicting):
+	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
+	case errors.Is(err, store.ErrNoVictim) || ctx.Err() != nil:
+		s.room.refusal = errOOM
+	default:
+		s.room.refusal = Error(ErrorText(err))
+	}
+}
+
+// evictFor reserves the room that a session needs, and evicts until the reservation fits.
+func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
+	select {
+	case c.turn <- struct{}{}:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	defer func() { <-c.turn }()
+	st, need := c.state, s.room.need
+	s.room.reserved.stats = st
+	s.room.reserved.add(need.keys, need.bytes)
+	// After a limit was lowered, the worker may need minutes to reach it. Until then a write only pays for itself.
+	lowered := s.ns.rules.excess(c.data.Counters(), usage{}).positive()
+	var freed usage
+	for forOthers := false; ctx.Err() == nil; {
+		r, reserved := st.rules.Load(), usage{st.reservedKeys.Load(), st.reservedBytes.Load()} // evictStep updates the rules.
+		if !r.lacks(c.data.Counters(), need, reserved) || lowered && freed.keys >= need.keys && freed.bytes >= need.bytes {
+			return nil
+		}
+		more := need
+		if forOthers {
+			more = reserved
+		}
+		c.full.Store(true)
+		step, needed, err := e.evictStep(c, more)
+		freed = freed.plus(step)
+		switch {
+		case err == nil && needed:
+			continue
+		case err == nil, errors.Is(err, store.ErrLocked):
+		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
+		case errors.Is(err, errNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()): // An admin.
+		default:
+			return err
+		}
+		forOthers = !awaitSignal(ctx, c.released, releaseWait) || forOthers
+	}
+	return ctx.Err()
+}
+
+// awaitSignal waits for a signal for at most d, and reports whether it came.
+func awaitSignal(ctx context.Context, c <-chan struct{}, d time.Duration) bool {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-c:
+		return true
+	case <-t.C:
+	case <-ctx.Done():
+	}
+	return false
+}

@@ -1,0 +1,239 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+
+	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/cespare/xxhash/v2"
+)
+
+// Evictor deletes the keys that a namespace's tracker chooses. It finds candidates without locks, and then checks each
+// victim again under its lock. The log sees plain deletions, so replicas and recovery know nothing of eviction.
+//
+// An Evictor is not safe for concurrent use.
+type Evictor struct {
+	tracker *evict.Tracker
+	cursor  keyCursor
+	epoch   uint64 // The epoch of the last eviction.
+}
+
+// NewEvictor returns an Evictor for the tracker that was passed to Track.
+func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
+	return &Evictor{tracker: t, cursor: keyCursor{ns: n, policy: t.Policy()}}
+}
+
+// EvictScratch is the working memory of Evict. Its zero value is ready, and it can be reused.
+type EvictScratch struct {
+	tx      Tx
+	victims evict.Victims
+	hashes  []uint64
+}
+
+// Errors of Evict.
+var (
+	ErrNoVictim = errors.New("the namespace has no key that its policy may evict")
+	ErrLocked   = errors.New("a long transaction holds the locks")
+)
+
+// evictKeysMax is the most keys that one transaction evicts.
+const evictKeysMax = 256
+
+// Evict deletes keys in one transaction, until they amount to both goal.Keys and goal.Bytes, and returns their amount.
+// Its work is bounded, so it may free less, or nothing. revision is that of the metadata with the policy. The caller
+// must have called Store.Enter. Evict returns ErrNoVictim, ErrLocked, or an error of Commit.
+func (e *Evictor) Evict(sc *EvictScratch, goal Counters, revision uint64) (freed Counters, err error) {
+	n := e.cursor.ns
+	defer n.store.recoverBackground(&err)
+	now := n.Counters()
+	keys := now.Keys
+	if e.cursor.policy.Volatile {
+		keys = now.Expires
+	}
+	switch {
+	case n.Held():
+		return freed, ErrImporting
+	case keys <= 0:
+		return freed, ErrNoVictim
+	case !n.gateFree():
+		return freed, ErrLocked
+	}
+	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
+		e.epoch = epoch
+		e.tracker.ForgetNames()
+	}
+	mean := max(now.Bytes/max(now.Keys, 1), 1)
+	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
+	e.tracker.Select(&sc.victims, &e.cursor, int(want), keys)
+	committed := false
+	defer func() { e.tracker.Settle(&sc.victims, keys, committed) }()
+	if len(sc.victims.List) == 0 {
+		return freed, nil
+	}
+	return e.deleteVictims(sc, goal, revision, &committed)
+}
+
+func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters, revision uint64, committed *bool) (freed Counters, err error) {
+	n, tx, victims := e.cursor.ns, &sc.tx, sc.victims.List
+	sc.hashes = sc.hashes[:0]
+	for i := range victims {
+		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
+	}
+	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: revision, Frees: true, Gathered: true}) {
+		return freed, ErrLocked
+	}
+	defer tx.End()
+	tx.access.evicts = true
+	for i := range victims {
+		tx.Expect(tx.DB(victims[i].DB), victims[i].Name)
+	}
+	tx.Gather()
+	var deleted [Databases][]SweptKey
+	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
+		v := &victims[i]
+		db := tx.DB(v.DB)
+		p := tx.peek(db, v.Name)
+		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.Unused(v) {
+			continue
+		}
+		freed.add(p.old, 1)
+		v.Evicted = true
+		if deleted[v.DB] == nil {
+			deleted[v.DB] = make([]SweptKey, 0, len(victims)-i)
+		}
+		// Delete returns false for a key that has expired, which is then reported as that.
+		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
+	}
+	if err := tx.Commit(Later); err != nil {
+		return Counters{}, err
+	}
+	*committed = true
+	for db, keys := range deleted {
+		if len(keys) > 0 && n.store.opts.Swept != nil {
+			for i := range keys { // Messages outlive the scratch memory.
+				keys[i].Key = bytes.Clone(keys[i].Key)
+			}
+			n.store.opts.Swept(Swept{Namespace: n.id, Database: db, Keys: keys, Index: tx.index, Store: n.store})
+		}
+	}
+	return freed, nil
+}
+
+// keyCursor implements evict.Cursor. It goes through the main rows of a namespace's keys or, for a volatile policy,
+// through the expiry index. It holds no locks, and nothing between calls but its position.
+type keyCursor struct {
+	ns     *Namespace
+	policy evict.Policy
+	db     int
+	from   []byte // The next row of the database, without its prefix.
+	row    []byte // Scratch space.
+}
+
+// Rewind implements evict.Cursor.
+func (c *keyCursor) Rewind() { c.db, c.from = 0, c.from[:0] }
+
+// Next implements evict.Cursor.
+func (c *keyCursor) Next(yield func(evict.Key) bool) (end bool) {
+	if c.policy.Order == evict.TTL {
+		c.nextToExpire(yield)
+		return true
+	}
+	kind, skip := byte(kindKey), 0
+	if c.policy.Volatile {
+		kind, skip = kindExpiry, expiryBytes
+	}
+	for ; c.db < Databases; c.db, c.from = c.db+1, c.from[:0] {
+		if now := c.ns.DBCounters(c.db); now.Keys == 0 || c.policy.Volatile && now.Expires == 0 {
+			continue
+		}
+		db := DB{c.ns.database(c.db), c.db}
+		for name := range c.rows(db.ks, kind, c.from) {
+			if k, ok := c.key(db, name[skip:]); ok && !yield(k) {
+				c.from = append(append(c.from[:0], name...), 0)
+				return false
+			}
+		}
+	}
+	c.Rewind()
+	return true
+}
+
+// expiryBytes is the length of the time with which the name of a row of the expiry index begins.
+const expiryBytes = 8
+
+// rows yields the names of a keyspace's rows of one kind, starting at from.
+func (c *keyCursor) rows(ks *keyspace, kind byte, from []byte) func(yield func(name []byte) bool) {
+	return func(yield func(name []byte) bool) {
+		prefix := append(bytes.Clone(ks.prefix), kind)
+		n := len(prefix)
+		for k := range c.ns.store.scanRows(append(prefix[:n:n], from...), prefixEnd(prefix)) {
+			if !yield(k[n:]) {
+				return
+			}
+		}
+	}
+}
+
+// key returns a candidate. ok is false for a hash that is in the expiry index only because of its fields.
+func (c *keyCursor) key(db DB, name []byte) (k evict.Key, ok bool) {
+	c.row = appendKeyRow(c.row[:0], db.ks.prefix, name)
+	k = evict.Key{Hash: xxhash.Sum64(c.row), DB: db.i, Name: name}
+	if !c.policy.Volatile || db.ks.timed.Load() == 0 {
+		return k, true
+	}
+	s := c.ns.store
+	if m, cached := s.rowCache.Meta(s.rowCache.ID(k.Hash, c.row)); cached {
+		return k, m.ExpireMS != 0
+	}
+	for _, value := range s.scanRows(c.row, append(bytes.Clone(c.row), 0)) {
+		ok = len(value) > 0 && value[0]&tagExpiry != 0
+	}
+	return k, ok
+}
+
+// nextToExpire yields the keys of the database whose next key expires first, as long as no other database has a key
+// that expires before them.
+func (c *keyCursor) nextToExpire(yield func(evict.Key) bool) {
+	var first DB
+	firstMS, secondMS, several := int64(math.MaxInt64), int64(math.MaxInt64), false
+	for i := range Databases {
+		if c.ns.DBCounters(i).Expires > 0 {
+			several, first = first.ks != nil, DB{c.ns.database(i), i}
+		}
+	}
+	for i := 0; several && i < Databases; i++ {
+		if c.ns.DBCounters(i).Expires == 0 {
+			continue
+		}
+		db := DB{c.ns.database(i), i}
+		c.byExpiry(db, func(ms int64, _ evict.Key) bool {
+			if secondMS = min(secondMS, max(ms, firstMS)); ms <= firstMS {
+				first, firstMS = db, ms
+			}
+			return false
+		})
+	}
+	if first.ks != nil {
+		c.byExpiry(first, func(ms int64, k evict.Key) bool { return ms <= secondMS && yield(k) })
+	}
+}
+
+// byExpiry yields a database's keys in the order of their expiry. It shares the sweeper's cursor, so neither steps over
+// the tombstones of earlier deletions again.
+func (c *keyCursor) byExpiry(db DB, yield func(ms int64, k evict.Key) bool) {
+	db.ks.expiryScan.Lock()
+	defer db.ks.expiryScan.Unlock()
+	from := db.ks.expiryCursor.take()
+	defer func() { db.ks.expiryCursor.lower(from) }()
+	empty := true
+	for name := range c.rows(db.ks, kindExpiry, from) {
+		if empty {
+			from, empty = bytes.Clone(name), false
+		}
+		if k, ok := c.key(db, name[expiryBytes:]); ok && !yield(int64(binary.BigEndian.Uint64(name)), k) {
+			return
+		}
+	}
+}

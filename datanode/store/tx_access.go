@@ -1,0 +1,120 @@
+package store
+
+import (
+	"bytes"
+
+	"github.com/atolldb/atoll/datanode/internal/evict"
+)
+
+// txAccess reports the keys that commands access to the tracker of a namespace with an eviction policy. The tracker
+// knows a key by the hash of its main row, so records follow their keys through SWAPDB and through an undone FLUSHDB.
+type txAccess struct {
+	tracker   *evict.Tracker // Nil in a namespace without a policy.
+	recording bool
+	rows      []int32 // The rows of tx.keys that the current command has used.
+	evicts    bool    // The transaction's deletions are evictions.
+}
+
+// Track makes commits report the namespace's new and deleted keys to t, or to no tracker if t is nil.
+func (n *Namespace) Track(t *evict.Tracker) { n.tracker.Store(t) }
+
+// Track sets the tracker for the transaction's accesses, until End.
+func (tx *Tx) Track(t *evict.Tracker) { tx.access.tracker = t }
+
+// BeginAccess starts to collect the keys that a command reads or writes. Track must have been called.
+func (tx *Tx) BeginAccess() { tx.access.recording = true }
+
+// EndAccess records one access to each key that was used since BeginAccess and that exists now. A miss therefore leaves
+// no record.
+func (tx *Tx) EndAccess() {
+	a := &tx.access
+	for _, i := range a.rows {
+		if p := &tx.keys.rows[i]; p.accessed {
+			if p.accessed = false; p.exists {
+				a.tracker.Touch(p.hash, p.expires(), tx.clock)
+			}
+		}
+	}
+	a.recording, a.rows = false, a.rows[:0]
+}
+
+// noteAccess adds the main row of a key to the current command's accesses.
+func (tx *Tx) noteAccess(db DB, p *txRow) {
+	if !p.accessed && db.i != functionsDB {
+		p.accessed = true
+		tx.access.rows = append(tx.access.rows, tx.keys.indexOf(p))
+	}
+}
+
+// expires reports whether the key with this main row has an expiry, as the transaction sees it.
+func (p *txRow) expires() bool {
+	if p.dirty {
+		return p.exists && p.value[0]&tagExpiry != 0
+	}
+	return p.old.ExpireMS != 0
+}
+
+// reportToTracker reports the new and deleted keys of a committed transaction, which still holds its locks.
+func (tx *Tx) reportToTracker(t *evict.Tracker) {
+	if len(tx.remap) > 0 {
+		t.ForgetNames()
+	}
+	var db DB
+	for i := range tx.keys.rows {
+		p := &tx.keys.rows[i]
+		switch {
+		case !p.dirty:
+		case !p.exists:
+			t.Remove(p.hash, tx.access.evicts)
+		case !p.old.Exists || t.Evictable(p.expires()) != t.Evictable(p.old.ExpireMS != 0):
+			if db.ks == nil || !bytes.HasPrefix(p.key, db.ks.prefix) {
+				k, _ := parseRowKey(p.key)
+				db, _ = tx.ns.keyspace(k.ks).database()
+			}
+			if db.ks != nil { // Otherwise the row belongs to a function, or to a restore that isn't attached yet.
+				t.Add(evict.Key{Hash: p.hash, DB: db.i, Name: p.key[len(db.ks.prefix)+1:]}, p.expires(), tx.clock)
+			}
+		}
+	}
+}
+
+// Idle returns the seconds since the last access to a key, or 0 in a namespace without an eviction policy. ok is false
+// if the policy counts accesses instead.
+func (tx *Tx) Idle(db DB, key []byte) (seconds int64, ok bool) {
+	t := tx.access.tracker
+	if t == nil {
+		return 0, true
+	}
+	return t.Idle(tx.peek(db, key).hash, tx.clock), t.Policy().Order != evict.LFU
+}
+
+// Frequency returns how often a key is accessed, on the scale of Redis' OBJECT FREQ. ok is false unless the namespace's
+// eviction policy counts accesses.
+func (tx *Tx) Frequency(db DB, key []byte) (frequency int64, ok bool) {
+	t := tx.access.tracker
+	if t == nil || t.Policy().Order != evict.LFU {
+		return 0, false
+	}
+	return t.Frequency(tx.peek(db, key).hash), true
+}
+
+// SetIdle sets what Idle returns for a key, if that has a meaning under the namespace's eviction policy. It must be the
+// command's last use of the key.
+func (tx *Tx) SetIdle(db DB, key []byte, seconds int64) {
+	if t := tx.access.tracker; t != nil && t.Policy().Order != evict.LFU {
+		if p := tx.peek(db, key); p.exists {
+			p.accessed = false
+			t.SetIdle(p.hash, p.expires(), seconds, tx.clock)
+		}
+	}
+}
+
+// SetFrequency is like SetIdle, for Frequency.
+func (tx *Tx) SetFrequency(db DB, key []byte, frequency int64) {
+	if t := tx.access.tracker; t != nil && t.Policy().Order == evict.LFU {
+		if p := tx.peek(db, key); p.exists {
+			p.accessed = false
+			t.SetFrequency(p.hash, p.expires(), frequency, tx.clock)
+		}
+	}
+}
