@@ -257,12 +257,17 @@ func TestObjectIdletimeAndFreq(t *testing.T) {
 	expect(t, b, s, "SET k v", "+OK", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME none", "$-1", "OBJECT FREQ k", "-ERR An LFU maxmemory policy is not selected")
 	passed.Add(90)
 	expect(t, b, s, "OBJECT IDLETIME k", ":90\r\n", "OBJECT IDLETIME k", ":90\r\n", "GET k", "$1", "OBJECT IDLETIME k", ":0\r\n", "OBJECT IDLETIME old", ":90\r\n")
+	dump := bulkOf(b.Do(t, s, "DUMP", "k"))
+	b.Do(t, s, "RESTORE", "r", "0", dump, "IDLETIME", "1000")
+	expect(t, b, s, "OBJECT IDLETIME r", ":1000\r\n")
 
 	settle(t, b, asCache(t, "volatile-lfu", 100, 0))
 	expect(t, b, s, "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n", "GET n", "$1", "OBJECT FREQ n", ":6\r\n", "OBJECT FREQ none", "$-1",
 		"OBJECT IDLETIME n", "-ERR An LFU maxmemory policy is selected, idle time not tracked.")
 	b.Pipeline(t, s, slices.Repeat([][]string{line("GET n")}, 40)...)
 	expect(t, b, s, "OBJECT FREQ n", ":8\r\n", "DEL n", ":1", "SET n v", "+OK", "OBJECT FREQ n", ":5\r\n")
+	b.Do(t, s, "RESTORE", "r", "0", dump, "REPLACE", "FREQ", "100")
+	expect(t, b, s, "OBJECT FREQ r", ":100\r\n")
 }
 
 func TestEvictionForForwardedWrites(t *testing.T) {
@@ -304,6 +309,19 @@ func TestImportEvictsNothing(t *testing.T) {
 	expectKeys(t, b, s, "a")
 }
 
+func TestNoEvictionWhileImporting(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b, s := newCache(t, "allkeys-lru", 2, 0)
+		runEviction(t, b)
+		importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, line("IMPORT APPLY i 0 1 STRICT 0 5 MSET a 1 b 1", ":1"))
+		settle(t, b, asCache(t, "allkeys-lru", 1, 0))
+		time.Sleep(3 * time.Second)
+		expect(t, b, s, "DBSIZE", ":2", "SET c 1", "-", "IMPORT END i 1", "+OK")
+		time.Sleep(3 * time.Second)
+		expect(t, b, s, "DBSIZE", ":1")
+	})
+}
+
 // The worker enforces a lowered limit without any write, but only where the node may change the namespace.
 func TestEvictionAfterLoweredLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
@@ -324,9 +342,8 @@ func TestEvictionAfterLoweredLimit(t *testing.T) {
 			hinder func(on bool)
 		}{
 			{"on a replica", b.Node.SetReplica},
-			{"paused", func(on bool) { b.Do(t, s, line(map[bool]string{true: "CLIENT PAUSE 99000 WRITE", false: "CLIENT UNPAUSE"}[on])...) }},
-			{"importing", func(on bool) {
-				importing(t, b, map[bool][]string{true: {"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, false: line("IMPORT END i 0", "+OK")}[on])
+			{"paused", func(on bool) {
+				b.Do(t, s, line(map[bool]string{true: "CLIENT PAUSE 99000 WRITE", false: "CLIENT UNPAUSE"}[on])...)
 			}},
 			{"read-only", nil},
 		} {

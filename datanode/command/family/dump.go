@@ -33,10 +33,11 @@ func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	return 0, max(0, d.Bytes()-int64(len(args[3])))
 }
 
-// restoreOptions holds the options of RESTORE. IDLETIME and FREQ are validated, but not stored.
+// restoreOptions holds the options of RESTORE.
 type restoreOptions struct {
 	replace, absolute bool
 	idle, frequency   bool
+	access            int64 // The argument of IDLETIME or FREQ.
 }
 
 // parse reads the options, or replies with an error.
@@ -50,16 +51,14 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 			o.absolute = true
 		case is(arg, "IDLETIME") && more && !o.frequency:
 			i++
-			if _, ok := c.integerIn(i, 0, math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0"); !ok {
+			if o.access, o.idle = c.integerIn(i, 0, math.MaxInt64, "ERR Invalid IDLETIME value, must be >= 0"); !o.idle {
 				return false
 			}
-			o.idle = true
 		case is(arg, "FREQ") && more && !o.idle:
 			i++
-			if _, ok := c.integerIn(i, 0, 255, "ERR Invalid FREQ value, must be >= 0 and <= 255"); !ok {
+			if o.access, o.frequency = c.integerIn(i, 0, 255, "ERR Invalid FREQ value, must be >= 0 and <= 255"); !o.frequency {
 				return false
 			}
-			o.frequency = true
 		default:
 			c.fail(ErrSyntax)
 			return false
@@ -96,6 +95,12 @@ func restoreCommand(c *Ctx, w *dataCall) {
 	if err := w.Restore(key, d, at); err != nil {
 		c.Fail(err)
 		return
+	}
+	switch {
+	case o.idle:
+		c.Tx.SetIdle(c.DB, key, o.access)
+	case o.frequency:
+		c.Tx.SetFrequency(c.DB, key, o.access)
 	}
 	c.Out.OK()
 }
