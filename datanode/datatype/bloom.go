@@ -1,7 +1,6 @@
 package datatype
 
 import (
-	"encoding/binary"
 	"iter"
 	"math/bits"
 
@@ -13,7 +12,8 @@ import (
 // long string.
 //
 // Redis' format scatters an item's bits over the whole newest sub-filter, so an add changes one piece for each hash
-// function. The pieces are therefore much smaller than those of a string.
+// function. The pieces are therefore much smaller than those of a string: below 64 bytes, the fixed cost of a row
+// outweighs what a smaller piece saves in the log.
 
 const (
 	// bloomPieceMin is the smallest Row.Piece of a filter.
@@ -21,9 +21,6 @@ const (
 	// bloomPiecesLog2 is the binary logarithm of the number of pieces above which a new filter gets larger pieces. That
 	// keeps the number of rows in check for BF.LOADCHUNK, COPY and the row cache.
 	bloomPiecesLog2 = 19
-	// One command may test bloomProbesMax bits, and bloomProbesPerItem more for each item. Each row repeats the key, so
-	// a test counts once more for every bloomProbeBytes of a piece.
-	bloomProbesMax, bloomProbesPerItem, bloomProbeBytes = 1 << 24, 64, 2 << 10
 )
 
 // Bloom is a Bloom filter, opened for one command. Call Save after changing it.
@@ -87,7 +84,8 @@ func bloomPiece(key []byte, length int64) uint8 {
 	return uint8(max(bloomPieceMin, bits.Len64(uint64(length-1))-bloomPiecesLog2, bits.Len(uint(min(max(len(key), 1), NameMax)-1))))
 }
 
-// resize gives the filter the header h, and pads its byte array to match. It spreads a filter that outgrows its row.
+// resize gives the filter the header h, and pads its byte array to match. It spreads a filter whose array is
+// larger than a packed hash may be, and longer than the key.
 func (b *Bloom) resize(h BloomHeader) {
 	length, inline := h.Bytes(), b.inline
 	if !b.row.Spread && length > int64(max(b.Limits.of(store.TypeHash).Bytes, len(b.key))) {
@@ -129,93 +127,6 @@ func (b *Bloom) Save() {
 	} else {
 		b.Tx.Touch(b.DB, b.key)
 	}
-}
-
-func (b *Bloom) spreadBytes() store.Pieces {
-	return store.Pieces{Tx: b.Tx, DB: b.DB, Key: b.key, Version: b.row.Version, Piece: b.row.Piece}
-}
-
-// geometry returns the size in bytes of sub-filter i, the number of bits that it uses, and its number of hashes.
-func (b *Bloom) geometry(i int) (size, used uint64, hashes uint32) {
-	f := b.header.encoded(i)
-	size, hashes = binary.LittleEndian.Uint64(f[:]), binary.LittleEndian.Uint32(f[subAtHashes:])
-	if used = 8 * size; f[subAtLog2] != 0 {
-		used = 1 << f[subAtLog2]
-	}
-	if used == 0 || used > 8*size || size > BloomBytesMax || hashes > BloomHashesMax {
-		check(errCorrupt)
-	}
-	return size, used, hashes
-}
-
-// spend counts n tested bits, and panics with a store.Refusal if the command has tested too many.
-func (b *Bloom) spend(n uint32) {
-	if b.probes -= int64(n) * (1 + 1<<b.row.Piece/bloomProbeBytes); b.probes < 0 {
-		panic(store.Refusal{Err: ErrBloomWork})
-	}
-}
-
-// Has reports whether the item may have been added.
-func (b *Bloom) Has(item []byte) bool { return b.has(hashItem(b.header.Options(), item)) }
-
-// has tests the newest sub-filter first, because it holds the most items. It leaves a sub-filter at the first zero bit.
-func (b *Bloom) has(h bloomHash) bool {
-	b.probes += bloomProbesPerItem
-	start, spread := uint64(b.Len()), b.spreadBytes()
-	for i := b.header.Filters() - 1; i >= 0; i-- {
-		size, used, hashes := b.geometry(i)
-		start -= size
-		set := uint32(0)
-		for x := h.first; set < hashes; x, set = x+h.step, set+1 {
-			bit := x % used
-			var c byte
-			if b.row.Spread {
-				c = spread.Byte(start + bit/8)
-			} else {
-				c = b.inline[start+bit/8]
-			}
-			if c>>(bit%8)&1 == 0 {
-				break
-			}
-		}
-		if b.spend(set + 1); set == hashes {
-			return true
-		}
-	}
-	return false
-}
-
-// Add adds an item, and reports whether Has was false for it. If the newest sub-filter is full, Add first appends
-// another. The errors are a BloomError and ErrTooLongHere, and leave the filter unchanged.
-func (b *Bloom) Add(item []byte) (bool, error) {
-	h := hashItem(b.header.Options(), item)
-	if b.has(h) {
-		return false, nil
-	}
-	if last := b.header.Filter(b.header.Filters() - 1); last.Items >= last.Capacity {
-		next, err := b.header.next(last, b.header.Filters(), b.Len())
-		if err == nil {
-			err = b.mayGrow(&store.Row{}, b.Len()+int64(next.Bytes))
-		}
-		if err != nil {
-			return false, err
-		}
-		b.edit()
-		b.resize(b.header.Append(next))
-	}
-	b.edit()
-	b.header.countItem()
-	size, used, hashes := b.geometry(b.header.Filters() - 1)
-	b.spend(hashes)
-	start, spread := uint64(b.Len())-size, b.spreadBytes()
-	for x := h.first; hashes > 0; x, hashes = x+h.step, hashes-1 {
-		if bit := x % used; b.row.Spread {
-			spread.Or(&b.row, start+bit/8, 1<<(bit%8))
-		} else {
-			b.inline[start+bit/8] |= 1 << (bit % 8)
-		}
-	}
-	return true, nil
 }
 
 // Bits yields the bytes [from, to) of the filter's bit arrays, which follow each other, oldest first. Each slice is
@@ -266,53 +177,4 @@ func (s Space) copyBloom(from []byte, row *store.Row, db store.DB, to []byte) st
 		}
 	}
 	return b.row
-}
-
-// BloomGrowth returns an upper bound on the bytes that adding items to the filter in row will store, for the quota
-// check. A sub-filter that they may create counts with its full size, although its pieces are stored only when needed.
-func BloomGrowth(row *store.Row, items int) int64 {
-	h, length := splitBloomRow(row)
-	if h.Filters() < 1 {
-		return 0
-	}
-	pieceBytes := indexSize + int64(1)<<row.Piece
-	unstored := (length>>row.Piece+1)*pieceBytes - int64(row.Bytes)
-	var more int64
-	if row.Spread {
-		more = min(unstored, int64(items)*int64(h.Filter(h.Filters()-1).Hashes)*pieceBytes)
-	}
-	return more + h.scaling(items)
-}
-
-// scaling returns the bytes of the sub-filters that adding items may create.
-func (h BloomHeader) scaling(items int) (more int64) {
-	n, size := h.Filters(), h.Bytes()
-	f := h.Filter(n - 1)
-	for left := int64(items) - int64(f.Capacity-min(f.Items, f.Capacity)); left > 0; left, n = left-int64(f.Capacity), n+1 {
-		var err error
-		if f, err = h.next(f, n, size); err != nil {
-			break
-		}
-		size += int64(f.Bytes)
-		more += storedBloomBytes(int64(f.Bytes)) + subFilterSize
-	}
-	return more
-}
-
-// Growth returns an upper bound on the bytes that a new filter with this header takes once all its pieces are stored.
-// That includes the sub-filters that adding items may create.
-func (h BloomHeader) Growth(items int) int64 {
-	return int64(len(h)) + storedBloomBytes(h.Bytes()) + h.scaling(items)
-}
-
-// storedBloomBytes returns the most that length bytes of a filter count towards the quota, with the names of pieces.
-func storedBloomBytes(length int64) int64 { return length + (length>>bloomPieceMin+1)*indexSize }
-
-// BloomPadding returns an upper bound on the bytes that SetBits stores in addition to n bytes of data: the names of
-// pieces, and the zeros at the start of the first. row is the filter's key row.
-func BloomPadding(row *store.Row, n int) int64 {
-	if !row.Spread {
-		return 0
-	}
-	return int64(n>>row.Piece+2)*indexSize + 1<<row.Piece
 }
