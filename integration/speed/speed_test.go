@@ -49,6 +49,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("tails", testSpeedTails)
 	t.Run("disk", testSpeedDisk)
 	t.Run("collections", testSpeedCollections)
+	t.Run("bloom", testSpeedBloom)
 	t.Run("large", testSpeedLarge)
 	t.Run("local", testSpeedLocal)
 	t.Run("growth", testSpeedGrowth)
