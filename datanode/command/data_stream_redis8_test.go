@@ -133,6 +133,7 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 		fill = append(fill, []string{"XGROUP", "CREATE", "s", g, "9999"}, []string{"XCLAIM", "s", g, "c", "0", "1", "FORCE"})
 	}
 	b.Pipeline(t, s, fill...)
+	expect(t, b, s, "COPY s copy", ":1")
 	const refused = "DELREF and ACKED may check 1000000 references"
 	for _, l := range []string{fmt.Sprint("XDELEX s DELREF IDS ", n, ids), fmt.Sprint("XDELEX s ACKED IDS ", n, ids), "XADD s ACKED MAXLEN 0 5000 f v"} {
 		if got := b.Do(t, s, strings.Fields(l)...); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, refused) {
@@ -141,7 +142,23 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 		expect(t, b, s, "XLEN s", fmt.Sprint(":", n), "XPENDING s 0", "*4\r\n:1")
 	}
 	expect(t, b, s, "XTRIM s MAXLEN ~ 0 ACKED", ":908", "XTRIM s MAXLEN 0 ACKED", ":191", "XTRIM s MAXLEN 0 DELREF", ":1", "XPENDING s 0", "*4\r\n:0")
+	// The entries before the first pending one need no checks.
+	for i := range n {
+		expect(t, b, s, fmt.Sprintf("XCLAIM copy %d c 0 1090 FORCE", i), "*1", fmt.Sprintf("XACK copy %d 1", i), ":1")
+	}
+	expect(t, b, s, "XTRIM copy MAXLEN 0 ACKED", ":1099", "XRANGE copy - +", "*1\r\n*2\r\n$6\r\n1090-0")
 	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
 		t.Error(err)
 	}
+}
+
+// CLAIM examines a bounded number of pending entries, which its keys share, and starts with the lowest ids.
+func TestStreamClaimScanIsBounded(t *testing.T) {
+	b := commandtest.NewFrozen(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "XADD s 1 f v", "$3", "XADD s 2 f v", "$3", "XADD s 3 f v", "$3", "XGROUP CREATE s g 0", "+OK", "XGROUP CREATE empty g 0 MKSTREAM", "+OK",
+		"XREADGROUP GROUP g c STREAMS s >", "*1", "XCLAIM s g c 0 3 IDLE 500 JUSTID", "*1")
+	const others = 40_000 // This leaves two pending entries for each key.
+	read := "XREADGROUP GROUP g c CLAIM 500 BLOCK 1 STREAMS s" + strings.Repeat(" empty", others) + strings.Repeat(" >", others+1)
+	expect(t, b, s, read, "*-1", "XACK s g 1", ":1", read, claimReply([3]int64{3, 500, 1}))
 }

@@ -22,6 +22,10 @@ const (
 // of groups that have pending entries.
 const ReferenceChecksMax = 1_000_000
 
+// longTrimChecks is the number of checks after which a trim looks for the first pending entry, to skip the checks before
+// it. That search isn't worth it for a few entries, because it steps over the tombstones of all acknowledged ones.
+const longTrimChecks = 1000
+
 // groupMemory is the approximate memory of a loaded Group without its name, and referenceMemory that of a reference, in
 // bytes.
 const groupMemory, referenceMemory = 256, 64
@@ -146,11 +150,15 @@ func (d *Deleter) firstPending() StreamID {
 // trimAcked removes up to most of the oldest entries that t selects and no group refers to, and returns their number.
 // It steps over pending entries, so the entries that go need not be adjacent.
 func (d *Deleter) trimAcked(t Trim, most uint64) uint64 {
-	s, firstPending := d.s, d.firstPending()
-	var front uint64      // Number of entries that go before the first one that stays.
-	var others []StreamID // Entries that go after it.
+	s := d.s
+	var firstPending StreamID // No entry before it is pending. It stays zero in a short trim.
+	var front uint64          // Number of entries that go before the first one that stays.
+	var others []StreamID     // Entries that go after it.
 	skipped := false
 	s.eachRow(StreamID{}, d.read, false, func(id StreamID, _ []byte) bool {
+		if firstPending.Zero() && d.checks > longTrimChecks {
+			firstPending = d.firstPending()
+		}
 		switch {
 		case !t.ByLength && !id.Less(t.Before):
 			return false

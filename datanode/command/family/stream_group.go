@@ -327,9 +327,13 @@ func (q *pendingQuery) answer(c *Ctx, g *datatype.Group) {
 		if idle < q.minIdle {
 			return true
 		}
+		owner := g.Owner(p).Name
+		if p.DeliveredMS == 0 && string(owner) == datatype.ReleasedConsumer { // This is how Redis shows an entry after XNACK.
+			owner, idle = []byte{}, -1
+		}
 		c.Out.Array(4)
 		c.Out.streamID(id)
-		c.Out.Bulk(g.Owner(p).Name)
+		c.Out.Bulk(owner)
 		c.Out.Int(idle)
 		c.Out.Int(int64(p.Count))
 		n++

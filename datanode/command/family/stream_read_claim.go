@@ -53,7 +53,8 @@ func (r *streamRead) claimable(c *Ctx, s *datatype.Stream, g *datatype.Group) []
 	}
 	var idle []idleEntry
 	left := min(g.Pending, uint64(max(claimScanMax/len(r.keys), 1)))
-	g.EachPending(s.First, s.Last, false, func(id datatype.StreamID, p datatype.Pending) bool {
+	// A scan of the whole list runs backwards and ends at the oldest entry, to avoid the tombstones before that entry.
+	g.EachPending(s.First, s.Last, left == g.Pending, func(id datatype.StreamID, p datatype.Pending) bool {
 		if wait := r.minIdle - p.IdleMS(c.Tx.Clock()); wait > 0 {
 			r.nextClaim = min(r.nextClaim, milliseconds(wait))
 		} else {
@@ -63,7 +64,7 @@ func (r *streamRead) claimable(c *Ctx, s *datatype.Stream, g *datatype.Group) []
 		left--
 		return left > 0
 	})
-	slices.SortStableFunc(idle, func(a, b idleEntry) int { return cmp.Compare(a.DeliveredMS, b.DeliveredMS) })
+	slices.SortFunc(idle, func(a, b idleEntry) int { return cmp.Or(cmp.Compare(a.DeliveredMS, b.DeliveredMS), a.id.Compare(b.id)) })
 	found := idle[:0]
 	for _, e := range idle {
 		if s.Has(e.id) { // As in Redis, a deleted entry stays pending, but can't be claimed.
