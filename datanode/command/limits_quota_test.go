@@ -17,7 +17,7 @@ import (
 // quotaSetup creates one key of each type, named as lookupLines expects, and a flush of database 3 that UNFLUSH can undo.
 var quotaSetup = []string{
 	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
-	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a",
+	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a", `JSON.SET j $ [[1,2],[3],9,9,"","",true,true]`,
 	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
 }
 
@@ -29,6 +29,9 @@ var gainLines = []string{
 	"INCRBYFLOAT K 1e300", "HINCRBYFLOAT K f2 1e300", "INCRBYFLOAT K 1e4000", "SETRANGE K 5000 x", "SETBIT K 40000 1", "BITFIELD K SET u8 40000 1",
 	"LSET K 0 LONG", "LINSERT K BEFORE a LONG", "GETSET K LONG", "CAS K 12 LONG", "SET K LONG IFEQ 12", "MSETNX new v", "MSETEX 1 new v EX 100",
 	"XGROUP CREATECONSUMER K g LONG", "XGROUP CREATE K LONG 0 MKSTREAM", "XCLAIM K g LONG 0 1-1", "XAUTOCLAIM K g LONG 0 0", "XREADGROUP GROUP g LONG STREAMS K >",
+	"JSON.SET K $ 1", "JSON.SET K $..* 1.0000000000000000000001", "JSON.MERGE K $[*] [1,2,3]", "JSON.MSET new $ 1 K $[*] [1,2,3]", "JSON.ARRAPPEND K $..* 1",
+	"JSON.ARRINSERT K $..* 0 1", `JSON.STRAPPEND K $[*] "x"`, "JSON.TOGGLE K $[*]", "JSON.TOGGLE K $[-1]", "JSON.NUMINCRBY K $[2] 1", "JSON.NUMMULTBY K $..* 0.1",
+	"JSON.NUMPOWBY K $..* 0.1", "JSON.ARRPOP K", "JSON.ARRTRIM K $ 0 0", "JSON.CLEAR K", "JSON.DEL K $[0]", "JSON.FORGET K",
 	"XREADGROUP GROUP g LONG CLAIM 0 STREAMS K >", "XNACK K g FAIL IDS 1 1-2 FORCE",
 	"BITOP NOT new K", "BITOP ONE new K", "HSETEXPIRE K 100 new v", "SDIFFSTORE new K", "SINTERSTORE new K", "ZUNIONSTORE new 1 K", "ZDIFFSTORE new 1 K", "SORT K BY nosort GET # GET # GET s STORE new",
 	"GEORADIUSBYMEMBER K a 100 km STORE new", "GEORADIUS K -180 -85 20000 km STORE new", "FUNCTION LOAD LIBRARY", "FLUSHDB", "FLUSHALL",
@@ -102,7 +105,7 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 			continue
 		}
 		untried[name] = false
-		for _, key := range []string{"s", "h", "z", "l", "c", "e", "p", "m"} {
+		for _, key := range []string{"s", "h", "z", "l", "c", "e", "p", "j", "m"} {
 			b.Pipeline(t, s, setup...)
 			words, before := quotaWords(t, b, s, line, key), usage()
 			b.Do(t, s, words...)

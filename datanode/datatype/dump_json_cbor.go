@@ -4,6 +4,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
@@ -110,10 +111,10 @@ func (c *cborReader) typedArray(tag uint64, depth int) {
 	case 72, 77, 78, 79:
 		element = func() { c.signed(in.Int(width)) }
 	case 84:
-		width, element = 2, func() { c.float(shortestHalf(float16(in.Uint(2)), roundFloat16), 64) }
+		width, element = 2, func() { c.float(jsondoc.FP16.Shortest(float16(in.Uint(2))), 64) }
 	case tagBfloat16:
 		width, element = 2, func() {
-			c.float(shortestHalf(float64(math.Float32frombits(uint32(in.Uint(2)<<16))), roundBfloat16), 64)
+			c.float(jsondoc.BF16.Shortest(float64(math.Float32frombits(uint32(in.Uint(2)<<16)))), 64)
 		}
 	case 85:
 		width, element = 4, func() { c.float(float64(math.Float32frombits(uint32(in.Uint(4)))), 32) }
@@ -139,32 +140,6 @@ func float16(bits uint64) float64 {
 	return sign * math.Ldexp(1024+fraction, exponent-25)
 }
 
-func roundFloat16(f float64) float64  { return roundBits(f, 11, -24) }
-func roundBfloat16(f float64) float64 { return roundBits(f, 8, -133) }
-
-// roundBits rounds f to a number of significant bits, of which the last is worth at least 2**least.
-func roundBits(f float64, bits, least int) float64 {
-	_, exponent := math.Frexp(f)
-	last := max(exponent-bits, least)
-	return math.Ldexp(math.RoundToEven(math.Ldexp(f, -last)), last)
-}
-
-// shortestHalf returns the number with the fewest decimal digits that round maps to the 16-bit number f. An integer is
-// kept.
-func shortestHalf(f float64, round func(float64) float64) float64 {
-	if f == math.Trunc(f) || math.IsNaN(f) {
-		return f
-	}
-	magnitude := int(math.Floor(math.Log10(math.Abs(f))))
-	for digits := 1; digits <= 5; digits++ {
-		scale := math.Pow10(digits - 1 - magnitude)
-		if short := math.Round(f*scale) / scale; round(short) == f {
-			return short
-		}
-	}
-	return f
-}
-
 // ShortestElement maps a number in a JSON array, and the number that Redis shows for it, to the same result. RedisJSON
 // stores an array with 16 or 32 bits per element if that loses nothing, and then shows fewer digits: 0.1 for
 // 0.10000000149011612.
@@ -175,11 +150,11 @@ func ShortestElement(f float64) float64 {
 	case f != single && f != short:
 		return f
 	case single == math.Trunc(single):
-		return single
-	case roundFloat16(single) == single:
-		return shortestHalf(single, roundFloat16)
-	case roundBfloat16(single) == single:
-		return shortestHalf(single, roundBfloat16)
+		return short
+	case jsondoc.FP16.Round(single) == single:
+		return jsondoc.FP16.Shortest(single)
+	case jsondoc.BF16.Round(single) == single:
+		return jsondoc.BF16.Shortest(single)
 	}
 	return short
 }

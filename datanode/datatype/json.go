@@ -20,6 +20,7 @@ type JSON struct {
 
 // JSON reads the document at key. The error is ErrWrongType.
 func (s Space) JSON(key []byte, doc *JSON) error {
+	*doc = JSON{} // Read only fills in the fields that the row has.
 	ok := s.Tx.Read(s.DB, key, &doc.row)
 	s.countLookup(key, ok)
 	switch {

@@ -26,7 +26,7 @@ func amplifyValues() map[string]string {
 		"other": "destination destkey dst newkey",
 		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
 			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
-			"function-code flush position item bloom/data",
+			"function-code flush position item bloom/data indent newline space",
 		"*":           "pattern library-name-pattern",
 		"g":           "group",
 		"command":     "command",
@@ -36,6 +36,9 @@ func amplifyValues() map[string]string {
 			"eval_ro/numkeys evalsha/numkeys evalsha_ro/numkeys fcall/numkeys fcall_ro/numkeys id zrange/min zrangestore/min",
 		"1": "bit db destination-db index1 index2 increment decrement score longitude latitude weight rank frequency client-id port entries_read " +
 			"entries_added iterator words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
+		"$[*]":          "json/path",
+		`"m"`:           "json/value",
+		"2":             "json.numincrby/value json.nummultby/value json.numpowby/value",
 		"-1":            "stop end zrangestore/max",
 		"-inf":          "min",
 		"+inf":          "max",
@@ -185,6 +188,8 @@ func amplifyFixture(command, group string) ([][]string, bool) {
 			return nil, true
 		}
 		return [][]string{{"BF.RESERVE", "k", "0.001", "100000000"}, {"BF.ADD", "k", largeArg}}, true
+	case "json":
+		return [][]string{{"JSON.SET", "k", "$", `[["` + a + `"],"` + b + `",1,true]`}}, true
 	case "hyperloglog":
 		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
 	case "stream":

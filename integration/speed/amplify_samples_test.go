@@ -48,6 +48,7 @@ func amplifySamples() []amplifySample {
 	eval := func(script string) [][]string { return [][]string{{"EVAL", script, "0"}} }
 	repeat := func(n int, words ...string) []string { return slices.Repeat(words, n) }
 	sparse := [][]string{{"SETRANGE", "k", "500000000", "x"}}
+	zeros := [][]string{{"JSON.SET", "k", "$", "[" + strings.Repeat("0,", 1_000_000) + "0]"}}
 	return []amplifySample{
 		{name: "one long string as 7900 arguments", request: [][]string{
 			{"EVAL_RO", "local s,t=string.rep('x',5e6),{} for i=1,7900 do t[i]=s end return redis.call('exists',unpack(t))", "0"},
@@ -78,6 +79,8 @@ func amplifySamples() []amplifySample {
 		{name: "a sparse string inverted", setup: sparse, request: [][]string{{"BITOP", "NOT", "other", "k"}}},
 		{name: "a sparse string combined", setup: sparse, request: [][]string{{"BITOP", "ONE", "other", "k", "k"}}},
 		{name: "a sparse string replaced", setup: sparse, request: [][]string{{"GETSET", "k", "v"}}},
+		{name: "a JSON value written to many places", setup: zeros, request: [][]string{{"JSON.SET", "k", "$[*]", `"` + strings.Repeat("x", 1<<20) + `"`}}},
+		{name: "JSON with a long indent", setup: zeros, request: [][]string{{"JSON.GET", "k", "INDENT", strings.Repeat(" ", 4<<20)}}},
 		{name: "a table of LCS", setup: [][]string{{"SET", "k", strings.Repeat("x", 4000)}}, request: [][]string{{"LCS", "k", "k"}}, passes: *amplifyMemory > 256},
 	}
 }

@@ -26,6 +26,7 @@ type dataCall struct {
 	datatype.Space
 	buffers datatype.Buffers
 	found   stringList
+	json    jsonCall
 }
 
 // stringList collects strings for a reply whose length isn't known in advance.

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"unicode/utf8"
+	"unsafe"
 )
 
 const (
@@ -15,7 +16,7 @@ const (
 	DepthMax = 127
 	// BytesMax is the maximum size of a document's stored form.
 	BytesMax = 64 << 20
-	// CompactMemory is the most memory that Compact needs, its result included, as a multiple of its input's size.
+	// CompactMemory is about the most memory that Compact needs, its result included, as a multiple of its input's size.
 	CompactMemory = 6
 )
 
@@ -44,11 +45,16 @@ const TooDeep = "recursion limit exceeded"
 // Compact validates the JSON text src, and appends its stored form to dst. The stored form is never longer than src. Of
 // several members with one name, the first keeps its position and gets the value of the last. The error is a
 // *SyntaxError, ErrEncoding or ErrSize.
-func Compact(dst, src []byte) ([]byte, error) {
+func Compact(dst, src []byte) ([]byte, error) { return compact(dst, src, func(int) {}) }
+
+// compact calls use before it allocates memory.
+func compact(dst, src []byte, use func(bytes int)) ([]byte, error) {
 	if !utf8.Valid(src) {
 		return dst, ErrEncoding
 	}
-	p := parser{src: src, out: slices.Grow(dst, min(len(src), BytesMax)), base: len(dst)}
+	size := min(len(src), BytesMax)
+	use(size)
+	p := parser{src: src, out: slices.Grow(dst, size), base: len(dst), use: use}
 	if p.value(0) {
 		if _, more := p.peek(); more {
 			p.failNext("trailing characters")
@@ -78,6 +84,8 @@ type parser struct {
 	out     []byte
 	base    int            // Where the document starts in out.
 	members []parsedMember // The members of all objects that are open.
+	spare   []byte         // Room for rewriting an object.
+	use     func(bytes int)
 	err     error
 }
 
@@ -208,6 +216,11 @@ func (p *parser) member(depth int) bool {
 	if !p.value(depth) {
 		return false
 	}
+	if n := len(p.members); n == cap(p.members) {
+		more := max(n, 16)
+		p.use((n + more) * int(unsafe.Sizeof(parsedMember{})))
+		p.members = slices.Grow(p.members, more)
+	}
 	p.members = append(p.members, parsedMember{int32(name), int32(value), int32(len(p.out) - p.base)})
 	return true
 }
@@ -235,7 +248,12 @@ func (p *parser) dropDuplicates(members []parsedMember) {
 		return
 	}
 	slices.SortFunc(kept, func(a, b parsedMember) int { return cmp.Compare(a.name, b.name) })
-	object := make([]byte, 0, len(doc)-start)
+	if size := len(doc) - start; size > cap(p.spare) {
+		size = max(size, min(2*cap(p.spare), len(p.src)))
+		p.use(size)
+		p.spare = make([]byte, 0, size)
+	}
+	object := p.spare
 	for _, m := range kept {
 		object = append(object, doc[m.name:stringEnd(doc, int(m.name))+len(":")]...)
 		object = append(append(object, doc[m.value:m.end]...), ',')

@@ -39,6 +39,25 @@ func appendEscape(dst []byte, c byte) []byte {
 	return append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
 }
 
+// Unquote returns the content of the string v, which is a part of v unless it has escape sequences.
+func (s *Scanner) Unquote(v Value) []byte {
+	v = s.Trim(v)
+	p := parser{src: v[1 : len(v)-1]}
+	if bytes.IndexByte(p.src, '\\') < 0 {
+		return p.src
+	}
+	s.Spend(2 * len(p.src))
+	for p.out = Grow(s, p.out, len(p.src)); p.at < len(p.src); {
+		if p.src[p.at] != '\\' {
+			p.copyByte()
+			continue
+		}
+		r, _ := p.escape()
+		p.out = append(p.out, byte(r)) // The stored form only escapes ASCII.
+	}
+	return p.out
+}
+
 // stringEnd returns the offset after the stored string that starts at text[at].
 func stringEnd(text []byte, at int) int {
 	for {

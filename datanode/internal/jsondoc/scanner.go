@@ -1,0 +1,98 @@
+package jsondoc
+
+import (
+	"errors"
+	"slices"
+	"unsafe"
+)
+
+// The work of a command is counted in steps. A step is about the time that it takes to scan or copy one byte.
+const (
+	// StepsBase is the number of steps that every command may take.
+	StepsBase = 64 << 20
+	// StepsPerByte is the number of additional steps for each byte of the command's arguments and documents.
+	StepsPerByte = 32
+	// StepsMax is the number of steps that no command may exceed.
+	StepsMax = 1 << 30
+	// ValueSteps is the cost of visiting one value, in addition to its bytes.
+	ValueSteps = 12
+)
+
+// ErrWork means that a command has used up its steps.
+var ErrWork = errors.New("too much work")
+
+// Abort is the value with which a Scanner panics when the command must end without a result. Like a store.Refusal, it
+// spares the innermost loops a check after every call. Nothing may have been written at that point.
+type Abort struct{ Err error }
+
+// Catch calls f, and returns its error or that of an Abort.
+func Catch(f func() error) (err error) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case Abort:
+			err = r.Err
+		default:
+			panic(r)
+		}
+	}()
+	return f()
+}
+
+// Memory is told about allocations before they are made. It refuses one by panicking.
+type Memory interface{ Use(bytes int) }
+
+// Scanner reads and edits values in their stored form on behalf of one command, and counts the command's work. Its
+// methods panic with an Abort when the steps are used up.
+type Scanner struct {
+	memory        Memory
+	left, allowed int
+}
+
+// Begin prepares the Scanner for a command.
+func (s *Scanner) Begin(memory Memory) { *s = Scanner{memory, StepsBase, StepsBase} }
+
+// Allow grants the steps for n bytes of arguments or of a document.
+func (s *Scanner) Allow(n int) {
+	more := min(n, (StepsMax-s.allowed)/StepsPerByte) * StepsPerByte
+	s.left, s.allowed = s.left+more, s.allowed+more
+}
+
+// Spend counts n steps.
+func (s *Scanner) Spend(n int) {
+	if s.left -= n; s.left < 0 {
+		panic(Abort{ErrWork})
+	}
+}
+
+// Use must be called before n bytes are allocated. Each byte also counts as a step.
+func (s *Scanner) Use(n int) {
+	s.Spend(n)
+	s.memory.Use(n)
+}
+
+// Grow returns list with room for n more elements, and charges any allocation to s.
+func Grow[T any](s *Scanner, list []T, n int) []T {
+	if n <= cap(list)-len(list) {
+		return list
+	}
+	var element T
+	size := max(len(list)+n, 2*cap(list))
+	s.Use(size * int(unsafe.Sizeof(element)))
+	return append(slices.Grow([]T(nil), size), list...)
+}
+
+// Append appends the parts to dst.
+func (s *Scanner) Append(dst []byte, parts ...[]byte) []byte {
+	for _, part := range parts {
+		s.Spend(len(part))
+		dst = append(Grow(s, dst, len(part)), part...)
+	}
+	return dst
+}
+
+// AppendByte appends c to dst.
+func (s *Scanner) AppendByte(dst []byte, c byte) []byte { return append(Grow(s, dst, 1), c) }
+
+// Compact is like the function Compact, and charges the memory that the text really needs.
+func (s *Scanner) Compact(src []byte) (Value, error) { return compact(nil, src, s.Use) }

@@ -1,0 +1,225 @@
+package jsonpath
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+)
+
+// operand is the result of an expression. Its zero value is what Redis calls Nothing: the result of a path without a
+// match, of a division by zero, or of a function with unsuitable arguments.
+type operand struct {
+	kind  operandKind
+	nodes []jsondoc.Node // A part of the Evaluator's stack.
+}
+
+type operandKind uint8
+
+const (
+	matched  operandKind = iota // The matches of a path. A single match stands for its value.
+	scalar                      // One literal or computed value. Unlike a match that is false, it fails a filter.
+	sequence                    // The values that keys or append return, which are a list even if there is only one.
+)
+
+// one returns the operand's value, or nil if it has none or is a list.
+func (o operand) one() jsondoc.Value {
+	if len(o.nodes) != 1 || o.kind == sequence {
+		return nil
+	}
+	return o.nodes[0].Value
+}
+
+func (o operand) is(kinds jsondoc.Kind) bool { return o.one() != nil && o.one().Is(kinds) }
+func (o operand) isList() bool               { return o.kind == sequence || len(o.nodes) > 1 }
+
+// some reports whether the test holds for the operand, or for any one of its matches.
+func (o operand) some(test func(operand) bool) bool {
+	if o.kind != matched {
+		return test(o)
+	}
+	for i := range o.nodes {
+		if test(operand{nodes: o.nodes[i : i+1]}) {
+			return true
+		}
+	}
+	return false
+}
+
+// value returns a scalar operand. No text may follow v.
+func (e *Evaluator) value(v jsondoc.Value) operand {
+	e.push(jsondoc.Node{Value: v})
+	return operand{scalar, e.stack[len(e.stack)-1:]}
+}
+
+func (e *Evaluator) boolean(b bool) operand {
+	if b {
+		return e.value(jsondoc.Value("true"))
+	}
+	return e.value(jsondoc.Value("false"))
+}
+
+func (e *Evaluator) number(n jsondoc.Number) operand {
+	if !n.Finite() {
+		return operand{}
+	}
+	start := len(e.computed)
+	e.computed = e.AppendNumber(e.computed, n)
+	return e.value(e.computed[start:])
+}
+
+// asOne returns the text of an operand's value. A list becomes an array.
+func (e *Evaluator) asOne(o operand) jsondoc.Value {
+	if !o.isList() {
+		return e.Text(o.nodes[0])
+	}
+	start := len(e.computed)
+	e.computed = e.AppendNodes(e.computed, o.nodes)
+	return e.computed[start:]
+}
+
+// elements returns the values of a list, or the elements of an array. ok is false for any other operand.
+func (e *Evaluator) elements(o operand) (nodes []jsondoc.Node, ok bool) {
+	if !o.is(jsondoc.Array) {
+		return o.nodes, o.isList()
+	}
+	start := len(e.stack)
+	for _, element := range e.Items(o.one()) {
+		e.push(o.nodes[0].Child(nil, element))
+	}
+	return e.stack[start:], true
+}
+
+// evaluate computes x with current as the node that "@" stands for.
+func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
+	e.Spend(jsondoc.ValueSteps)
+	switch x.operator {
+	case "":
+		return e.value(x.literal)
+	case "$", "@":
+		if x.operator == "$" {
+			current = e.root
+		}
+		start := len(e.stack)
+		e.walk(current, x.steps)
+		return operand{matched, e.stack[start:]}
+	case "()":
+		var few [2]operand
+		args := few[:0]
+		for _, arg := range x.operands {
+			args = append(args, e.evaluate(arg, current))
+		}
+		return e.call(x.function, args)
+	case "+", "-", "*", "/", "%":
+		a, b := e.evaluate(x.operands[0], current), e.evaluate(x.operands[1], current)
+		if !a.is(jsondoc.Numeric) || !b.is(jsondoc.Numeric) {
+			return operand{}
+		}
+		return e.number(jsondoc.Calculate(e.Number(a.one()), x.operator[0], e.Number(b.one())))
+	}
+	return e.boolean(e.holds(x, current))
+}
+
+// holds evaluates x as a condition.
+func (e *Evaluator) holds(x *expression, current jsondoc.Node) bool {
+	e.Spend(jsondoc.ValueSteps)
+	switch x.operator {
+	case "!":
+		return !e.holds(x.operands[0], current)
+	case "&&":
+		return e.holds(x.operands[0], current) && e.holds(x.operands[1], current)
+	case "||":
+		return e.holds(x.operands[0], current) || e.holds(x.operands[1], current)
+	case "", "$", "@", "()", "+", "-", "*", "/", "%":
+		o := e.evaluate(x, current)
+		return len(o.nodes) > 0 && (o.kind != scalar || !o.is(jsondoc.Bool) || o.one().True())
+	}
+	return e.relates(x.operator, e.evaluate(x.operands[0], current), e.evaluate(x.operands[1], current))
+}
+
+// relates applies a comparison operator. With several values on one side, it is enough that one of them satisfies it.
+func (e *Evaluator) relates(operator string, a, b operand) bool {
+	e.Spend(jsondoc.ValueSteps)
+	switch operator {
+	case "!=":
+		return !e.relates("==", a, b)
+	case "nin":
+		return !e.relates("in", a, b)
+	case "noneof":
+		return !e.relates("anyof", a, b)
+	case "in":
+		set, ok := e.elements(b)
+		return ok && a.kind != sequence && e.relates("==", a, operand{nodes: set})
+	case "anyof", "subsetof":
+		set, ok := e.elements(b)
+		if !ok {
+			set = nil
+		}
+		return a.some(func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
+	case "size", "sizeof", "empty":
+		return a.some(func(a operand) bool {
+			size, ok := e.length(a)
+			return ok && b.some(func(b operand) bool { return e.hasSize(size, b, operator == "empty") })
+		})
+	case "=~":
+		if a.kind == sequence || b.kind == sequence {
+			return false
+		}
+	}
+	for _, left := range a.nodes {
+		for _, right := range b.nodes {
+			if e.compares(operator, left.Value, right.Value) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// overlaps reports whether set contains any of the elements of a, or all of them.
+func (e *Evaluator) overlaps(a operand, set []jsondoc.Node, all bool) bool {
+	elements, ok := e.elements(a)
+	for _, element := range elements {
+		found := slices.ContainsFunc(set, func(n jsondoc.Node) bool { return e.compares("==", element.Value, n.Value) })
+		if found != all {
+			return ok && found
+		}
+	}
+	return ok && all
+}
+
+// hasSize reports whether size is the number want or, for the operator empty, whether being 0 is the boolean want.
+func (e *Evaluator) hasSize(size int, want operand, empty bool) bool {
+	if e.Spend(jsondoc.ValueSteps); empty {
+		return want.is(jsondoc.Bool) && want.one().True() == (size == 0)
+	}
+	n, ok := e.truncated(want)
+	return ok && n == int64(size)
+}
+
+// compares applies ==, =~ or an ordering operator to two values. It is false for values of different kinds.
+func (e *Evaluator) compares(operator string, a, b jsondoc.Value) bool {
+	e.Spend(jsondoc.ValueSteps)
+	order := 0
+	switch kind := a.Kind(); {
+	case kind != b.Kind():
+		return false
+	case operator == "=~":
+		return kind == jsondoc.String && e.matches(a, b, false)
+	case kind == jsondoc.Numeric:
+		order = e.Number(a).Compare(e.Number(b))
+	case operator == "==":
+		return e.Equal(a, b)
+	case kind == jsondoc.String:
+		order = bytes.Compare(e.Unquote(a), e.Unquote(b))
+	case kind == jsondoc.Bool:
+		order = cmp.Compare(a[0], b[0]) // The word false comes before the word true.
+	case kind != jsondoc.Null:
+		return false
+	}
+	if order == 0 {
+		return operator != "<" && operator != ">"
+	}
+	return operator[0] == '<' && order < 0 || operator[0] == '>' && order > 0
+}

@@ -1,0 +1,99 @@
+package jsonpath
+
+import (
+	"errors"
+	"regexp"
+	"regexp/syntax"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
+)
+
+// PatternBytesMax is the maximum length of a regular expression.
+const PatternBytesMax = 1 << 10
+
+// ErrPattern means that a regular expression is longer than PatternBytesMax.
+var ErrPattern = errors.New("regular expression is too long")
+
+// Package regexp can't be interrupted, so its worst case is charged in advance.
+const (
+	// parseSteps is the cost of parsing one byte of a pattern. It is classSteps in a pattern that may have Unicode
+	// classes or case-insensitive ranges, because these are expanded character by character.
+	parseSteps, classSteps = 256, 32 << 10
+	// instructionBytes is the memory for one instruction of a compiled pattern, including that of a running match.
+	instructionBytes = 256
+	// matchSteps is the cost of one instruction for one byte of the subject.
+	matchSteps = 2
+)
+
+type patternKey struct {
+	text  string
+	whole bool
+}
+
+type pattern struct {
+	*regexp.Regexp
+	instructions int
+}
+
+// matches reports whether a regular expression matches a part of the subject, or the whole subject. As in Redis, an
+// invalid expression matches nothing.
+func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool {
+	source := e.Unquote(expression)
+	if len(source) > PatternBytesMax {
+		panic(jsondoc.Abort{Err: ErrPattern})
+	}
+	p, known := e.patterns[patternKey{string(source), whole}]
+	if !known {
+		if e.patterns == nil {
+			e.patterns = make(map[patternKey]*pattern)
+		}
+		p = e.compile(string(source), whole)
+		e.patterns[patternKey{string(source), whole}] = p
+	}
+	if p == nil {
+		return false
+	}
+	text := e.Unquote(subject)
+	e.Spend(min(len(text)+1, jsondoc.StepsMax/p.instructions) * p.instructions * matchSteps)
+	return p.Match(text)
+}
+
+// compile returns nil if the expression is invalid.
+func (e *Evaluator) compile(source string, whole bool) *pattern {
+	cost := parseSteps
+	if strings.Contains(source, `\p`) || strings.Contains(source, `\P`) || strings.Contains(source, "(?") && strings.Contains(source, "[") {
+		cost = classSteps
+	}
+	e.Use((len(source) + 1) * cost)
+	if whole {
+		source = "^(?:" + source + ")$"
+	}
+	tree, err := syntax.Parse(source, syntax.Perl)
+	if err != nil {
+		return nil
+	}
+	size := instructions(tree) + 2
+	e.Use(size * instructionBytes)
+	compiled, err := regexp.Compile(source)
+	if err != nil {
+		return nil
+	}
+	return &pattern{compiled, size}
+}
+
+// instructions estimates the size of the program for a parsed expression, in which repetitions are unrolled. The parser
+// refuses expressions whose size would overflow.
+func instructions(tree *syntax.Regexp) int {
+	n := 1
+	if tree.Op == syntax.OpLiteral {
+		n = len(tree.Rune)
+	}
+	for _, sub := range tree.Sub {
+		n += instructions(sub)
+	}
+	if tree.Op == syntax.OpRepeat {
+		n *= max(1, tree.Min, tree.Max)
+	}
+	return n
+}
