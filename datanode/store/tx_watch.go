@@ -10,8 +10,21 @@ import (
 // read and written only under the key's lock or the lock of the whole namespace.
 type watches struct {
 	any  atomic.Bool // Whether any key is watched. Most commits only check that this is false.
-	mu   sync.Mutex  // Guards keys and watch.refs.
+	mu   sync.Mutex  // Guards keys, sets and watch.refs.
 	keys map[watchKey]*watch
+	sets int // The number of Watched sets that have keys.
+}
+
+// Watches returns how many sessions watch keys of a namespace on this node, and how many distinct keys they watch.
+func (s *Store) Watches(namespace uint64) (sessions, keys int) {
+	n, ok := s.namespaces.Load(namespace)
+	if !ok {
+		return 0, 0
+	}
+	all := &n.(*Namespace).watches
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	return all.sets, len(all.keys)
 }
 
 type watchKey struct {
@@ -95,6 +108,9 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 		all.keys[k.watchKey] = k.of
 	}
 	k.of.refs++
+	if len(w.keys) == 0 {
+		all.sets++
+	}
 	all.any.Store(true)
 	all.mu.Unlock()
 	k.stamp = k.of.stamp
@@ -150,6 +166,7 @@ func (w *Watched) Release() {
 			delete(all.keys, k.watchKey)
 		}
 	}
+	all.sets--
 	all.any.Store(len(all.keys) > 0)
 	all.mu.Unlock()
 	*w = Watched{}
