@@ -35,6 +35,13 @@ func TestPolygonBound(t *testing.T) {
 		"GEOSEARCH g BYPOLYGON 10001 0 0"+corners, "-ERR GEOSEARCH BYPOLYGON may have at most 10000 vertices")
 }
 
+// The mean of these vertices is too near the pole to be a valid position. Valkey then finds nothing.
+func TestPolygonAroundPole(t *testing.T) {
+	b := commandtest.New(t)
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GEOADD g 0 60 north 0 -5 south", ":2",
+		"GEOSEARCH g BYPOLYGON 6 -179 5 0 -10 179 85 90 85 -90 85 -179 85 ASC", frame("*", "north", "south"))
+}
+
 func TestScriptShowStaysInItsNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	const show = "SCRIPT SHOW 63143b6f8007b98c53ca2149822777b3566f9241"

@@ -181,14 +181,18 @@ func (g *GeoArea) Ranges() []ScoreRange {
 		radius = math.Sqrt(float64(g.Width/2*(g.Width/2)) + float64(g.Height/2*(g.Height/2)))
 	}
 	steps := geoEstimate(float64(radius*g.Unit), g.Center.Lat)
-	center := g.Center.cell(geoLatMax, steps)
+	from := g.Center
+	if !from.Valid() { // The center of a polygon around a pole may lie outside the grid.
+		from.Lat = math.Copysign(math.Floor(geoLatMax), from.Lat)
+	}
+	center := from.cell(geoLatMax, steps)
 	_, north := center.move(0, 1).corners()
 	south, _ := center.move(0, -1).corners()
 	_, east := center.move(1, 0).corners()
 	west, _ := center.move(-1, 0).corners()
 	if steps > 1 && (north.Lat < high.Lat || south.Lat > low.Lat || east.Lon < high.Lon || west.Lon > low.Lon) {
 		steps--
-		center = g.Center.cell(geoLatMax, steps)
+		center = from.cell(geoLatMax, steps)
 	}
 	own, opposite := center.corners()
 	ranges, last := []ScoreRange{center.scores()}, center

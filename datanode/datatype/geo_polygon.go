@@ -15,7 +15,7 @@ func GeoPolygon(vertices []GeoPoint) GeoArea {
 		y += float64(exactCos(lat) * exactSin(lon))
 		z += exactSin(lat)
 	}
-	g.Center = GeoPoint{Lon: math.Atan2(y, x) / degree, Lat: math.Atan2(z, math.Sqrt(float64(x*x)+float64(y*y))) / degree}
+	g.Center = GeoPoint{Lon: exactAtan2(y, x) / degree, Lat: exactAtan2(z, math.Sqrt(float64(x*x)+float64(y*y))) / degree}
 	for _, corner := range [...]GeoPoint{g.low, g.high, {g.low.Lon, g.high.Lat}, {g.high.Lon, g.low.Lat}} {
 		g.Radius = max(g.Radius, GeoDistance(g.Center, corner))
 	}

@@ -77,3 +77,14 @@ func exactAsin(y float64) float64 {
 	sin, cos := sinCos(x)
 	return x + ((y-sin.hi)-sin.lo)/cos.hi
 }
+
+// exactAtan2 refines math.Atan2 by one Newton step.
+func exactAtan2(y, x float64) float64 {
+	angle := math.Atan2(y, x)
+	if angle == 0 || x == 0 && y == 0 {
+		return angle
+	}
+	sin, cos := sinCos(angle)
+	residual := cos.mul(double2{y, 0}).add(sin.mul(double2{-x, 0}))
+	return angle + residual.hi/math.Hypot(x, y)
+}
