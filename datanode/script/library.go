@@ -161,5 +161,7 @@ func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 		return nil, err
 	}
 	s.lua.Globals = s.environments.functions
-	return s.lua.RunFunction(s.loading.found, s.limits, keys, args)
+	found := s.loading.found
+	s.loading = nil
+	return s.lua.RunFunction(found, s.limits, keys, args)
 }

@@ -84,6 +84,9 @@ var ErrFunctions = family.Error("ERR a namespace may have 10000 functions, with 
 
 // register is redis.register_function.
 func (s *state) register(c *lua.Call) error {
+	if s.loading == nil { // A function has kept the table "redis" of its library's top-level code.
+		return fail(c, "ERR redis.register_function can only be called on FUNCTION LOAD command")
+	}
 	var f datatype.Function
 	var callback lua.Value
 	var wrong string
