@@ -29,7 +29,7 @@ for i in range(100):
 p.get("p99")
 check(p.execute()[-1], "99", "pipeline")
 check(r.dbsize(), 104, "dbsize")
-check(r.info("server")["redis_version"] >= "7.2", True, "version")
+check(r.info("server")["redis_version"] >= "7.4", True, "version")
 check(r.type("z"), "zset", "type")
 try:
     r.hget("s", "a")
