@@ -430,7 +430,7 @@ func setCommand(c *Ctx, w *dataCall) {
 		old, there = w.Tx.Get(w.DB, key)
 	}
 	meets, err := w.meets(key, o.when)
-	if err != nil {
+	if err != nil && (!o.get || old.Type == store.TypeString) { // With GET, replyValue reports a wrong type, and counts a hit.
 		c.Fail(err)
 		return
 	}
