@@ -123,6 +123,13 @@ func infoClients(w *infoWriter) {
 	}
 	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.sessions.Load()) }))
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
+	watching, watched := 0, 0
+	for st := range w.namespaces {
+		sessions, keys := w.handle.Store().Watches(st.id)
+		watching, watched = watching+sessions, watched+keys
+	}
+	w.line("watching_clients", watching)
+	w.line("total_watched_keys", watched)
 	w.line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return int(st.blocked.timed.Load()) }))
 	keys, wokenIfDeleted := 0, 0
 	for st := range w.namespaces {

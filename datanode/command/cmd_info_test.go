@@ -94,3 +94,23 @@ func TestInfoLatency(t *testing.T) {
 		}
 	}
 }
+
+// INFO counts the namespace's watching connections, and each watched key once. An admin sees the sum of all namespaces.
+func TestInfoCountsWatches(t *testing.T) {
+	b := commandtest.New(t)
+	one, two, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
+	check := func(s *command.Session, clients, keys int) {
+		t.Helper()
+		want := fmt.Sprintf("watching_clients:%d\r\ntotal_watched_keys:%d\r\n", clients, keys)
+		if got := b.Do(t, s, "INFO", "clients"); !strings.Contains(got, want) {
+			t.Errorf("INFO says %q, want %q", got, want)
+		}
+	}
+	expect(t, b, one, "WATCH a b", "+OK", "WATCH c", "+OK")
+	expect(t, b, two, "WATCH a", "+OK")
+	expect(t, b, other, "WATCH a", "+OK")
+	check(one, 2, 3)
+	check(b.Session(t, commandtest.AdminSecret), 3, 4)
+	expect(t, b, one, "MULTI", "+OK", "EXEC", "*0", "UNWATCH", "+OK")
+	check(one, 1, 1)
+}
