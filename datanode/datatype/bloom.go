@@ -12,8 +12,8 @@ import (
 // long string.
 //
 // Redis' format scatters an item's bits over the whole newest sub-filter, so an add changes one piece for each hash
-// function. The pieces are therefore much smaller than those of a string: below 64 bytes, the fixed cost of a row
-// outweighs what a smaller piece saves in the log.
+// function. The pieces are therefore much smaller than those of a string. Pieces below 64 bytes are no faster, because
+// the fixed cost of a row dominates, and they take more space.
 
 const (
 	// bloomPieceMin is the smallest Row.Piece of a filter.

@@ -8,7 +8,7 @@ import (
 
 // One command may look at bloomProbesMax bits, and at bloomProbesPerItem more for each item. A bit counts once more for
 // every bloomProbeBytes of its piece, which is large if the key is long.
-const bloomProbesMax, bloomProbesPerItem, bloomProbeBytes = 1 << 24, 64, 2 << 10
+const bloomProbesMax, bloomProbesPerItem, bloomProbeBytes = 1 << 24, 64, 512
 
 // bitRange locates a sub-filter in the byte array. start and size are in bits.
 type bitRange struct {
