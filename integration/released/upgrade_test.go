@@ -140,8 +140,8 @@ func betweenPrimaries(err error) bool {
 	return err != nil && (strings.HasPrefix(err.Error(), "READONLY the primary can't be reached") || strings.HasPrefix(err.Error(), "TRYAGAIN"))
 }
 
-// waitsFor requires that the upgraded metadata node at names exactly the nodes in want as blocking the next format version. For format
-// version 1, it also checks that features of later versions are refused.
+// waitsFor requires that the upgraded metadata node at names exactly the nodes in want as blocking the next format version. It also
+// checks that features of later versions are refused.
 func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 	m.t.Helper()
 	at.Until(fmt.Sprintf("waiting for %v", want), func(ctx context.Context) error {
@@ -161,6 +161,7 @@ func (m *mixed) waitsFor(at *cluster.Process, want ...string) {
 			m.t.Errorf("atoll status doesn't name %s:\n%s", id, status)
 		}
 	}
+	m.refusesFormat3(at, want)
 	if m.format > 1 {
 		return
 	}
@@ -217,6 +218,7 @@ func (m *mixed) finish(old string) {
 			return err
 		})
 	}
+	m.offersFormat3()
 	first.MustCLI("cluster", "update", "--require-token", "on")
 	for _, d := range m.data {
 		if _, err := d.Do(m.t.Context(), "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
