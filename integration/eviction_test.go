@@ -111,7 +111,9 @@ func TestFullCache(t *testing.T) {
 	if keys, evicted := watcher.DBSize(t.Context()).Val(), infoField(t, watcher, "evicted_keys"); keys == 0 || evicted == 0 {
 		t.Errorf("%d keys are left, and %d were evicted", keys, evicted)
 	}
-	cluster.WaitFor(t, func() bool { return watcher.DBSize(t.Context()).Val()+infoField(t, watcher, "evicted_keys") == next.Load() })
+	cluster.WaitFor(t, func() bool {
+		return watcher.DBSize(t.Context()).Val()+infoField(t, watcher, "evicted_keys") == next.Load()
+	})
 	for i := range neighbourKeys {
 		if got, err := neighbour.Get(t.Context(), fmt.Sprint("key:", i)).Int(); err != nil || got != i {
 			t.Fatalf("the neighbour's key %d is %d, %v", i, got, err)
