@@ -2,6 +2,8 @@ package integration
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -25,11 +27,19 @@ var awkwardTexts = []string{
 
 var awkwardScores = []string{"0", "1", "-1.5", "0.1", "0.1234567890123", "3e-300", "1e300", "9007199254740993", "inf", "-inf"}
 
+// awkwardScalars are JSON values that servers spell differently, or that RedisJSON stores in arrays of several widths.
+var awkwardScalars = []string{
+	"0", "-1", "255", "256", "-129", "65536", "-2147483649", "9223372036854775807", "18446744073709551615", "1.0", "1.50", "0.1", "1E2", "1e-7", "-1.5e300",
+	"null", "true", `""`, `"007"`, `"\u0041\/\n\u0001\""`, `"ключ \ud83d\ude00"`, "[]", "{}",
+}
+
 // dataGenerator generates writes that Redis, Kvrocks and Atoll all accept. A key's name begins with its type, to avoid
 // WRONGTYPE.
 type dataGenerator struct {
 	rng     *rand.Rand
-	entries int // The number of stream entries so far, which gives ascending ids.
+	modules []string // The types of modules to write too: "json" and "bloom".
+	edits   bool     // The server can edit documents, which the stand-in for Kvrocks can't.
+	entries int      // The number of stream entries so far, which gives ascending ids.
 	groups  int
 }
 
@@ -48,7 +58,7 @@ func (g *dataGenerator) pick(list []string) string { return list[g.rng.IntN(len(
 // writes returns at least n commands.
 func (g *dataGenerator) writes(n int) (commands [][]string) {
 	for len(commands) < n {
-		kind := g.pick([]string{"string", "string", "hash", "list", "set", "zset", "stream"})
+		kind := g.pick(append([]string{"string", "string", "hash", "list", "set", "zset", "stream"}, g.modules...))
 		key := kind + ":" + g.pick(awkwardTexts)
 		if kind == "string" && g.rng.IntN(2) == 0 {
 			key = g.pick(awkwardTexts[1:])
@@ -67,11 +77,19 @@ func (g *dataGenerator) writes(n int) (commands [][]string) {
 
 // fill adds elements to a key: mostly a few, sometimes more than the compact encodings hold.
 func (g *dataGenerator) fill(kind, key string) [][]string {
-	if kind == "string" {
+	switch kind {
+	case "string":
 		return [][]string{{"SET", key, g.text()}}
-	}
-	if kind == "stream" {
+	case "stream":
 		return g.fillStream(key)
+	case "json":
+		return g.fillDocument(key)
+	case "bloom": // The filter is small, so that it gets more sub-filters.
+		command := []string{"BF.INSERT", key, "CAPACITY", g.pick([]string{"2", "50", "5000"}), "ERROR", g.pick([]string{"0.1", "0.001"}), "ITEMS"}
+		for range 1 + g.rng.IntN(20) {
+			command = append(command, g.text())
+		}
+		return [][]string{command}
 	}
 	command := []string{map[string]string{"hash": "HSET", "list": "RPUSH", "set": "SADD", "zset": "ZADD"}[kind], key}
 	elements := map[string]bool{}
@@ -92,6 +110,49 @@ func (g *dataGenerator) fill(kind, key string) [][]string {
 		}
 	}
 	return [][]string{command}
+}
+
+func (g *dataGenerator) document(depth int) string {
+	if depth == 0 || g.rng.IntN(4) == 0 {
+		return g.pick(awkwardScalars)
+	}
+	var parts []string
+	brackets := g.pick([]string{"[]", "{}"})
+	for _, i := range g.rng.Perm(g.rng.IntN(4)) {
+		if parts = append(parts, g.document(depth-1)); brackets == "{}" {
+			parts[len(parts)-1] = fmt.Sprintf(`"m%d": %s`, i, parts[len(parts)-1])
+		}
+	}
+	return brackets[:1] + strings.Join(parts, ", ") + brackets[1:]
+}
+
+func (g *dataGenerator) fillDocument(key string) [][]string {
+	commands := [][]string{{"JSON.SET", key, "$", `{"n": 1, "list": [], "any": ` + g.document(3) + "}"}}
+	edits := [][]string{
+		{"JSON.NUMINCRBY", key, "$.n", "0.5"}, {"JSON.ARRAPPEND", key, ".list", g.document(1)}, {"JSON.SET", key, "$.new", g.document(2)},
+		{"JSON.DEL", key, "$..m1"}, {"JSON.MERGE", key, "$", `{"any": null, "more": {"a": 1}}`},
+	}
+	for _, edit := range edits {
+		if g.edits && g.rng.IntN(3) == 0 {
+			commands = append(commands, edit)
+		}
+	}
+	return commands
+}
+
+// largeValues returns writes for a document and a filter that an import sends in pieces.
+func (g *dataGenerator) largeValues() (commands [][]string) {
+	if slices.Contains(g.modules, "json") {
+		noise := make([]byte, 3<<20)
+		for i := range noise {
+			noise[i] = byte(g.rng.Uint32())
+		}
+		commands = append(commands, []string{"JSON.SET", "json:large", "$", fmt.Sprintf(`["%x"]`, noise)})
+	}
+	if slices.Contains(g.modules, "bloom") {
+		commands = append(commands, []string{"BF.RESERVE", "bloom:large", "0.001", "3000000"}, []string{"BF.MADD", "bloom:large", "a", "b"})
+	}
+	return commands
 }
 
 func (g *dataGenerator) fillStream(key string) (commands [][]string) {
@@ -162,9 +223,29 @@ func valueText(t *testing.T, c *redis.Client, key string) string {
 		value, err = c.ZRangeWithScores(ctx, key, 0, -1).Result()
 	case "stream":
 		return streamText(t, c, key)
+	case "ReJSON-RL": // Numbers are compared as floats, and members in any order.
+		var text string
+		if text, err = c.Do(ctx, "JSON.GET", key).Text(); err == nil {
+			err = json.Unmarshal([]byte(text), &value)
+		}
+	case "MBbloom--":
+		return filterText(t, c, key)
 	}
 	cluster.Must(t, err)
 	return fmt.Sprintf("%s %#v", kind, value)
+}
+
+// filterText returns a Bloom filter's counts, and a digest of its bits.
+func filterText(t *testing.T, c *redis.Client, key string) string {
+	t.Helper()
+	info, err := c.BFInfo(t.Context(), key).Result()
+	cluster.Must(t, err)
+	bits := sha256.New()
+	for chunk := (redis.ScanDump{Iter: 1}); chunk.Iter != 0; bits.Write([]byte(chunk.Data)) {
+		chunk, err = c.BFScanDump(t.Context(), key, chunk.Iter).Result()
+		cluster.Must(t, err)
+	}
+	return fmt.Sprintf("Bloom filter with %d of %d items in %d sub-filters, %x", info.ItemsInserted, info.Capacity, info.Filters, bits.Sum(nil))
 }
 
 // streamText returns a stream's entries, last id, groups, consumers and pending entries as text.

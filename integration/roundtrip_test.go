@@ -27,25 +27,34 @@ var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip s
 
 // TestRoundTrip sends random data with awkward values through each import, export and restore path. The result must have the same keys,
 // namespaces and tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll
-// can't hold, so that both halves of that rule are exercised.
+// can't hold, so that both halves of that rule are exercised. The ways through Redis only have JSON documents and Bloom filters if
+// redis-server has their modules.
 func TestRoundTrip(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
+	both := []string{"json", "bloom"}
+	var inRedis []string
+	if redisHasModules(t) {
+		inRedis = both
+	}
 	for _, way := range []struct {
 		name    string
 		run     func(*trip)
 		imports bool
+		modules []string
 	}{
-		{"live", (*trip).fromPrimary, true},
-		{"replica", (*trip).fromReplica, true},
-		{"scan", (*trip).byScan, true},
-		{"rdb", (*trip).fromRDB, true},
-		{"aof", (*trip).fromAOF, true},
-		{"kvrocks", (*trip).fromKvrocks, true},
-		{"export", (*trip).throughExport, false},
-		{"backup", (*trip).throughBackup, false},
+		{"live", (*trip).fromPrimary, true, inRedis},
+		{"replica", (*trip).fromReplica, true, inRedis},
+		{"scan", (*trip).byScan, true, inRedis},
+		{"rdb", (*trip).fromRDB, true, inRedis},
+		{"aof", (*trip).fromAOF, true, inRedis},
+		{"kvrocks", (*trip).fromKvrocks, true, []string{"json"}},
+		{"export", (*trip).throughExport, false, inRedis},
+		{"backup", (*trip).throughBackup, false, inRedis},
+		{"atoll", (*trip).fromAtoll, false, both},
+		{"copies", (*trip).throughCopies, false, both},
 	} {
 		for round := range uint64(*roundTrips) {
 			for _, oversized := range []bool{false, true} {
@@ -54,11 +63,21 @@ func TestRoundTrip(t *testing.T) {
 				}
 				t.Run(fmt.Sprintf("%s/round=%d/oversized=%t", way.name, round, oversized), func(t *testing.T) {
 					t.Parallel()
-					way.run(newTrip(t, rand.New(rand.NewPCG(seed, round)), oversized))
+					g := &dataGenerator{rng: rand.New(rand.NewPCG(seed, round)), modules: way.modules, edits: way.name != "kvrocks"}
+					way.run(newTrip(t, g, oversized))
 				})
 			}
 		}
 	}
+}
+
+// redisHasModules reports whether redis-server has the commands of JSON and Bloom filters.
+func redisHasModules(t *testing.T) bool {
+	addr, stop := cluster.StartRedis(t, "redis-server")
+	defer stop()
+	c := redis.NewClient(&redis.Options{Addr: addr})
+	defer c.Close()
+	return c.JSONSet(t.Context(), "document", "$", "1").Err() == nil && c.BFAdd(t.Context(), "filter", "a").Err() == nil
 }
 
 // tripTenant is one of the data sets of a trip: a database in Redis, and a namespace in Atoll and Kvrocks.
@@ -74,6 +93,7 @@ type trip struct {
 	server    *cluster.Process
 	tenants   []*tripTenant
 	oversized bool
+	modules   bool // The data has JSON documents or Bloom filters.
 	// The outcome of the command that ends the trip.
 	output string
 	err    error
@@ -82,14 +102,14 @@ type trip struct {
 // oversizedPrefix begins the name of the key that Atoll can't hold. Messages shorten the rest.
 const oversizedPrefix = "oversized-key-"
 
-func newTrip(t *testing.T, rng *rand.Rand, oversized bool) *trip {
-	r := &trip{T: t, server: cluster.StartServer(t, "--backup-log-every", "1s"), oversized: oversized}
-	g := &dataGenerator{rng: rng}
+func newTrip(t *testing.T, g *dataGenerator, oversized bool) *trip {
+	r := &trip{T: t, server: cluster.StartServer(t, "--backup-log-every", "1s"), oversized: oversized, modules: len(g.modules) > 0}
 	for i, name := range []string{"acme", "beta"} {
 		n := &tripTenant{name: name, token: "the-secret-of-" + name, db: 2 * i}
 		n.before, n.after = g.writes(300), g.writes(100)
 		r.tenants = append(r.tenants, n)
 	}
+	r.tenants[0].before = append(r.tenants[0].before, g.largeValues()...)
 	if oversized {
 		r.tenants[0].before = append(r.tenants[0].before, []string{"SET", oversizedPrefix + strings.Repeat("x", datatype.NameMax), "v"})
 	}
@@ -199,7 +219,11 @@ func (r *trip) follow(run *importRun, source clients, write func()) {
 	await("followed") // Otherwise the second import might copy everything again, and the replication stream would go untested.
 	run.kill()
 	run.out.Reset()
-	r.finish(run, "--finish")
+	flags := []string{"--finish"}
+	if !r.oversized { // The comparison would find the key that is left out.
+		flags = append(flags, "--verify")
+	}
+	r.finish(run, flags...)
 }
 
 func (r *trip) startRedis(args ...string) (addr string, c clients) {
@@ -281,17 +305,91 @@ func (r *trip) fromKvrocks() {
 	}
 }
 
-func (r *trip) throughExport() {
+// createNamespaces creates the tenants' namespaces, and returns their clients.
+func (r *trip) createNamespaces() clients {
 	for _, n := range r.tenants {
 		r.createNamespace(n)
 	}
-	source := r.byToken(r.server.RESPAddr)
+	return r.byToken(r.server.RESPAddr)
+}
+
+// fromAtoll moves each namespace to another cluster, as a file and by --scan.
+func (r *trip) fromAtoll() {
+	source, other := r.createNamespaces(), cluster.StartServer(r.T)
 	r.writeBefore(source)
 	r.writeAfter(source)
 	r.check(source, func(n *tripTenant) *redis.Client {
-		dir := r.TempDir()
-		r.server.MustCLI("export", n.name, "--rdb", filepath.Join(dir, "dump.rdb"), "--resp-addr", r.server.RESPAddr)
-		addr, _ := r.startRedis("--dir", dir)
+		token := other.CreateNamespace(n.name)
+		other.MustCLI("import", filepath.Join(r.export(n), "dump.rdb"), "--into", n.name, "--resp-addr", other.RESPAddr)
+		return r.client(&redis.Options{Addr: other.RESPAddr, Password: token})
+	})
+	r.check(source, func(n *tripTenant) *redis.Client {
+		token := other.CreateNamespace(n.name + "-scanned")
+		r.finish(&importRun{server: other, args: []string{"import", "redis://:" + n.token + "@" + r.server.RESPAddr, "--into", n.name + "-scanned"}}, "--scan", "--finish", "--verify")
+		if r.err != nil {
+			r.Fatalf("the import ends with %v:\n%s", r.err, cluster.Tail(r.output))
+		}
+		return r.client(&redis.Options{Addr: other.RESPAddr, Password: token})
+	})
+}
+
+// throughCopies checks the copies that a cluster makes: by a full sync and replication, by a clone of a namespace or of its keys, and by a
+// restore to a point in time from a backup.
+func (r *trip) throughCopies() {
+	b := &backedUp{Process: r.server, t: r.T, place: r.TempDir()}
+	source := r.createNamespaces()
+	r.writeBefore(source)
+	b.backUp()
+	replica := r.server.JoinData()
+	await := func(key string) {
+		replica.Until(key, func(ctx context.Context) error {
+			_, err := replica.Do(ctx, r.tenants[1].token, "GET", key)
+			return err
+		})
+	}
+	await("copied")
+	r.writeAfter(source)
+	cluster.Must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
+	await("followed")
+	r.check(source, r.byToken(replica.RESPAddr))
+
+	for suffix, flags := range map[string][]string{"-clone": nil, "-keys": {"--only", "*"}} {
+		r.check(source, func(n *tripTenant) *redis.Client {
+			if flags != nil {
+				r.server.CreateNamespace(n.name + suffix)
+			}
+			r.server.MustCLI(append([]string{"ns", "clone", n.name, n.name + suffix}, flags...)...)
+			r.server.CreateToken(n.name+suffix, n.token+suffix)
+			return r.client(&redis.Options{Addr: r.server.RESPAddr, Password: n.token + suffix})
+		})
+	}
+
+	moment := cluster.MomentBetween()
+	for _, n := range r.tenants {
+		cluster.Must(r.T, source(n).FlushAll(r.Context()).Err())
+	}
+	restored := cluster.StartServer(r.T, "--from", b.fetchAt(moment).Directory)
+	r.check(func(n *tripTenant) *redis.Client {
+		return r.client(&redis.Options{Addr: r.server.RESPAddr, Password: n.token + "-clone"})
+	}, r.byToken(restored.RESPAddr))
+}
+
+// export returns a directory with the export of a tenant as dump.rdb. The command must say whether the file needs modules.
+func (r *trip) export(n *tripTenant) (dir string) {
+	dir = r.TempDir()
+	_, stderr, err := r.server.CLI("export", n.name, "--rdb", filepath.Join(dir, "dump.rdb"), "--resp-addr", r.server.RESPAddr)
+	if err != nil || r.modules && !strings.Contains(stderr, "Load it into Redis 8") || !r.modules && stderr != "" {
+		r.Fatalf("the export ends with %v:\n%s", err, stderr)
+	}
+	return dir
+}
+
+func (r *trip) throughExport() {
+	source := r.createNamespaces()
+	r.writeBefore(source)
+	r.writeAfter(source)
+	r.check(source, func(n *tripTenant) *redis.Client {
+		addr, _ := r.startRedis("--dir", r.export(n))
 		return r.client(&redis.Options{Addr: addr})
 	})
 }
@@ -301,10 +399,7 @@ func (r *trip) throughExport() {
 func (r *trip) throughBackup() {
 	b := &backedUp{Process: r.server, t: r.T, place: r.TempDir()}
 	_, reference := r.startRedis()
-	source := r.byToken(r.server.RESPAddr)
-	for _, n := range r.tenants {
-		r.createNamespace(n)
-	}
+	source := r.createNamespaces()
 	revokedBefore, revokedAfter := r.server.CreateToken("acme", "revoked-before-the-moment"), r.server.CreateToken("acme", "revoked-after-the-moment")
 	r.writeBefore(source)
 	b.backUp()

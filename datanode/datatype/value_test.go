@@ -82,7 +82,7 @@ var newerValues = []struct {
 	{"set with times of Valkey 10", "VALKEY082", "\x18\x01k\x02\x01a" + ms(-1) + "\x01b" + ms(later), "error " + datatype.ErrMemberTimes.Error()},
 	{"key with metadata, which isn't evicted", "REDIS0017\xf1\xf3\x02attr\x02\x05\x00rate\x05\x02xy\x04" + ms(1) + "\x00", "\x00\x01k\x01v", "string v"},
 	{"JSON document", "REDIS0010", moduleKey("ReJSON-RL", 3) + "\x05\x02{}\x00", "ReJSON-RL {}"},
-	{"JSON document of an unknown version", "REDIS0010", moduleKey("ReJSON-RL", 5) + "\x02\x05\x05\x02{}\x00", "skipped module ReJSON-RL"},
+	{"JSON document of an unknown version", "REDIS0010", moduleKey("ReJSON-RL", 5) + "\x02\x05\x05\x02{}\x00", "skipped module ReJSON-RL in the unknown encoding 5"},
 	{"cuckoo filter", "REDIS0010", moduleKey("MBbloomCF", 4) + "\x02\x05\x05\x02{}\x00", "skipped module MBbloomCF"},
 	{"key after a module's count of 0 indexes", "REDIS0010\xf7\x81" + big(int64(moduleID("ft_index0", 23))) + "\x02\x01\x02\x00\x00", "\x00\x01k\x01v", "string v"},
 }

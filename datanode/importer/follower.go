@@ -163,7 +163,7 @@ func (f *follower) skipped(rec *rdb.Record) error {
 		}
 		text := "a namespace can't keep it: " + rec.What
 		if rec.Form == rdb.TypeModule {
-			text += ", " + NeedsUpgrade
+			text += ", " + needsUpgrade
 		}
 		if r := (&Refusal{Key: string(rec.Name), Text: text}); t.Refused == nil || !t.Refused(r) {
 			return r

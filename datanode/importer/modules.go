@@ -13,8 +13,8 @@ import (
 // modulesFormat is the format version from which a cluster stores JSON documents and Bloom filters.
 const modulesFormat = 3
 
-// NeedsUpgrade ends a message about a JSON document or a Bloom filter that the target can't store.
-const NeedsUpgrade = "until every node of the cluster runs this version of Atoll"
+// needsUpgrade ends a message about a JSON document or a Bloom filter that the target can't store.
+const needsUpgrade = "until every node of the cluster runs this version of Atoll"
 
 // StoresModules reports whether the Atoll node at c can store JSON documents and Bloom filters. It can't while its cluster
 // has nodes of an older version, or if it is such a node, whose INFO shows no format version.

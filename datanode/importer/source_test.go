@@ -67,6 +67,7 @@ type move struct {
 	from     Address
 	to       map[int]Route
 	replace  bool
+	leaveOut bool
 	valueMax int
 	skip     map[string]bool
 	report   Report // from the last import that wasn't interrupted
@@ -78,7 +79,7 @@ func newMove(t *testing.T, from Address) *move {
 
 func (m *move) live() *Live {
 	target := m.node.target("live")
-	target.Replace = m.replace
+	target.Replace, target.Refused = m.replace, func(*Refusal) bool { return m.leaveOut }
 	return &Live{
 		Source: m.from, Routes: Routes{Targets: []*Target{target}, To: m.to}, Skip: m.skip,
 		SpoolDir: m.t.TempDir(), SpoolMax: 1 << 30, ValueMax: max(m.valueMax, 1<<20), Log: slog.New(slog.NewTextHandler(m.t.Output(), nil)),

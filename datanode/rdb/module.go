@@ -2,6 +2,7 @@ package rdb
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
 	"strings"
 )
@@ -32,6 +33,8 @@ const moduleVersionMax = 4
 // encoding version of ten bits.
 type ModuleID uint64
 
+const versionBits = 1<<10 - 1
+
 const moduleLetters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 
 // Name returns the name of the data type.
@@ -44,7 +47,7 @@ func (id ModuleID) Name() string {
 }
 
 // Version returns the encoding version.
-func (id ModuleID) Version() int { return int(id & 1023) }
+func (id ModuleID) Version() int { return int(id & versionBits) }
 
 // DataType returns JSON or Bloom, or 0 if Atoll doesn't have the data type or doesn't know the encoding version.
 func (id ModuleID) DataType() DataType {
@@ -61,7 +64,12 @@ func (id ModuleID) DataType() DataType {
 }
 
 // String describes the data type for messages and reports, such as "module MBbloomCF".
-func (id ModuleID) String() string { return "module " + id.Name() }
+func (id ModuleID) String() string {
+	if id.DataType() == 0 && (id&^versionBits).DataType() != 0 {
+		return fmt.Sprintf("module %s in the unknown encoding %d", id.Name(), id.Version())
+	}
+	return "module " + id.Name()
+}
 
 // ModuleOf returns the ModuleID at the start of the body of a value of TypeModule, or 0 if the body is malformed.
 func ModuleOf(body []byte) ModuleID {

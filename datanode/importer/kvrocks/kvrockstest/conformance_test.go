@@ -126,13 +126,14 @@ TYPE ints
 SIRANGEBYVALUE ints -inf +inf LIMIT 0 2
 SIRANGEBYVALUE ints (9 +inf LIMIT 0 2
 DUMP ints
-JSON.SET json $ {"a":1}
+JSON.SET json $ {"b":[1.5,{"d":null,"c":"<\u0041>"}],"a":1}
 JSON.GET json
 JSON.GET nobody
 TYPE json
 DUMP json
 BF.ADD bloom x
 TYPE bloom
+DUMP bloom
 PFADD hll x
 TYPE hll
 TDIGEST.CREATE digest

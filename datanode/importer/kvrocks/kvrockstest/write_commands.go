@@ -1,6 +1,8 @@
 package kvrockstest
 
 import (
+	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +26,7 @@ func writeCommands() map[string]command {
 		"siadd":          {3, false, 0, update("sortedint", addSorted(compareShortlex))},
 		"zadd":           {4, false, 0, update("zset", addScored)},
 		"setbit":         {4, false, 0, update("bitmap", setBit)},
-		"json.set":       {4, false, 207, update("ReJSON-RL", func(c *client, v *Value, args []string) { v.text = args[3]; c.simple("OK") })},
+		"json.set":       {4, false, 207, update("ReJSON-RL", setDocument)},
 		"bf.add":         {3, false, 0, update("MBbloom--", func(c *client, _ *Value, _ []string) { c.integer(1) })},
 		"pfadd":          {3, false, 0, update("hyperloglog", func(c *client, _ *Value, _ []string) { c.integer(1) })},
 		"tdigest.create": {2, false, 0, update("TDIS-TYPE", func(c *client, _ *Value, _ []string) { c.simple("OK") })},
@@ -41,6 +43,22 @@ func writeCommands() map[string]command {
 		}},
 		"ft._list": {1, false, 0, func(_ *Server, c *client, _ []string) { c.bulks(c.in.indexes...) }},
 	}
+}
+
+// setDocument implements JSON.SET for the root of a document. Like Kvrocks, it drops white space and sorts the members. It
+// keeps the spelling of numbers, which Kvrocks may change.
+func setDocument(c *client, v *Value, args []string) {
+	var document any
+	var text strings.Builder
+	decoder, encoder := json.NewDecoder(strings.NewReader(args[3])), json.NewEncoder(&text)
+	decoder.UseNumber()
+	encoder.SetEscapeHTML(false)
+	if err := errors.Join(decoder.Decode(&document), encoder.Encode(document)); err != nil {
+		c.fail("ERR Invalid argument: " + err.Error())
+		return
+	}
+	v.text = strings.TrimSpace(text.String())
+	c.simple("OK")
 }
 
 // update returns a command handler that applies change to the key args[1], creating the key if necessary. A collection
