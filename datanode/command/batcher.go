@@ -463,6 +463,9 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
+			if s.room.wanted {
+				e.evictInLoop(sc, s, handle)
+			}
 			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
 			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.room.wanted || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {

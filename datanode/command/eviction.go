@@ -29,7 +29,8 @@ import (
 // What must hold:
 //
 //   - Only the primary evicts, and not while the namespace is importing, paused, read-only or suspended.
-//   - One goroutine at a time evicts in a namespace (cache.turn). It takes its turn before the store handle.
+//   - One goroutine at a time evicts in a namespace (cache.turn). A goroutine that holds a store handle waits for the
+//     turn only briefly, because the turn's owner may be waiting for a handle.
 //   - The worker serves the caches in turn, one bounded step each. If it falls behind, writers evict for themselves, so
 //     no tenant's writes wait for another tenant's eviction.
 //   - Data that has always fitted into the limits loses no key.
@@ -216,8 +217,7 @@ func (v *evictionState) dequeue() *cache {
 	return c
 }
 
-// evictStep evicts one batch of keys if the cache lacks room for more, besides its spare room. It returns what it has
-// freed, and whether there was anything to do. The caller has the cache's turn, and holds no store handle.
+// evictStep acquires a store handle for evictBatch. The caller has the cache's turn, and holds no store handle.
 func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, err error) {
 	c.tracker.Resize(c.data.Counters().Keys)
 	handle, err := e.node.Acquire(c.state.id)
@@ -225,6 +225,12 @@ func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, er
 		return freed, false, errNotEvicting
 	}
 	defer handle.Release()
+	return e.evictBatch(c, handle, more, nil)
+}
+
+// evictBatch evicts one batch of keys if the cache lacks room for more, besides its spare room. It returns what it has
+// freed, and whether there was anything to do. waits is as in store.TxOptions. The caller has the cache's turn.
+func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits func()) (freed usage, needed bool, err error) {
 	ns := handle.View().Namespace(c.state.id)
 	if !handle.Primary() || !evicts(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.state.cache.Load() != c ||
 		handle.Store().Namespace(ns.ID) != c.data || e.Paused(ns.ID) {
@@ -241,8 +247,10 @@ func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, er
 		sc = new(store.EvictScratch)
 	}
 	defer e.eviction.scratch.Put(sc)
-	c.data.Promise(durabilities[ns.Durability], handle.View().Revision())
-	done, err := c.evictor.Evict(sc, store.Counters{Keys: goal.keys, Bytes: goal.bytes}, handle.View().Revision())
+	sc.Revision, sc.Waits = handle.View().Revision(), waits
+	defer func() { sc.Waits = nil }()
+	c.data.Promise(durabilities[ns.Durability], sc.Revision)
+	done, err := c.evictor.Evict(sc, store.Counters{Keys: goal.keys, Bytes: goal.bytes})
 	return usage{done.Keys, done.Bytes}, true, err
 }
 

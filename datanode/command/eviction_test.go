@@ -302,6 +302,20 @@ func TestEvictionLeavesSharedBatch(t *testing.T) {
 	expectKeys(t, b, s, "b c")
 }
 
+// In a large cache, the event loop evicts between its batches, and keeps the connection.
+func TestEvictionInEventLoop(t *testing.T) {
+	b, s := newCache(t, "allkeys-lru", 1000, 0)
+	setMany(t, b, s, "k", 0, 1000, "v")
+	var sets []string
+	for i := range 100 {
+		sets = append(sets, "SET new"+strconv.Itoa(i)+" v")
+	}
+	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf(sets...)})
+	if keys := b.Node.Data.Usage(commandtest.AID).Keys; got[0] != strings.Repeat("+OK\r\n", 100) || keys > 1000 || keys+evictedKeys(t, b, s) != 1100 {
+		t.Errorf("%d keys are left, and the replies are %q", keys, got[0])
+	}
+}
+
 func TestImportEvictsNothing(t *testing.T) {
 	b, s := newCache(t, "allkeys-lru", 1, 0)
 	importing(t, b, line("SET a 1", "+OK"), []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"},

@@ -98,7 +98,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	sc.reserved.overdrawn = false
 	st, grown := s.ns.state, sc.tx.Growth()
 	need := usage{max(grown.Keys, 0), max(grown.Bytes, 0)}
-	others := usage{st.reservedKeys.Load() - sc.reserved.keys, st.reservedBytes.Load() - sc.reserved.bytes}
+	others := st.reserved().plus(usage{-sc.reserved.keys, -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
 	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
@@ -122,6 +122,48 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 func (r *rules) lacks(now store.Counters, need, all usage) bool {
 	over := r.excess(now, all)
 	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
+}
+
+// evictInLoop is called between two cross-connection batches if a session has found its cache full. Under a heavy load
+// the worker falls behind again and again, and each writer would leave the event loop, which halves the throughput. So
+// the loop restores the spare room itself, and keeps the session if that has worked.
+func (e *Executor) evictInLoop(sc *scratch, s *Session, handle StoreHandle) {
+	c, need := s.ns.state.cache.Load(), s.room.need
+	if c == nil {
+		return
+	}
+	c.full.Store(true)
+	if spare := c.spare(s.ns.rules, c.data.Counters()); need.keys > spare.keys || need.bytes > spare.bytes || !c.takeTurn(sc.onWait) {
+		return
+	}
+	defer func() { <-c.turn }()
+	_, _, err := e.evictBatch(c, handle, need, sc.onWait)
+	s.room.wanted = err != nil || s.ns.rules.lacks(c.data.Counters(), need, c.state.reserved().plus(need))
+}
+
+// takeTurn waits for the cache's turn for at most releaseWait. It calls waits, if that is not nil, before it blocks.
+func (c *cache) takeTurn(waits func()) bool {
+	select {
+	case c.turn <- struct{}{}:
+		return true
+	default:
+	}
+	if waits != nil {
+		waits()
+	}
+	t := time.NewTimer(releaseWait)
+	defer t.Stop()
+	select {
+	case c.turn <- struct{}{}:
+		return true
+	case <-t.C:
+		return false
+	}
+}
+
+// reserved returns the quota that batches and waiting writers have reserved.
+func (st *namespaceState) reserved() usage {
+	return usage{st.reservedKeys.Load(), st.reservedBytes.Load()}
 }
 
 // makeRoom evicts until the session's next command fits, for at most Limits.EvictTimeout. The next attempt at the
@@ -165,7 +207,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 	lowered := s.ns.rules.excess(c.data.Counters(), usage{}).positive()
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
-		r, reserved := st.rules.Load(), usage{st.reservedKeys.Load(), st.reservedBytes.Load()} // evictStep updates the rules.
+		r, reserved := st.rules.Load(), st.reserved() // evictStep updates the rules.
 		if !r.lacks(c.data.Counters(), need, reserved) || lowered && freed.keys >= need.keys && freed.bytes >= need.bytes {
 			return nil
 		}

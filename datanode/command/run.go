@@ -233,7 +233,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		p := &part.plan[i]
 		if s.ns.rules != nil && p.kind != kindRefused {
 			if e.checkLimits(sc, s, p, &part.cmds[i]); s.room.wanted {
-				return true, nil
+				return false, nil
 			}
 			if part.isMulti && p.kind == kindRefused {
 				return false, Error(p.refusal)

@@ -25,8 +25,11 @@ func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 	return &Evictor{tracker: t, cursor: keyCursor{ns: n, policy: t.Policy()}}
 }
 
-// EvictScratch is the working memory of Evict. Its zero value is ready, and it can be reused.
+// EvictScratch holds the options and the working memory of Evict. It can be reused.
 type EvictScratch struct {
+	Revision uint64 // The revision of the metadata that has the policy.
+	Waits    func() // As in TxOptions. It is also called before a scan of the store.
+
 	tx      Tx
 	victims evict.Victims
 	hashes  []uint64
@@ -42,11 +45,10 @@ var (
 const evictKeysMax = 256
 
 // Evict deletes keys in one transaction, until they amount to both goal.Keys and goal.Bytes, and returns their amount.
-// Its work is bounded, so it may free less, or nothing. revision is that of the metadata with the policy. The caller
-// must have called Store.Enter. Evict returns ErrNoVictim, ErrLocked, or an error of Commit.
-func (e *Evictor) Evict(sc *EvictScratch, goal Counters, revision uint64) (freed Counters, err error) {
+// Its work is bounded, so it may free less, or nothing. The caller must have called Store.Enter.
+// Evict returns ErrNoVictim, ErrLocked, or an error of Commit.
+func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err error) {
 	n := e.cursor.ns
-	defer n.store.recoverBackground(&err)
 	now := n.Counters()
 	keys := now.Keys
 	if e.cursor.policy.Volatile {
@@ -66,22 +68,26 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters, revision uint64) (freed
 	}
 	mean := max(now.Bytes/max(now.Keys, 1), 1)
 	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
-	e.tracker.Select(&sc.victims, &e.cursor, int(want), keys)
-	committed := false
-	defer func() { e.tracker.Settle(&sc.victims, keys, committed) }()
-	if len(sc.victims.List) == 0 {
+	e.cursor.waits = sc.Waits
+	defer func() {
+		e.cursor.waits = nil
+		e.tracker.Settle(&sc.victims, keys, err == nil)
+	}()
+	defer n.store.recoverBackground(&err)
+	if e.tracker.Select(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
 		return freed, nil
 	}
-	return e.deleteVictims(sc, goal, revision, &committed)
+	return e.deleteVictims(sc, goal)
 }
 
-func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters, revision uint64, committed *bool) (freed Counters, err error) {
+// deleteVictims deletes the victims that still qualify, in their order, until the goal is reached.
+func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters) (freed Counters, err error) {
 	n, tx, victims := e.cursor.ns, &sc.tx, sc.victims.List
 	sc.hashes = sc.hashes[:0]
 	for i := range victims {
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
 	}
-	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: revision, Frees: true, Gathered: true}) {
+	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits}) {
 		return freed, ErrLocked
 	}
 	defer tx.End()
@@ -109,12 +115,8 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters, revision uint64
 	if err := tx.Commit(Later); err != nil {
 		return Counters{}, err
 	}
-	*committed = true
 	for db, keys := range deleted {
 		if len(keys) > 0 && n.store.opts.Swept != nil {
-			for i := range keys { // Messages outlive the scratch memory.
-				keys[i].Key = bytes.Clone(keys[i].Key)
-			}
 			n.store.opts.Swept(Swept{Namespace: n.id, Database: db, Keys: keys, Index: tx.index, Store: n.store})
 		}
 	}
@@ -129,6 +131,7 @@ type keyCursor struct {
 	db     int
 	from   []byte // The next row of the database, without its prefix.
 	row    []byte // Scratch space.
+	waits  func() // May be nil.
 }
 
 // Rewind implements evict.Cursor.
@@ -136,6 +139,9 @@ func (c *keyCursor) Rewind() { c.db, c.from = 0, c.from[:0] }
 
 // Next implements evict.Cursor.
 func (c *keyCursor) Next(yield func(evict.Key) bool) (end bool) {
+	if c.waits != nil {
+		c.waits()
+	}
 	if c.policy.Order == evict.TTL {
 		c.nextToExpire(yield)
 		return true

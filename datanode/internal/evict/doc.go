@@ -13,9 +13,9 @@
 //     steps over all tombstones that the store hasn't compacted yet. In a large cache, tombstones are a small share.
 //
 // Candidates pass by in a circle, as in CLOCK. Neighbouring keys tend to be equally hot, so the victim can't be the
-// coldest of a few neighbours. Instead, a sample of the table gives the rank below which the coldest eighth of all keys
-// lies, and every candidate below that threshold is a victim (select.go). In a cache of few keys, all keys are
-// compared, and the order is exact.
+// coldest of a few neighbours. Instead, a sample of the table gives the rank below which the coldest quarter of all keys
+// lies (an eighth for LFU), and every candidate below that threshold is a victim (select.go). In a cache of few keys, all
+// keys are compared, and the order is exact.
 //
 // For LFU, the record of an evicted key stays until its slot is needed, so a key that returns continues its count.
 // Counts are halved whenever the cache has replaced its keys a few times, as in TinyLFU (Einziger, Friedman and Manes,

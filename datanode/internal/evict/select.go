@@ -8,8 +8,9 @@ import (
 )
 
 const (
-	// Victims come from the coldest 1/coldShare of the keys, so each victim costs about coldShare candidates.
-	coldShare = 8
+	// Victims come from the coldest 1/coldShare of the keys, so each victim costs about coldShare candidates. Under LFU,
+	// that share fills with keys that were used once, so it must be smaller.
+	coldShare, coldShareLFU = 4, 8
 	// Under LFU, the most recently used 1/newShare of the keys are no victims, so that a new key can collect hits.
 	newShare = 32
 	// Counters are halved whenever the number of evictions reaches ageingTurns times the number of keys.
@@ -17,7 +18,8 @@ const (
 	// ExactKeys is the number of keys up to which Select compares all of them, and returns exactly the coldest.
 	ExactKeys = 256
 
-	sampleSize = 256
+	sampleSize   = 256
+	namesHintMax = 16 << 10 // The most bytes that Select allocates for names in advance.
 	// candidatesMax bounds the work of one call of Select.
 	candidatesMax = 4096
 	// rotateMax is how many candidates are examined while the queue is locked, which delays the writers of new keys.
@@ -51,7 +53,8 @@ type Victim struct {
 	rank uint64
 }
 
-// Victims is the result of Select. It can be reused.
+// Victims is the result of Select. It can be reused. The names stay valid, because messages about the keys may be sent
+// later.
 type Victims struct {
 	List  []Victim
 	names []byte
@@ -87,7 +90,7 @@ type search struct {
 // Select fills v with up to want victims. keys is the number of keys that the policy may evict. The work is bounded, so
 // v may stay empty, and the next call then continues the search. Settle must follow.
 func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
-	v.List, v.names = v.List[:0], v.names[:0]
+	v.List, v.names = v.List[:0], make([]byte, 0, min(len(v.names), namesHintMax))
 	s := search{ranking: t.ranking(), tab: t.table.Load(), out: v, want: want, newFrom: math.MaxUint64, threshold: math.MaxUint64}
 	if t.policy.Order == TTL {
 		c.Rewind()
@@ -125,7 +128,11 @@ func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
 // also have records of keys that vanished without notice, for example by FLUSHDB. These records soon are the coldest.
 func (s *search) setThreshold(keys int64) {
 	cold, recorded := int64(s.want), s.tab.candidates.Load()
-	if !s.exact {
+	switch {
+	case s.exact:
+	case s.byHits:
+		cold = max(cold, keys/coldShareLFU)
+	default:
 		cold = max(cold, keys/coldShare)
 	}
 	if s.ignore {

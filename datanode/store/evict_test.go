@@ -1,0 +1,83 @@
+package store_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// TestPowerCutsDuringEviction cuts the power before and after every fsync of a store that writes and evicts. On each
+// disk, the counters and the expiry index must agree with the rows.
+func TestPowerCutsDuringEviction(t *testing.T) {
+	for _, policy := range []evict.Policy{{Order: evict.LRU}, {Order: evict.TTL, Volatile: true}} {
+		var mu sync.Mutex
+		var images []*vfs.MemFS
+		disk, armed, random := vfs.NewCrashableMem(), false, rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+		arm := func(on bool) {
+			mu.Lock()
+			defer mu.Unlock()
+			armed = on
+		}
+		o := storetest.Options(t, powerFS{disk, func() {
+			mu.Lock()
+			defer mu.Unlock()
+			if armed {
+				images = append(images, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * random.IntN(3), RNG: random}))
+			}
+		}}, "data")
+		o.WriteBufferBytes, o.SegmentBytes = 64<<10, 32<<10
+		s := storetest.OpenWith(t, o)
+		arm(true)
+		churnCache(t, s, policy, sizetest.Pick(t, 10, 60))
+		arm(false)
+		for i, image := range images {
+			o.FS = image
+			checkCacheImage(t, o, fmt.Sprintf("%+v, cut %d of %d", policy, i, len(images)))
+		}
+		if len(images) < 10 {
+			t.Errorf("only %d power cuts", len(images))
+		}
+	}
+}
+
+const cacheKeys, cacheBatch = 300, 100
+
+// churnCache writes batches of keys to two databases of namespace 1, and evicts down to cacheKeys after each.
+func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
+	n := s.Namespace(1)
+	tracker := evict.NewPool(1<<20).NewTracker(policy, cacheKeys, 0)
+	n.Track(tracker)
+	evictor, tx, sc := n.NewEvictor(tracker), new(store.Tx), new(store.EvictScratch)
+	defer s.Enter().Leave()
+	for round := range rounds {
+		n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
+		for i := round * cacheBatch; i < (round+1)*cacheBatch; i++ {
+			tx.Put(tx.DB(i%2), fmt.Append(nil, "key", i), store.Row{Type: store.String, Data: make([]byte, 100), ExpireMS: tx.Now() + 3600_000 + int64(i)})
+		}
+		err := tx.Commit(store.Local)
+		tx.End()
+		for err == nil && n.Counters().Keys > cacheKeys {
+			_, err = evictor.Evict(sc, store.Counters{Keys: n.Counters().Keys - cacheKeys})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	if keys := n.Counters().Keys; keys != cacheKeys {
+		t.Errorf("%d keys are left", keys)
+	}
+}
+
+func checkCacheImage(t *testing.T, o store.Options, name string) {
+	if _, err := store.Verify(t.Context(), o, store.Check{Say: func(p store.Problem) { t.Errorf("%s: %+v", name, p) }}); err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+}
