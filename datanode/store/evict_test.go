@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -60,7 +61,7 @@ func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
 	for round := range rounds {
 		n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
 		for i := round * cacheBatch; i < (round+1)*cacheBatch; i++ {
-			tx.Put(tx.DB(i%2), fmt.Append(nil, "key", i), store.Row{Type: store.String, Data: make([]byte, 100), ExpireMS: tx.Now() + 3600_000 + int64(i)})
+			tx.Put(tx.DB(i%2), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, 100), ExpireMS: tx.Now() + 3600_000 + int64(i)})
 		}
 		err := tx.Commit(store.Local)
 		tx.End()
@@ -77,7 +78,7 @@ func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
 }
 
 func checkCacheImage(t *testing.T, o store.Options, name string) {
-	if _, err := store.Verify(t.Context(), o, store.Check{Say: func(p store.Problem) { t.Errorf("%s: %+v", name, p) }}); err != nil {
+	if _, err := store.Verify(t.Context(), o, store.Check{Namespaces: []uint64{1}, Say: func(p replog.Finding) { t.Errorf("%s: %+v", name, p) }}); err != nil {
 		t.Fatalf("%s: %v", name, err)
 	}
 }

@@ -67,7 +67,7 @@ func TestQueueReplacesCursor(t *testing.T) {
 	for _, limit := range []int{10, 1000} {
 		c := newSimulatedCache(NewPool(1<<20), LRU, limit, 50*limit)
 		for i := range 50 * limit {
-			c.request(i)
+			c.request(i * 7919 % (50 * limit)) // In key order, the cursor would follow the oldest key, and never finish a pass.
 		}
 		if c.yielded > 4*limit {
 			t.Errorf("the cursor has yielded %d keys in a cache of %d", c.yielded, limit)
