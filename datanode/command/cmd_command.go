@@ -81,7 +81,7 @@ func commandList(c *Ctx) {
 	switch {
 	case len(c.Args) == 2:
 	case len(c.Args) == 5 && is(c.Args[2], "filterby") && is(c.Args[3], "module"):
-		fits = func(*command) bool { return false }
+		fits = func(cmd *command) bool { return cmd.inModule(c.Arg(4)) }
 	case len(c.Args) == 5 && is(c.Args[2], "filterby") && is(c.Args[3], "aclcat"):
 		want := strings.ToLower(c.Arg(4))
 		fits = func(cmd *command) bool {

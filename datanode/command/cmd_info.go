@@ -40,7 +40,7 @@ func infoSections() []infoSection {
 		{"stats", "Stats", true, false, infoStats},
 		{"replication", "Replication", true, false, infoReplication},
 		{"cpu", "CPU", true, true, infoCPU},
-		{"modules", "Modules", true, false, func(*infoWriter) {}},
+		{"modules", "Modules", true, false, infoModules},
 		{"commandstats", "Commandstats", false, false, infoCommandStats},
 		{"node", "Node", true, true, infoNode},
 		{"group", "Group", true, true, infoGroup},

@@ -38,12 +38,7 @@ func serverSpecs() []family.Spec {
 		slowlogSpec(),
 		latencySpec(),
 		memorySpec(),
-		{Name: "module", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
-			Summary: "Subcommands for modules. Atoll has no modules.", Subs: []family.Spec{
-				{Name: "list", Arity: 2, Flags: family.FlagAdmin | family.FlagNoScript | family.FlagSession, Scope: family.ScopeTenant, Since: "4.0.0",
-					Summary: "Returns an empty list, because Atoll has no modules.", Run: onSession(func(c *Ctx) { c.Out.Array(0) })},
-				family.Help("5.0.0"),
-			}},
+		moduleSpec(),
 	}
 }
 
