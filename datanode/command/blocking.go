@@ -127,6 +127,7 @@ type waiter struct {
 	state           waiterState
 	cancelRequested bool  // The wait was cancelled while a batch had reserved the waiter. It ends unless that batch serves it.
 	retry           bool  // The waiter must retry its own command, because a batch couldn't serve it.
+	onlyDue         bool  // The waiter retries only because On.Retry has passed, and has kept no write from the waiters behind it.
 	panicked        bool  // The command has panicked, so no other session's batch may call it.
 	refusal         Error // The error to reply with, for example after CLIENT UNBLOCK ERROR.
 }
@@ -249,6 +250,19 @@ func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 		b.timed.Add(-1)
 	}
 	w.wake()
+}
+
+// beginDueRetry is called when On.Retry has passed. It reports whether the waiter may retry at once. If not, the waiter
+// retries as soon as no batch is serving it.
+func (w *waiter) beginDueRetry() bool {
+	w.in.mu.Lock()
+	defer w.in.mu.Unlock()
+	if w.state != stateWaiting || w.retry {
+		w.retry = true
+		return false
+	}
+	w.state, w.onlyDue = stateTrying, true
+	return true
 }
 
 // requestRetry tells a waiter to retry its own command. The caller holds w.in.mu.

@@ -31,6 +31,7 @@ func (b *blockedClients) claim(sc *scratch, by *Session, k dbKey, after *waiter)
 		switch w := el.Value.(*waiter); {
 		case w.session == by:
 		case w.state == stateTrying && w.cmd.Flags&family.FlagWrite != 0:
+			w.onlyDue = false
 			return nil
 		case w.state == stateClaimed: // Another batch has reserved w for a different key, and may not be able to serve it.
 			w.retry = true
@@ -66,6 +67,9 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if w := c.Session.block.waiter.Load(); c.waiter == nil && w != nil && w.onlyDue && w.state == stateWaiting {
+		return // A timed retry has found nothing. If it retried the other waiters too, idle waiters would cost quadratic time.
+	}
 	if c.waiter != nil { // A blocked client's command has run. Only its destination keys can have become ready.
 		for _, k := range c.waiter.destinations {
 			b.markReady(sc, k)

@@ -59,7 +59,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		b.mu.Lock()
 		state, retry := w.state, w.retry
 		if state == stateWaiting && retry {
-			w.retry, w.state = false, stateTrying
+			w.retry, w.onlyDue, w.state = false, false, stateTrying
 		}
 		b.mu.Unlock()
 		switch {
@@ -82,9 +82,9 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			over = nil
 			w.end(noRefusal, true)
 		case <-due:
-			b.mu.Lock()
-			w.retry = true
-			b.mu.Unlock()
+			if w.beginDueRetry() {
+				return 0
+			}
 		case <-hurried:
 			hurried = nil
 			w.end(noRefusal, true)

@@ -2,11 +2,15 @@ package command_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -161,4 +165,31 @@ func TestStreamClaimScanIsBounded(t *testing.T) {
 	const others = 40_000 // This leaves two pending entries for each key.
 	read := "XREADGROUP GROUP g c CLAIM 500 BLOCK 1 STREAMS s" + strings.Repeat(" empty", others) + strings.Repeat(" >", others+1)
 	expect(t, b, s, read, "*-1", "XACK s g 1", ":1", read, claimReply([3]int64{3, 500, 1}))
+}
+
+// Readers that wait with CLAIM check an empty pending list ten times a second. Such a check doesn't retry the other readers.
+func TestBlockedStreamReadersPollAlone(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const readers = 10
+		var calls atomic.Int64
+		specs := command.All()
+		spec := &specs[slices.IndexFunc(specs, func(s family.Spec) bool { return s.Name == "xreadgroup" })]
+		run := spec.Run
+		spec.Run = func(c *family.Ctx) {
+			calls.Add(1)
+			run(c)
+		}
+		w := &waiters{t: t, b: commandtest.NewWith(t, specs, command.Limits{})}
+		s := w.b.Session(t, commandtest.AWriteSecret)
+		expect(t, w.b, s, "XGROUP CREATE s g 0 MKSTREAM", "+OK")
+		for range readers {
+			w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 CLAIM 0 STREAMS s >")
+			time.Sleep(time.Millisecond) // The readers' timers don't coincide.
+		}
+		calls.Store(0)
+		time.Sleep(time.Second)
+		if n := calls.Load(); n != 10*readers {
+			t.Errorf("%d readers were retried %d times in a second", readers, n)
+		}
+	})
 }
