@@ -42,6 +42,8 @@ func (g jsonGenerator) value(depth int) string {
 		elements := g.list(0, 4, ",", func() string { return g.value(depth - 1) })
 		if _, err := strconv.ParseFloat(elements, 64); err == nil {
 			elements += ",1" // Some builds of RedisJSON crash when the only number of an array is replaced.
+		} else if elements == "" && g.classic {
+			elements = "null" // Some builds of Kvrocks crash when JSON.ARRINDEX searches an empty array.
 		}
 		return "[" + elements + "]"
 	}

@@ -146,6 +146,10 @@ func TestJSONAsKvrocks(t *testing.T) {
 			return "JSON.RESP of Kvrocks gives whole floats a fraction"
 		case sameDocuments && len(ours.reply.List) > 1 && other.reply.Sorted(1).String() == ours.reply.Sorted(1).String():
 			return "Kvrocks lists the results of a write in another order"
+		case c.name == "JSON.DEL" && ours.documents.List[0].Kind == '_':
+			return "Kvrocks keeps the key of a document without items"
+		case strings.HasPrefix(c.name, "JSON.NUM") && strings.ReplaceAll(other.String(), ".0", "") == strings.ReplaceAll(ours.String(), ".0", ""):
+			return "in Kvrocks, a whole result of arithmetic is an integer"
 		case sets && ours.reply.Kind != '+':
 			return "without a match, Kvrocks creates parents, replies OK, or has another error"
 		case c.name == "JSON.ARRINSERT" && ours.reply.Kind == '-':
