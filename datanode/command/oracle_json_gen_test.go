@@ -81,6 +81,8 @@ func (g jsonGenerator) step(filters bool) string {
 		return g.pick(".*", "[*]")
 	case n < 9:
 		return ".." + g.pick(g.name(), g.name(), "*", "[0]")
+	case n < 11 && g.classic: // In Kvrocks, an index before the start of an array has no match.
+		return g.pick("[-1]", "[0]", "[1]", "[3]")
 	case n < 11:
 		return "[" + g.index() + "]"
 	case n < 12:

@@ -65,7 +65,7 @@ type jsonTrial struct {
 func compareJSON(t *testing.T, other compare.Conn, g jsonGenerator, protocols []string, known func(jsonTrial) string) {
 	ours := newMemoryServer(t, datatype.LimitsOf(1, 8)) // Documents of more than 32 bytes are in pieces.
 	rounds, counts, failures := sizetest.Pick(t, 3000, 60_000), map[string]int{}, 0
-	for round := 0; round < rounds && failures < 25; round++ {
+	for round := 0; round < rounds && failures < 10; round++ {
 		command, document := g.command(), g.pick(g.object(3), g.object(4), g.value(3))
 		trial := jsonTrial{name: command[0], path: command[2], command: command}
 		if trial.name == "JSON.MGET" {
@@ -112,7 +112,7 @@ func TestJSONAsRedis(t *testing.T) {
 			return "Redis replies in the order of a hash table"
 		case c.name == "JSON.MSET" && failed && c.ours.reply.Kind == '-' && c.other.documents.String() == c.ours.documents.String():
 			return "of a bad path and a bad value, Redis reports the path"
-		case c.name == "JSON.ARRINSERT" && failed && c.other.reply.String() == c.ours.reply.String():
+		case (c.name == "JSON.ARRINSERT" || c.name == "JSON.NUMPOWBY") && failed && c.other.reply.String() == c.ours.reply.String():
 			return "Redis keeps the changes that it has made before an error"
 		case c.name == "JSON.CLEAR" && failed && c.other.reply.Text == "ERR Path does not exist":
 			return "Redis fails at a match within a value that it has just cleared"
@@ -150,6 +150,10 @@ func TestJSONAsKvrocks(t *testing.T) {
 			return "Kvrocks keeps the key of a document without items"
 		case strings.HasPrefix(c.name, "JSON.NUM") && strings.ReplaceAll(other.String(), ".0", "") == strings.ReplaceAll(ours.String(), ".0", ""):
 			return "in Kvrocks, a whole result of arithmetic is an integer"
+		case sameDocuments && strings.HasPrefix(c.name, "JSON.NUM") && strings.Contains(ours.reply.Text, ","):
+			return "Kvrocks lists the results of arithmetic in another order"
+		case c.name == "JSON.MERGE" && c.command[3] == "null":
+			return "Kvrocks deletes a value into which null is merged"
 		case sets && ours.reply.Kind != '+':
 			return "without a match, Kvrocks creates parents, replies OK, or has another error"
 		case c.name == "JSON.ARRINSERT" && ours.reply.Kind == '-':
