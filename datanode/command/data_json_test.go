@@ -75,6 +75,8 @@ func TestJSONBounds(t *testing.T) {
 		{"JSON.DEL k $..*..*..*..*..*..*..nosuch", work},
 		{"JSON.CLEAR k $.list[?$.list[?$.list[?@==1]]]", work},
 		{`JSON.DEL k $[?@=~"a{1000}a{1000}b"]`, work},
+		{`JSON.DEL k $[?@=~"(?i)[` + strings.Repeat(`B-\\x{1E942}`, 20) + `]"]`, work},
+		{"JSON.SET k $ " + strings.Repeat(`{"a":0,"a":`, 127) + `"` + strings.Repeat("x", 1<<20) + `"` + strings.Repeat("}", 127), work},
 		{"JSON.GET k INDENT " + strings.Repeat("x", 10_000) + " $.deep", work},
 		{`JSON.SET k $.list[*] "` + strings.Repeat("x", 20_000) + `"`, work},
 	} {
@@ -115,7 +117,8 @@ func TestJSONMemoryBudget(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	document := "[" + strings.Repeat("1,", 999) + nestedArrays(100) + "]"
 	expect(t, b, s, "JSON.SET k $ "+document, "+OK", `JSON.SET k $[*] "`+strings.Repeat("x", 10_000)+`"`, "-LIMIT memory",
-		"JSON.GET k INDENT "+strings.Repeat("x", 1000), "-LIMIT memory", "JSON.TYPE k $..*..*..*", "-LIMIT memory", "JSON.GET k", bulkReply(document))
+		"JSON.GET k INDENT "+strings.Repeat("x", 1000), "-LIMIT memory", "JSON.TYPE k $..*..*..*", "-LIMIT memory",
+		`JSON.GET k match("a","\\pL{900}1")`, "-LIMIT memory", "JSON.GET k", bulkReply(document))
 }
 
 func TestJSONOversizedReplyPopsNothing(t *testing.T) {

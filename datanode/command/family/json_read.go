@@ -29,7 +29,8 @@ func (j *jsonCall) query(at int, q jsonQuery, reply func(jsondoc.Value)) error {
 	case j.doc.Text == nil:
 		return j.nilOr(q.noKey)
 	case j.path.Legacy && q.noMatch == "" && isMalformed(err):
-		return j.nilOr("")
+		j.Out.Null()
+		return nil
 	case err != nil && !(q.projected && errors.Is(err, errJSONProjection)):
 		return err
 	}

@@ -186,9 +186,10 @@ func jsonMSet(j *jsonCall) error {
 		j.space.Tell("json.mset", key)
 	}
 	if len(applied) < len(j.Args)/3 {
-		return j.nilOr("")
+		j.Out.Null()
+	} else {
+		j.Out.OK()
 	}
-	j.Out.OK()
 	return nil
 }
 

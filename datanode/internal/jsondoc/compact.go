@@ -44,17 +44,30 @@ const TooDeep = "recursion limit exceeded"
 
 // Compact validates the JSON text src, and appends its stored form to dst. The stored form is never longer than src. Of
 // several members with one name, the first keeps its position and gets the value of the last. The error is a
-// *SyntaxError, ErrEncoding or ErrSize.
-func Compact(dst, src []byte) ([]byte, error) { return compact(dst, src, func(int) {}) }
+// *SyntaxError, ErrEncoding, ErrSize or, for a large text with duplicates at many levels, ErrWork.
+func Compact(dst, src []byte) ([]byte, error) {
+	var s Scanner
+	s.Begin(uncharged{})
+	s.Allow(len(src))
+	err := Catch(func() (err error) {
+		dst, err = s.compact(dst, src)
+		return err
+	})
+	return dst, err
+}
 
-// compact calls use before it allocates memory.
-func compact(dst, src []byte, use func(bytes int)) ([]byte, error) {
+// uncharged is the Memory of Compact, whose caller accounts for it.
+type uncharged struct{}
+
+func (uncharged) Use(int) {}
+
+func (s *Scanner) compact(dst, src []byte) ([]byte, error) {
 	if !utf8.Valid(src) {
 		return dst, ErrEncoding
 	}
 	size := min(len(src), BytesMax)
-	use(size)
-	p := parser{src: src, out: slices.Grow(dst, size), base: len(dst), use: use}
+	s.Use(size)
+	p := parser{src: src, out: slices.Grow(dst, size), base: len(dst), work: s}
 	if p.value(0) {
 		if _, more := p.peek(); more {
 			p.failNext("trailing characters")
@@ -85,7 +98,7 @@ type parser struct {
 	base    int            // Where the document starts in out.
 	members []parsedMember // The members of all objects that are open.
 	spare   []byte         // Room for rewriting an object.
-	use     func(bytes int)
+	work    *Scanner
 	err     error
 }
 
@@ -218,7 +231,7 @@ func (p *parser) member(depth int) bool {
 	}
 	if n := len(p.members); n == cap(p.members) {
 		more := max(n, 16)
-		p.use((n + more) * int(unsafe.Sizeof(parsedMember{})))
+		p.work.Use((n + more) * int(unsafe.Sizeof(parsedMember{})))
 		p.members = slices.Grow(p.members, more)
 	}
 	p.members = append(p.members, parsedMember{int32(name), int32(value), int32(len(p.out) - p.base)})
@@ -250,9 +263,10 @@ func (p *parser) dropDuplicates(members []parsedMember) {
 	slices.SortFunc(kept, func(a, b parsedMember) int { return cmp.Compare(a.name, b.name) })
 	if size := len(doc) - start; size > cap(p.spare) {
 		size = max(size, min(2*cap(p.spare), len(p.src)))
-		p.use(size)
+		p.work.Use(size)
 		p.spare = make([]byte, 0, size)
 	}
+	p.work.Spend(2 * (len(doc) - start)) // The object is copied twice, and so is each enclosing one with duplicates.
 	object := p.spare
 	for _, m := range kept {
 		object = append(object, doc[m.name:stringEnd(doc, int(m.name))+len(":")]...)

@@ -95,4 +95,4 @@ func (s *Scanner) Append(dst []byte, parts ...[]byte) []byte {
 func (s *Scanner) AppendByte(dst []byte, c byte) []byte { return append(Grow(s, dst, 1), c) }
 
 // Compact is like the function Compact, and charges the memory that the text really needs.
-func (s *Scanner) Compact(src []byte) (Value, error) { return compact(nil, src, s.Use) }
+func (s *Scanner) Compact(src []byte) (Value, error) { return s.compact(nil, src) }

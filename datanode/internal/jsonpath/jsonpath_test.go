@@ -20,6 +20,7 @@ func FuzzPath(f *testing.F) {
 	for _, path := range []string{
 		"$", ".a.b", "l[-1]", "$..*", `$['a', "l"][0:9:2]`, "$.l[1,1]", `$..[?(@.b >= 1.5e0 && !(@.s =~ "^x") || @ in [1, {'b': null}])]`,
 		"-$.a.b * (2 + length($.l)) % 3", "$.a~", `$..b.append($.l).first()`, `concat($..s, "\\")`, "$[?@ subsetof $.l || @ size 2]", "$.l.stddev()",
+		"$[0]+$[1]", "-$.a",
 	} {
 		f.Add([]byte(path), []byte(`{"a":{"b":2,"s":"x\"]"},"l":[1,{"b":null},[[]],2.5,true]}`))
 	}

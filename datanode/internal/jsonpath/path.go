@@ -89,10 +89,16 @@ const plainBytesMax = 128
 
 // IsPlain reports, without parsing, that a path is short and is either static or malformed.
 func IsPlain(text []byte) bool {
-	for i, c := range text {
-		if i == plainBytesMax || !isNameByte(c) && c != '[' && c != ']' && c != '.' || c == ':' || i > 0 && c == '.' && text[i-1] == '.' {
+	if len(text) > plainBytesMax || len(text) > 0 && (text[0] == '-' || text[0] == '+') {
+		return false
+	}
+	var before byte
+	for _, c := range text {
+		inName := isNameByte(c) && c != ':' && before != ']' // After a bracket, + and the like are operators.
+		if !inName && c != '[' && c != ']' && (c != '.' || before == '.') {
 			return false
 		}
+		before = c
 	}
 	return true
 }

@@ -5,6 +5,7 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 )
@@ -22,6 +23,10 @@ const (
 	parseSteps, classSteps = 256, 32 << 10
 	// instructionBytes is the memory for one instruction of a compiled pattern, including that of a running match.
 	instructionBytes = 256
+	// runeBytes is the memory for each bound of a character class, of which every instruction may get its own copy.
+	runeBytes = 6
+	// foldSteps is the cost of parsing a case-insensitive range that may end beyond ASCII.
+	foldSteps = 8 << 20
 	// matchSteps is the cost of one instruction for one byte of the subject.
 	matchSteps = 2
 )
@@ -66,6 +71,11 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 		cost = classSteps
 	}
 	e.Use((len(source) + 1) * cost)
+	for i := 1; i < len(source) && strings.Contains(source, "(?"); i++ {
+		if source[i-1] == '-' && (source[i] >= utf8.RuneSelf || strings.HasPrefix(source[i:], `\x`)) {
+			e.Spend(foldSteps)
+		}
+	}
 	if whole {
 		source = "^(?:" + source + ")$"
 	}
@@ -73,8 +83,8 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 	if err != nil {
 		return nil
 	}
-	size := instructions(tree) + 2
-	e.Use(size * instructionBytes)
+	size, runes := programSize(tree)
+	e.Use(size*instructionBytes + runes*runeBytes)
 	compiled, err := regexp.Compile(source)
 	if err != nil {
 		return nil
@@ -82,18 +92,20 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 	return &pattern{compiled, size}
 }
 
-// instructions estimates the size of the program for a parsed expression, in which repetitions are unrolled. The parser
-// refuses expressions whose size would overflow.
-func instructions(tree *syntax.Regexp) int {
-	n := 1
+// programSize estimates the instructions of the program for a parsed expression, in which repetitions are unrolled, and
+// the bounds of their character classes. The parser refuses expressions whose size would overflow.
+func programSize(tree *syntax.Regexp) (instructions, runes int) {
+	instructions, runes = 1, len(tree.Rune)
 	if tree.Op == syntax.OpLiteral {
-		n = len(tree.Rune)
+		instructions, runes = max(1, len(tree.Rune)), 0
 	}
 	for _, sub := range tree.Sub {
-		n += instructions(sub)
+		i, r := programSize(sub)
+		instructions, runes = instructions+i, runes+r
 	}
+	times := 1
 	if tree.Op == syntax.OpRepeat {
-		n *= max(1, tree.Min, tree.Max)
+		times = max(1, tree.Min, tree.Max)
 	}
-	return n
+	return instructions * times, runes * times
 }
