@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -33,6 +34,21 @@ func TestPolygonBound(t *testing.T) {
 	corners := strings.Repeat(" 0 0 8 0 8 8 0 8", 2500)
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GEOADD g 1 1 a", ":1", "GEOSEARCH g BYPOLYGON 10000"+corners, "*0",
 		"GEOSEARCH g BYPOLYGON 10001 0 0"+corners, "-ERR GEOSEARCH BYPOLYGON may have at most 10000 vertices")
+}
+
+// A search that tests too many edges is refused and stores nothing. Members outside the bounding box don't count.
+func TestPolygonWorkIsBounded(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	add := strings.Fields("GEOADD g 8.1 1 outside")
+	for i := range 10_000 {
+		add = append(add, "1", "1", strconv.Itoa(i))
+	}
+	b.Do(t, s, add...)
+	polygon := " g BYPOLYGON 10000" + strings.Repeat(" 0 0 8 0 8 8 0 8", 2500)
+	const refused = "-ERR GEOSEARCH BYPOLYGON may make at most 100000000 edge tests"
+	expect(t, b, s, "GEOSEARCH"+polygon, "*0", "GEOADD g 1 1 more", ":1", "GEOSEARCH"+polygon, refused,
+		"SET to v", "+OK", "GEOSEARCHSTORE to"+polygon, refused, "GET to", "$1\r\nv")
 }
 
 // The mean of these vertices is too near the pole to be a valid position. Valkey then finds nothing.

@@ -151,6 +151,7 @@ type GeoArea struct {
 	Radius        float64 // of a circle, in units
 	Width, Height float64 // of a box, in units
 	Unit          float64 // in meters
+	EdgeTests     int     // Number of polygon edges that calls of Distance have tested.
 
 	polygon   []GeoPoint
 	low, high GeoPoint // The corners of the polygon's bounding box, which the circle of Radius covers.

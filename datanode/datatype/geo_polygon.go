@@ -27,6 +27,7 @@ func (g *GeoArea) inPolygon(p GeoPoint) (inside bool) {
 	if p.Lat < g.low.Lat || p.Lat > g.high.Lat || p.Lon < g.low.Lon || p.Lon > g.high.Lon {
 		return false
 	}
+	g.EdgeTests += len(g.polygon)
 	from := g.polygon[len(g.polygon)-1]
 	for _, to := range g.polygon {
 		if (to.Lat > p.Lat) != (from.Lat > p.Lat) && p.Lon < to.Lon+(from.Lon-to.Lon)*(p.Lat-to.Lat)/(from.Lat-to.Lat) {

@@ -85,6 +85,8 @@ func geosearch(c *Ctx, w *dataCall, form geoForm) {
 		g.search(c, w)
 	}
 	switch {
+	case g.area.EdgeTests > polygonEdgeTestsMax:
+		c.fail("ERR GEOSEARCH BYPOLYGON may make at most 100000000 edge tests (vertices times members in the bounding box)")
 	case g.bytes > store.MaxTxBytes:
 		c.Fail(store.ErrTooLarge)
 	case g.stores:
@@ -162,8 +164,12 @@ func (g *geoSearch) box(c *Ctx, at int) (ok bool) {
 	return ok
 }
 
-// polygonVerticesMax bounds the work for each member that a search with BYPOLYGON tests.
-const polygonVerticesMax = 10_000
+const (
+	// polygonVerticesMax bounds the work for each member that a search with BYPOLYGON tests.
+	polygonVerticesMax = 10_000
+	// polygonEdgeTestsMax bounds the work of the whole search.
+	polygonEdgeTestsMax = 100_000_000
+)
 
 // polygon reads Valkey's option BYPOLYGON in Args[at] and returns how many words it takes, or replies with an error.
 func (g *geoSearch) polygon(c *Ctx, at int) (words int, ok bool) {
@@ -319,6 +325,7 @@ func (g *geoSearch) search(c *Ctx, w *dataCall) {
 				more = g.take(c, w, geoHit{member, distance, score, g.found})
 				g.found++
 			}
+			more = more && g.area.EdgeTests <= polygonEdgeTestsMax
 			return more
 		})
 		if !more {
