@@ -153,8 +153,11 @@ type GeoArea struct {
 	Unit          float64 // in meters
 	EdgeTests     int     // Number of polygon edges that calls of Distance have tested.
 
-	polygon   []GeoPoint
-	low, high GeoPoint // The corners of the polygon's bounding box, which the circle of Radius covers.
+	polygon []GeoPoint
+
+	// low and high are the corners of the polygon's bounding box. The circle of Radius reaches all four corners, but may
+	// not cover a box wider than 180 degrees. A search can then miss members, as it does in Valkey.
+	low, high GeoPoint
 }
 
 // Distance returns how far a position is from the center, in meters, if it lies within.
