@@ -74,6 +74,24 @@ func TestBlockedStreamReadersClaim(t *testing.T) {
 	})
 }
 
+// A released entry that was deleted doesn't make writes scan the pending list, and doesn't hide a later released entry.
+func TestBlockedStreamReadersIgnoreDeletedReleases(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		w, s := newWaiters(t)
+		expect(t, w.b, s, "XADD s 1 f v", "$3", "XADD s 2 f v", "$3", "XADD s 3 f v", "$3", "XGROUP CREATE s g 0", "+OK",
+			"XREADGROUP GROUP g a STREAMS s >", "*1", "XACK s g 1", ":1", "XNACK s g FAIL IDS 1 2", ":1", "XDEL s 2", ":1")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g b BLOCK 0 CLAIM 5000 STREAMS s >")
+		expect(t, w.b, s, "XCLAIM s g a 0 3 IDLE 9000 JUSTID", "*1", "XDEL s 1", ":1")
+		w.answered(0, claimReply([3]int64{3, 14000, 1})) // The reader's timer finds the entry, not the write.
+
+		expect(t, w.b, s, "XADD s 4 f v", "$3", "XADD s 5 f v", "$3", "XREADGROUP GROUP g a STREAMS s >", "*1",
+			"XNACK s g FAIL IDS 1 4", ":1", "XDEL s 4", ":1")
+		w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 CLAIM 5000 STREAMS s >")
+		expect(t, w.b, s, "XNACK s g FAIL IDS 1 5", ":1")
+		w.answered(1, claimReply([3]int64{5, time.Now().UnixMilli(), 1}))
+	})
+}
+
 func TestForwardedStreamReaderClaims(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		primary, replica := newReplicaAndPrimary(t)

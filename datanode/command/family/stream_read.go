@@ -392,7 +392,7 @@ func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID
 		waits := r.blocks && undelivered(s, g, 1) == 0
 		// Every write to the stream retries its blocked readers. Unless XNACK has released an entry, they leave the scan
 		// of the pending list to their timers.
-		if !waits || !c.Served || r.claims && hasReleased(g) {
+		if !waits || !c.Served || r.claims && hasReleased(s, g) {
 			claimed = r.claimable(c, s, g)
 		}
 		if waits && len(claimed) == 0 {
@@ -413,10 +413,23 @@ func (r *streamRead) ofGroup(c *Ctx, s *datatype.Stream, after datatype.StreamID
 	return n > 0 || after != newEntries
 }
 
-// hasReleased reports whether the group has entries that XNACK has released.
-func hasReleased(g *datatype.Group) bool {
+// releasedChecksMax is the number of released entries that hasReleased looks up in the stream.
+const releasedChecksMax = 100
+
+// hasReleased reports whether the stream still has an entry that XNACK has released in the group. Deleted entries stay
+// pending, so the search is bounded. An entry beyond the bound is left to the blocked readers' timers.
+func hasReleased(s *datatype.Stream, g *datatype.Group) (found bool) {
 	consumer, ok := g.Consumer([]byte(datatype.ReleasedConsumer))
-	return ok && consumer.Pending > 0
+	if !ok || consumer.Pending == 0 || s.Len() == 0 {
+		return false
+	}
+	left := releasedChecksMax
+	consumer.Each(s.First, func(id datatype.StreamID) bool {
+		found = s.Has(id)
+		left--
+		return !found && left > 0
+	})
+	return found
 }
 
 // seenConsumer returns the named consumer and updates its seen time. Like Redis 7.2, it creates a missing consumer even
