@@ -54,7 +54,9 @@ func (c *Ctx) parseClientFilter(kill bool) (f clientFilter, refusal Error) {
 		default:
 			var test clientTest
 			test, refusal = c.parseClientTest(name, not, args[1])
-			f.tests[word] = func(s *Session) bool { return test(s) != not }
+			// An empty value may come from an unset variable in a shell script, and must not close every connection.
+			matchesNothing := kill && len(args[1]) == 0
+			f.tests[word] = func(s *Session) bool { return !matchesNothing && test(s) != not }
 		}
 		if refusal == family.ErrSyntax && afterIDs && !kill {
 			refusal = errClientListID // In Redis, every argument after ID is an id.

@@ -76,6 +76,17 @@ func TestClientFilters(t *testing.T) {
 	}
 }
 
+func TestClientKillWithAnEmptyValue(t *testing.T) {
+	for name := range strings.FieldsSeq("FLAGS CAPA NAME ADDR LADDR IP LIB-NAME LIB-VER") {
+		for _, filter := range []string{name, "NOT-" + name} {
+			f := newFilterClients(t)
+			if got := f.b.Do(t, f.me, "CLIENT", "KILL", filter, ""); got != ":0\r\n" || len(f.closed) > 0 {
+				t.Errorf("CLIENT KILL with an empty %s answers %q and closes %q", filter, got, f.closed)
+			}
+		}
+	}
+}
+
 func sameWords(got []string, want string) bool {
 	return slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(strings.FieldsSeq(want)))
 }
