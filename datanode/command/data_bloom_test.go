@@ -148,6 +148,19 @@ func TestBloomNamespaceLimits(t *testing.T) {
 	}
 }
 
+// A sparse filter or string becomes dense under a long key, which the quota check must foresee.
+func TestCopyOfSparseValueIsLimited(t *testing.T) {
+	long := strings.Repeat("k", 64<<10)
+	for _, create := range []string{"BF.INSERT f CAPACITY 1000000 ITEMS a b c d e f", "SETBIT f 10000000 1"} {
+		m := newMemoryServer(t, datatype.DefaultLimits)
+		b, s := m.bench, m.session
+		b.Do(t, s, strings.Fields(create)...)
+		bound(t, b, &atollpb.Limits{Bytes: hard(400_000)})
+		expect(t, b, s, "COPY f "+long, "-LIMIT bytes", "RENAME f "+long, "-LIMIT bytes", "SET "+long+" v", "+OK",
+			"RENAME f "+long, "-LIMIT bytes", "COPY f g", ":1", "RENAME f longer", "+OK")
+	}
+}
+
 // Whatever a command stores in an existing filter, a limit just below that refuses it.
 func TestBloomGrowthIsEstimated(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)

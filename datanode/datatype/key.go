@@ -99,6 +99,20 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 	return true
 }
 
+// CopyPadding returns an upper bound on the bytes that a copy of row at the key to stores in addition to those of row.
+// A byte array has larger pieces, or none, under a long key, and then stores the zeros that were left out before.
+func CopyPadding(row *store.Row, to []byte) int64 {
+	var dense int64
+	switch {
+	case !row.Spread:
+	case row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1):
+		dense = storedBloomBytes(int64(row.Length))
+	case row.Type == store.TypeString && len(to) > 1<<defaultPiece/4:
+		dense = int64(row.Length)
+	}
+	return max(0, dense-int64(row.Bytes))
+}
+
 // copySubs copies the per-element rows of the key from in src to the key to. The copies get a new version number, which
 // is part of their row keys and is stored in row.
 func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to []byte) {

@@ -135,14 +135,23 @@ func replyExpiry(c *Ctx, w *dataCall, after, unit int64) {
 	}
 }
 
-// renameGrows returns how many bytes RENAME would add, for the quota check: the amount by which the new key name is
-// longer than the old name. It returns 0 if the new key exists, because overwriting that key frees at least as much.
+// renameGrows returns how many bytes RENAME would add, for the quota check: the zeros that a sparse value stores under
+// its new name, and the amount by which that name is longer. The name doesn't count if the new key exists, because
+// overwriting that key frees at least as much.
 func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
 	longer := len(args[2]) - len(args[1])
-	if longer <= 0 || absent(tx, db, args[1]) == 1 || absent(tx, db, args[2]) == 0 {
+	if longer <= 0 {
 		return 0, nil
 	}
-	return int64(longer), args[2:3]
+	row, ok := tx.Get(tx.DB(db), args[1])
+	if !ok {
+		return 0, nil
+	}
+	bytes = datatype.CopyPadding(&row, args[2])
+	if absent(tx, db, args[2]) == 0 {
+		return bytes, nil
+	}
+	return bytes + int64(longer), args[2:3]
 }
 
 func renameCommand(c *Ctx, w *dataCall)   { rename(c, w, false) }
@@ -201,7 +210,7 @@ func copyUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if taken && !replace {
 		return 0, 0
 	}
-	return bit(!taken), int64(len(row.Data)) + int64(row.Bytes)
+	return bit(!taken), int64(len(row.Data)) + int64(row.Bytes) + datatype.CopyPadding(&row, args[2])
 }
 
 // copyTarget returns the database that COPY is to write to, if its arguments name one.
