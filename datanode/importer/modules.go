@@ -33,6 +33,12 @@ func JSONValue(text []byte) Value {
 	return Value{Form: rdb.TypeModule, Body: datatype.EncodeJSON(text)}
 }
 
+// FitsDocument reports whether the JSON text is within Atoll's limits for a document.
+func FitsDocument(text []byte) bool {
+	d, err := datatype.OpenValue(rdb.TypeModule, datatype.EncodeJSON(text), rdb.Redis)
+	return err == nil && d.Bytes() > 0
+}
+
 // ErrBloom means that a Bloom filter is beyond Atoll's limits, or has a format that isn't known.
 var ErrBloom = errors.New("the Bloom filter can't be imported")
 

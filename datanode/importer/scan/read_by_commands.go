@@ -25,7 +25,7 @@ type plainType struct {
 var plainTypes = map[string]plainType{
 	"string":       {"GET", nil, rdb.TypeString, ""},
 	"bitmap":       {"GET", nil, rdb.TypeString, ""},
-	rdb.ModuleJSON: {"JSON.GET", nil, rdb.TypeString, "string"}, // Unless Reader.Modules is set.
+	rdb.ModuleJSON: {"JSON.GET", nil, rdb.TypeString, "string"}, // If the target can't store the document.
 	"list":         {"LRANGE", []string{"0", "-1"}, rdb.TypeList, ""},
 	"set":          {"SMEMBERS", nil, rdb.TypeSet, ""},
 	"hash":         {"HGETALL", nil, rdb.TypeHash, ""},
@@ -122,7 +122,7 @@ func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string,
 			return fmt.Errorf("%s %.100q: %w", t.command, k.key, refusal)
 		case len(items) == 0: // A collection can't be empty, so the key was just deleted.
 			return r.gone(ctx, k.key)
-		case k.kind == rdb.ModuleJSON && r.Modules:
+		case k.kind == rdb.ModuleJSON && r.Modules && importer.FitsDocument([]byte(items[0])):
 			return r.load(ctx, k, "", r.document([]byte(items[0])), expiry)
 		default:
 			v, err := r.encode(t.form, items)

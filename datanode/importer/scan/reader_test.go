@@ -159,6 +159,17 @@ func TestDocumentsAsStrings(t *testing.T) {
 	to.expect([][2]string{{"GET json", `{"a":1}`}})
 }
 
+// A document beyond Atoll's limits arrives as a string, as all documents did in earlier releases.
+func TestDeepDocumentAsString(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	deep := strings.Repeat("[", 128) + strings.Repeat("]", 128)
+	k.Lines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
+	if left := to.read(dial(t, k), "deep", "flat"); !maps.Equal(left, map[string]string{"deep": "JSON document as string"}) {
+		t.Errorf("left out or converted: %v", left)
+	}
+	to.expect([][2]string{{"GET deep", deep}, {"JSON.GET flat", "1"}})
+}
+
 // Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.
 func TestNumbersStayText(t *testing.T) {
 	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
