@@ -14,8 +14,8 @@ type module struct {
 
 var builtInModules = [...]module{{"bf", "bloom"}, {"ReJSON", "json"}}
 
-// moduleVersion is the version that the modules have in Redis 8.0.0, which is the first Redis to include them.
-const moduleVersion = 80000
+// moduleVersion is the version that the modules have in Redis 8.10.0, whose commands Atoll follows.
+const moduleVersion = 81000
 
 func moduleSpec() family.Spec {
 	return family.Spec{Name: "module", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",

@@ -11,10 +11,10 @@ import (
 func TestModulesAreListed(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AReadSecret)
-	const rest = "$3\r\nver\r\n:80000\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n"
+	const rest = "$3\r\nver\r\n:81000\r\n$4\r\npath\r\n$0\r\n\r\n$4\r\nargs\r\n*0\r\n"
 	for _, c := range []struct{ command, has, lacks string }{
 		{"MODULE LIST", "*2\r\n*8\r\n$4\r\nname\r\n$2\r\nbf\r\n" + rest + "*8\r\n$4\r\nname\r\n$6\r\nReJSON\r\n" + rest, "search"},
-		{"INFO modules", "module:name=ReJSON,ver=80000,", "search"},
+		{"INFO modules", "module:name=ReJSON,ver=81000,", "search"},
 		{"COMMAND LIST FILTERBY MODULE ReJSON", "json.get", "bf.add"},
 		{"COMMAND LIST FILTERBY MODULE bf", "bf.add", "json.get"},
 		{"COMMAND LIST FILTERBY MODULE search", "*0\r\n", "json.get"},
