@@ -29,8 +29,8 @@ import (
 // What must hold:
 //
 //   - Only the primary evicts, and not while the namespace is importing, paused, read-only or suspended.
-//   - One goroutine at a time evicts in a namespace (cache.turn). A goroutine that holds a store handle waits for the
-//     turn only briefly, because the turn's owner may be waiting for a handle.
+//   - One goroutine at a time evicts in a namespace (cache.evictLock). A goroutine that holds a store handle waits for
+//     that lock only briefly, because its owner may be waiting for a handle.
 //   - The worker serves the caches in turn, one bounded step each. If it falls behind, writers evict for themselves, so
 //     no tenant's writes wait for another tenant's eviction.
 //   - Data that has always fitted into the limits loses no key.
@@ -49,8 +49,8 @@ var evictionPolicies = map[atollpb.EvictionPolicy]evict.Policy{
 }
 
 const (
-	// A full cache keeps 1/spareShare of its limits free, up to the two bounds below. Eviction then frees half as much
-	// again.
+	// A full cache keeps 1/spareShare of its limits free, up to the two bounds below. Once less is free, eviction
+	// continues until 1.5 times that amount is free.
 	spareShare    = 64
 	spareKeysMax  = 16 << 10
 	spareBytesMax = 64 << 20
@@ -72,11 +72,11 @@ type cache struct {
 	revision uint64 // Of the namespace's record with that policy.
 	tracker  *evict.Tracker
 
-	turn     chan struct{} // A semaphore for evictor and for resizing the tracker.
-	evictor  *store.Evictor
-	released chan struct{} // Signaled when a batch releases its reserved quota.
-	full     atomic.Bool   // A write has found no room, and the cache has stayed nearly full since.
-	queued   atomic.Bool   // The cache is in evictionState.queue.
+	evictLock chan struct{} // A semaphore for evictor and for resizing the tracker.
+	evictor   *store.Evictor
+	released  chan struct{} // Signaled when a batch releases its reserved quota.
+	full      atomic.Bool   // A write has found no room, and the cache has stayed nearly full since.
+	queued    atomic.Bool   // The cache is in evictionState.queue.
 }
 
 // evictionState is the state of a node's background worker.
@@ -84,6 +84,7 @@ type evictionState struct {
 	pool    *evict.Pool
 	scratch sync.Pool // Of *store.EvictScratch.
 	wake    chan struct{}
+	opened  chan struct{} // Signaled when a cache is created.
 
 	mu     sync.Mutex
 	caches map[uint64]*cache
@@ -113,6 +114,11 @@ func (c *cache) spare(r *rules, now store.Counters) usage {
 	if now.Keys <= evict.ExactKeys || !c.full.Load() {
 		return usage{}
 	}
+	return r.spareMax()
+}
+
+// spareMax returns the room that eviction keeps free in a cache that is full and has many keys.
+func (r *rules) spareMax() usage {
 	limit := r.hardLimits()
 	return usage{min(limit.keys/spareShare, spareKeysMax), min(limit.bytes/spareShare, spareBytesMax)}
 }
@@ -133,7 +139,8 @@ func (e *Executor) cacheOf(st *namespaceState, data *store.Namespace, ns *tenant
 		return c
 	}
 	v.close(v.caches[ns.ID])
-	c := &cache{state: st, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision, turn: make(chan struct{}, 1), released: make(chan struct{}, 1)}
+	c := &cache{state: st, data: data, policy: ns.Eviction, revision: ns.ModifiedRevision}
+	c.evictLock, c.released = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.tracker = v.pool.NewTracker(evictionPolicies[ns.Eviction], data.Counters().Keys, e.env.NowMS())
 	c.evictor = data.NewEvictor(c.tracker)
 	data.Track(c.tracker)
@@ -142,6 +149,7 @@ func (e *Executor) cacheOf(st *namespaceState, data *store.Namespace, ns *tenant
 	}
 	v.caches[ns.ID] = c
 	st.cache.Store(c)
+	wakeUp(v.opened) // If ns is from an old view, only a review closes the cache again.
 	return c
 }
 
@@ -152,14 +160,6 @@ func (v *evictionState) close(c *cache) {
 		c.state.cache.Store(nil)
 		c.data.Track(nil)
 		c.tracker.Close()
-	}
-}
-
-// signal notifies the receiver of a channel with a buffer of one, without blocking.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 
@@ -185,9 +185,9 @@ func (e *Executor) prepareCache(s *Session, data *store.Namespace, locks *store.
 // tryResize adapts the tracker's memory, unless another goroutine is evicting, which does that too.
 func (c *cache) tryResize(keys int64) {
 	select {
-	case c.turn <- struct{}{}:
+	case c.evictLock <- struct{}{}:
 		c.tracker.Resize(keys)
-		<-c.turn
+		<-c.evictLock
 	default:
 	}
 }
@@ -199,7 +199,7 @@ func (v *evictionState) enqueue(c *cache) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.queue = append(v.queue, c)
-	signal(v.wake)
+	wakeUp(v.wake)
 }
 
 // dequeue returns the next cache that needs the worker, or nil.
@@ -211,13 +211,13 @@ func (v *evictionState) dequeue() *cache {
 	}
 	c := v.queue[0]
 	if v.queue[0], v.queue = nil, v.queue[1:]; len(v.queue) > 0 {
-		signal(v.wake)
+		wakeUp(v.wake)
 	}
 	c.queued.Store(false)
 	return c
 }
 
-// evictStep acquires a store handle for evictBatch. The caller has the cache's turn, and holds no store handle.
+// evictStep acquires a store handle for evictBatch. The caller holds c.evictLock, but no store handle.
 func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, err error) {
 	c.tracker.Resize(c.data.Counters().Keys)
 	handle, err := e.node.Acquire(c.state.id)
@@ -229,7 +229,7 @@ func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, er
 }
 
 // evictBatch evicts one batch of keys if the cache lacks room for more, besides its spare room. It returns what it has
-// freed, and whether there was anything to do. waits is as in store.TxOptions. The caller has the cache's turn.
+// freed, and whether there was anything to do. waits is as in store.TxOptions. The caller holds c.evictLock.
 func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits func()) (freed usage, needed bool, err error) {
 	ns := handle.View().Namespace(c.state.id)
 	if !handle.Primary() || !evicts(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.state.cache.Load() != c ||

@@ -14,10 +14,14 @@ import (
 //
 // The batch ends before the command, and commits the earlier ones. The session then releases its locks and its store
 // handle, reserves the quota that the command needs, and evicts until the reservation fits. Since other writes can't
-// take reserved room, the second attempt is sure to pass, and a large value isn't starved by small ones.
+// take reserved room, the second attempt always finds enough, and small writes can't starve a large one.
 //
 // A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs on beyond the limit,
 // is discarded if its writes don't fit, and runs again once there is room for all of them.
+//
+// A single command with a large estimate is measured in the same way, because the estimate is a worst case: ZRANGESTORE
+// may copy ten members or the whole source. It is retried as the first command of a batch on its session's goroutine,
+// so that discarding it affects no other command. A command whose estimate exceeds the whole cache is not run.
 
 // errOOM is Redis' error for a write that eviction can't make room for.
 const errOOM = Error("OOM command not allowed when used memory > 'maxmemory'.")
@@ -33,6 +37,8 @@ type roomState struct {
 	need     usage
 	reserved quotaReservation // Set if makeRoom has made room.
 	refusal  Error            // Set if makeRoom has failed.
+	measure  bool             // The command runs beyond the limit, and checkOverdraft then checks its real growth.
+	declined bool             // makeRoom has already found once that the namespace doesn't evict.
 }
 
 // end releases the room after the command was answered or abandoned.
@@ -57,8 +63,15 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 		return refusal
 	case s.multi.running: // This covers scripts too.
 		sc.reserved.overdrawn = true
+	case s.room.measure && s.room.refusal == noRefusal:
+		sc.reserved.overdrawn = true
+		return noRefusal // The estimate isn't reserved, because other writers would evict for it.
 	case s.room.reserved.stats == nil:
-		return sc.wantRoom(s, sc.reserved.refused)
+		refusal = sc.wantRoom(s, sc.reserved.refused)
+		if refusal == noRefusal && s.room.need.bytes > s.ns.rules.spareMax().bytes {
+			s.room.measure, s.room.need = true, usage{}
+		}
+		return refusal
 	}
 	sc.reserved.add(sc.reserved.refused.keys, sc.reserved.refused.bytes)
 	return noRefusal
@@ -72,7 +85,7 @@ func (sc *scratch) wantRoom(s *Session, need usage) Error {
 	if s.room.refusal != noRefusal {
 		return s.room.refusal
 	}
-	s.room = roomState{active: true, wanted: true, need: need}
+	s.room = roomState{active: true, wanted: true, need: need, measure: s.room.measure, declined: s.room.declined}
 	return noRefusal
 }
 
@@ -89,8 +102,8 @@ func (sc *scratch) exceedsCache(s *Session, need usage) Error {
 	return noRefusal
 }
 
-// checkOverdraft is called at the end of a MULTI or a script. If their writes don't fit, it returns errRestartBatch or
-// the error for the client.
+// checkOverdraft is called at the end of a MULTI, a script or a measured command. If their writes don't fit, it returns
+// errRestartBatch or the error for the client.
 func (sc *scratch) checkOverdraft(s *Session) error {
 	if !sc.reserved.overdrawn {
 		return nil
@@ -98,11 +111,12 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	sc.reserved.overdrawn = false
 	st, grown := s.ns.state, sc.tx.Growth()
 	need := usage{max(grown.Keys, 0), max(grown.Bytes, 0)}
+	sc.reserved.add(max(need.keys-sc.reserved.keys, 0), max(need.bytes-sc.reserved.bytes, 0))
 	others := st.reserved().plus(usage{-sc.reserved.keys, -sc.reserved.bytes})
 	refusal := noRefusal
 	switch {
 	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
-	case sc.ctx.shared: // The growth includes other commands' writes, so run the script by itself first.
+	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
 		refusal = sc.exceedsCache(s, need)
@@ -129,22 +143,22 @@ func (r *rules) lacks(now store.Counters, need, all usage) bool {
 // the loop restores the spare room itself, and keeps the session if that has worked.
 func (e *Executor) evictInLoop(sc *scratch, s *Session, handle StoreHandle) {
 	c, need := s.ns.state.cache.Load(), s.room.need
-	if c == nil {
+	if c == nil || s.room.measure {
 		return
 	}
 	c.full.Store(true)
-	if spare := c.spare(s.ns.rules, c.data.Counters()); need.keys > spare.keys || need.bytes > spare.bytes || !c.takeTurn(sc.onWait) {
+	if spare := c.spare(s.ns.rules, c.data.Counters()); need.keys > spare.keys || need.bytes > spare.bytes || !c.lockBriefly(sc.onWait) {
 		return
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.evictLock }()
 	_, _, err := e.evictBatch(c, handle, need, sc.onWait)
 	s.room.wanted = err != nil || s.ns.rules.lacks(c.data.Counters(), need, c.state.reserved().plus(need))
 }
 
-// takeTurn waits for the cache's turn for at most releaseWait. It calls waits, if that is not nil, before it blocks.
-func (c *cache) takeTurn(waits func()) bool {
+// lockBriefly waits for c.evictLock for at most releaseWait. It calls waits, if that is not nil, before it blocks.
+func (c *cache) lockBriefly(waits func()) bool {
 	select {
-	case c.turn <- struct{}{}:
+	case c.evictLock <- struct{}{}:
 		return true
 	default:
 	}
@@ -154,7 +168,7 @@ func (c *cache) takeTurn(waits func()) bool {
 	t := time.NewTimer(releaseWait)
 	defer t.Stop()
 	select {
-	case c.turn <- struct{}{}:
+	case c.evictLock <- struct{}{}:
 		return true
 	case <-t.C:
 		return false
@@ -168,11 +182,12 @@ func (st *namespaceState) reserved() usage {
 
 // makeRoom evicts until the session's next command fits, for at most Limits.EvictTimeout. The next attempt at the
 // command finds the result in s.room. If the namespace or the node's role has changed, there is no result, and that
-// attempt takes the new path. The caller must hold no lock and no store handle.
+// attempt takes the new path. If that attempt comes here again, as an admin's write to a suspended namespace does, the
+// command gets OOM. The caller must hold no lock and no store handle.
 func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	s.room.wanted = false
 	c := s.ns.state.cache.Load()
-	if c == nil {
+	if c == nil || s.room.measure && s.room.need == (usage{}) { // In the second case, the need is not yet known.
 		return
 	}
 	ctx, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
@@ -183,9 +198,10 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	}
 	s.room.reserved.release()
 	switch {
-	case errors.Is(err, errNotEvicting):
+	case errors.Is(err, errNotEvicting) && !s.room.declined:
+		s.room.declined = true
 	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
-	case errors.Is(err, store.ErrNoVictim) || ctx.Err() != nil:
+	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, errNotEvicting) || ctx.Err() != nil:
 		s.room.refusal = errOOM
 	default:
 		s.room.refusal = Error(ErrorText(err))
@@ -195,15 +211,16 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 // evictFor reserves the room that a session needs, and evicts until the reservation fits.
 func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 	select {
-	case c.turn <- struct{}{}:
+	case c.evictLock <- struct{}{}:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.evictLock }()
 	st, need := c.state, s.room.need
 	s.room.reserved.stats = st
 	s.room.reserved.add(need.keys, need.bytes)
-	// After a limit was lowered, the worker may need minutes to reach it. Until then a write only pays for itself.
+	// After a limit was lowered, the worker may need minutes to reach it. Until then a write evicts only as much as
+	// it adds.
 	lowered := s.ns.rules.excess(c.data.Counters(), usage{}).positive()
 	var freed usage
 	for forOthers := false; ctx.Err() == nil; {
@@ -223,7 +240,8 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 			continue
 		case err == nil, errors.Is(err, store.ErrLocked):
 		case errors.Is(err, store.ErrNoVictim) && reserved != need && !forOthers: // Other writes may bring victims.
-		case errors.Is(err, errNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()): // An admin.
+		case errors.Is(err, errNotEvicting) && e.Paused(st.id) && !e.pauses.sessionPaused(s, e.env.NowMS()):
+			// CLIENT PAUSE stops eviction but not an admin's session, so the write waits here for the pause to end.
 		default:
 			return err
 		}

@@ -12,16 +12,19 @@ import (
 func (e *Executor) RunEviction(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var changed <-chan struct{}
+	var changed, opened <-chan struct{} // Both are nil while a review is due, so that nothing postpones it.
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-changed:
-			changed = nil
+			changed, opened = nil, nil
+			timer.Reset(reviewDelay)
+		case <-opened:
+			changed, opened = nil, nil
 			timer.Reset(reviewDelay)
 		case <-timer.C:
-			if changed = e.node.Changed(); e.reviewCaches() {
+			if changed, opened = e.node.Changed(), e.eviction.opened; e.reviewCaches() {
 				timer.Reset(reviewEvery)
 			}
 		case <-e.eviction.wake:
@@ -37,11 +40,11 @@ func (e *Executor) RunEviction(ctx context.Context) {
 // write or review queues it.
 func (e *Executor) evictAhead(c *cache) {
 	select {
-	case c.turn <- struct{}{}:
+	case c.evictLock <- struct{}{}:
 	default: // A writer is evicting.
 		return
 	}
-	defer func() { <-c.turn }()
+	defer func() { <-c.evictLock }()
 	if _, needed, err := e.evictStep(c, usage{}); needed && err == nil {
 		e.eviction.enqueue(c)
 	}

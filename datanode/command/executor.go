@@ -137,6 +137,7 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
 	e.eviction.pool, e.eviction.wake = evict.NewPool(int64(l.EvictionBytes)), make(chan struct{}, 1)
+	e.eviction.opened = make(chan struct{}, 1)
 	if e.yield = c.Yield; e.yield == nil {
 		e.yield = runtime.Gosched
 	}

@@ -132,7 +132,7 @@ type quotaReservation struct {
 	// as of the last measurement by the cover method.
 	grown, size int64
 	refused     usage // What the last refused command would have added.
-	// overdrawn is set while a MULTI or a script runs on beyond the limits of a namespace with an eviction policy.
+	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) runs beyond a cache's limits.
 	overdrawn bool
 }
 
@@ -163,7 +163,7 @@ func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
 		if c := r.stats.cache.Load(); c != nil {
-			signal(c.released)
+			wakeUp(c.released)
 		}
 		*r = quotaReservation{}
 	}
@@ -342,7 +342,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
-	if sc.reserved.overdrawn { // checkOverdraft decides at the end.
+	if sc.reserved.overdrawn && cmd.Exchange == nil { // checkOverdraft decides at the end, but UNFLUSH must not evict.
 		return noRefusal
 	}
 	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so

@@ -260,6 +260,11 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			}
 			continue
 		}
+		if s.room.measure {
+			if err := sc.checkOverdraft(s); err != nil {
+				return false, err
+			}
+		}
 		s.room.end()
 		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
 			return false, nil

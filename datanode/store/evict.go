@@ -18,6 +18,8 @@ type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
 	epoch   uint64 // The epoch of the last eviction.
+	// lockFreed is Tx.Freed of the last Begin that failed. No transaction begins until it is closed.
+	lockFreed <-chan struct{}
 }
 
 // NewEvictor returns an Evictor for the tracker that was passed to Track.
@@ -59,7 +61,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		return freed, ErrImporting
 	case keys <= 0:
 		return freed, ErrNoVictim
-	case !n.gateFree():
+	case e.lockedOut() || !n.gateFree():
 		return freed, ErrLocked
 	}
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
@@ -80,6 +82,16 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	return e.deleteVictims(sc, goal)
 }
 
+// lockedOut reports whether the lock on which Begin last gave up is still held.
+func (e *Evictor) lockedOut() bool {
+	select {
+	case <-e.lockFreed:
+		e.lockFreed = nil
+	default:
+	}
+	return e.lockFreed != nil
+}
+
 // deleteVictims deletes the victims that still qualify, in their order, until the goal is reached.
 func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters) (freed Counters, err error) {
 	n, tx, victims := e.cursor.ns, &sc.tx, sc.victims.List
@@ -88,6 +100,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters) (freed Counters
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))
 	}
 	if !n.Begin(tx, TxOptions{Write: true, Hashes: sc.hashes, Revision: sc.Revision, Frees: true, Gathered: true, Waits: sc.Waits}) {
+		e.lockFreed = tx.Freed()
 		return freed, ErrLocked
 	}
 	defer tx.End()

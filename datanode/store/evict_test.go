@@ -1,8 +1,10 @@
 package store_test
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"sync"
 	"testing"
 
@@ -80,5 +82,37 @@ func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
 func checkCacheImage(t *testing.T, o store.Options, name string) {
 	if _, err := store.Verify(t.Context(), o, store.Check{Namespaces: []uint64{1}, Say: func(p replog.Finding) { t.Errorf("%s: %+v", name, p) }}); err != nil {
 		t.Fatalf("%s: %v", name, err)
+	}
+}
+
+// While a script holds a victim's lock, only the first Evict waits for it.
+func TestEvictWaitsOnceForScript(t *testing.T) {
+	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
+	n, tx, key := s.Namespace(1), new(store.Tx), []byte("k")
+	tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0)
+	n.Track(tracker)
+	defer s.Enter().Leave()
+	n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
+	tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: key})
+	if err := tx.Commit(store.Local); err != nil {
+		t.Fatal(err)
+	}
+	tx.End()
+
+	n.Begin(tx, store.TxOptions{Write: true, Script: true, Hashes: []uint64{store.HashKey(0, key)}})
+	evictor, waited := n.NewEvictor(tracker), false
+	sc := &store.EvictScratch{Waits: func() { waited = true }}
+	for i := range 3 {
+		waited = false
+		if _, err := evictor.Evict(sc, store.Counters{Keys: 1}); !errors.Is(err, store.ErrLocked) || waited != (i == 0) {
+			t.Errorf("call %d: %v, waited: %t", i, err, waited)
+		}
+	}
+	tx.End()
+	for n.Counters().Keys > 0 {
+		if _, err := evictor.Evict(sc, store.Counters{Keys: 1}); err != nil && !errors.Is(err, store.ErrLocked) {
+			t.Fatal(err)
+		}
+		runtime.Gosched()
 	}
 }

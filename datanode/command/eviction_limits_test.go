@@ -1,0 +1,86 @@
+package command_test
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/tidwall/redcon"
+)
+
+// An admin may write to a suspended namespace, in which nothing is evicted.
+func TestSuspendedCacheRefusesAdmin(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{EvictTimeout: time.Hour})
+	settle(t, b, func(a *atollpb.Namespace) {
+		asCache(t, "allkeys-lru", 1, 0)(a)
+		a.Id, a.Name, a.Suspended = commandtest.DefaultID, "__namespace", true
+	})
+	admin := b.Session(t, commandtest.AdminSecret)
+	expect(t, b, admin, "SET a 1", "+OK", "SET b 1", replyOOM, "EVAL redis.call('set','b',1) 0", replyOOM,
+		"MULTI", "+OK", "SET b 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: OOM")
+	expectKeys(t, b, admin, "a")
+}
+
+// A command whose estimate doesn't fit evicts only for what it really adds.
+func TestEvictionMeasuresLargeWrites(t *testing.T) {
+	large := strings.Repeat("v", 60_000)
+	b, s := newCache(t, "allkeys-lru", 0, 100_000)
+	expect(t, b, s, "SET a 1", "+OK", "SET big "+large, "+OK", "SET big "+large, "+OK", "SET big "+large+" NX", "$-1",
+		"BF.RESERVE filter 0.001 10000000", "-OOM the write needs")
+	expectKeys(t, b, s, "a big")
+
+	// The write leaves a cross-connection batch, is discarded once, and takes effect once.
+	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewJoint()
+	s.Out.Reset(1 << 20)
+	other.Out.Reset(1 << 20)
+	if !j.Begin() || !j.Add(s, pipelineOf("INCR a", "APPEND new "+large[:41_000], "INCR a")) || !j.Add(other, pipelineOf("INCR a")) {
+		t.Fatal("the commands don't join the batch")
+	}
+	var rest []redcon.Command
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { rest = r.Rests[0] })
+	j.End()
+	err := b.Executor.Execute(t.Context(), s, rest, func() error { return nil })
+	if got := string(s.Out.Bytes()) + string(other.Out.Bytes()); err != nil || got != ":2\r\n:41000\r\n:4\r\n:3\r\n" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	expectKeys(t, b, s, "a new")
+
+	for _, tt := range []struct{ add, store string }{{"ZADD board 1 ", "ZRANGESTORE top board 0 0"}, {"SADD board ", "SDIFFSTORE top board board"}} {
+		b, s := newCache(t, "allkeys-lru", 0, 100_000)
+		for i := 0; b.Node.Data.Usage(commandtest.AID).Bytes < 55_000; i++ {
+			expect(t, b, s, tt.add+large[:500]+strconv.Itoa(i), ":1")
+		}
+		got := b.Pipeline(t, s, line("INCR n"), line(tt.store), line("INCR n"))
+		if n := evictedKeys(t, b, s); n != 0 || strings.Contains(got, "-") || !strings.HasSuffix(got, ":2\r\n") {
+			t.Errorf("%s has evicted %d keys, and the replies are %q", tt.store, n, got)
+		}
+	}
+}
+
+func TestUnflushInTransactionEvictsNothing(t *testing.T) {
+	b, s := newCache(t, "allkeys-lru", 3, 0)
+	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET x 1 y 1 z 1", "+OK",
+		"MULTI", "+OK", "SET w 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys")
+	expectKeys(t, b, s, "x y z")
+}
+
+func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b, s := newCache(t, "allkeys-lru", 10, 0)
+		runEviction(t, b)
+		expect(t, b, s, "SET a 1", "+OK")
+		stale := b.Executor.StaleBatch(s)
+		settle(t, b, func(*atollpb.Namespace) {})
+		time.Sleep(3 * time.Second)
+		stale()
+		time.Sleep(3 * time.Second)
+		if n := b.Executor.EvictionBytes(); n != 0 {
+			t.Errorf("without a policy, eviction holds %d bytes", n)
+		}
+	})
+}
