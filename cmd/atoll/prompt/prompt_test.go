@@ -257,7 +257,7 @@ func TestComplete(t *testing.T) {
 		want []string
 	}{
 		{"GETR", []string{"GETRANGE"}},
-		{"hset", []string{"hset", "hsetex", "hsetnx"}},
+		{"hset", []string{"hset", "hsetex", "hsetexpire", "hsetnx"}},
 		{"CLIENT GETN", []string{"CLIENT GETNAME"}},
 		{"client kil", []string{"client kill"}},
 		{"get x", nil},
@@ -272,7 +272,7 @@ func TestComplete(t *testing.T) {
 	if line != "hset" || pos != 4 || !ok {
 		t.Errorf("first TAB: %q, %d, %v", line, pos, ok)
 	}
-	for i, want := range []string{"hsetex", "hsetnx", "hset"} {
+	for i, want := range []string{"hsetex", "hsetexpire", "hsetnx", "hset"} {
 		if line, pos, _ = c.complete(line, pos, '\t'); line != want {
 			t.Errorf("TAB %d: %q", i+2, line)
 		}
