@@ -9,8 +9,9 @@ const (
 	// DefaultBytes is the memory of a node's trackers if the node has no memory budget.
 	DefaultBytes = 64 << 20
 
-	// A table is sized for slotsPerKey slots per key, and grows when it has fewer than slotsPerKeyMin. The spare slots
-	// make full buckets rare, and hold the records of evicted keys.
+	// A table is sized for slotsPerKey slots per key, and grows when the keys have increased by a quarter. The spare
+	// slots hold the records of evicted keys, and make full buckets rare, in which a new key displaces a hot key's record.
+	// The queue gets memory only if that leaves the table slotsPerKeyMin.
 	slotsPerKey    = 3
 	slotsPerKeyMin = 2
 	tableBytesMin  = 1 << 10
@@ -113,7 +114,7 @@ func (t *Tracker) hold(tableBytes, queueBytes int64) bool {
 // Crowded reports whether Resize would enlarge the table for this many keys.
 func (t *Tracker) Crowded(keys int64) bool {
 	have := t.table.Load().bytes()
-	if have >= max(keys*slotsPerKeyMin*slotBytes, tableBytesMin) {
+	if tableBytesFor(keys) <= have+have/4 {
 		return false
 	}
 	want, _ := t.sizes(keys)
