@@ -23,7 +23,7 @@ type namespaceCounters struct {
 	evictedKeys  atomic.Uint64 // Keys that were deleted to make room.
 
 	families  [familiesMax]atomic.Pointer[familyStats] // Indexed by command.family; nil before the first call.
-	errors    [family.ErrorCodes]atomic.Uint64         // Error replies, by code.
+	errors    [family.CountedCodes]atomic.Uint64         // Error replies, by code.
 	byCommand atomic.Pointer[byCommand]                // Nil if the namespace has no counters per command.
 	base      atomic.Pointer[counts]                   // The counts at the last CONFIG RESETSTAT.
 	flow      rateMeter
@@ -35,7 +35,7 @@ type counts struct {
 	hits, misses, expired, fields           uint64
 	evictedKeys                             uint64
 	rejected, evicted                       uint64 // Connections; counted only for the node.
-	errors                                  [family.ErrorCodes]uint64
+	errors                                  [family.CountedCodes]uint64
 }
 
 // plus adds o if by is 1, and subtracts o if by is ^uint64(0), which is -1 modulo 2^64.

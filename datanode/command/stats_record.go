@@ -130,7 +130,7 @@ func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused 
 
 // countErrors adds the session's recent error replies to its namespace's counters.
 func (e *Executor) countErrors(s *Session) {
-	errors := s.Out.Errors()
+	errors := s.Out.ErrorCounts()
 	if errors == nil {
 		return
 	}

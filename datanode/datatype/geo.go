@@ -153,7 +153,7 @@ type GeoArea struct {
 	Unit          float64 // in meters
 	EdgeTests     int     // Number of polygon edges that calls of Distance have tested.
 
-	polygon []GeoPoint
+	polygon *[]GeoPoint // A pointer, so that a GeoArea stays comparable.
 
 	// low and high are the corners of the polygon's bounding box. The circle of Radius reaches all four corners, but may
 	// not cover a box wider than 180 degrees. A search can then miss members, as it does in Valkey.

@@ -5,7 +5,7 @@ import "math"
 // GeoPolygon returns the area within a polygon. As in Valkey, its edges are straight lines on a map of longitudes and
 // latitudes, and distances are measured from the mean of its vertices on the sphere.
 func GeoPolygon(vertices []GeoPoint) GeoArea {
-	g := GeoArea{Unit: 1, polygon: vertices, low: vertices[0], high: vertices[0]}
+	g := GeoArea{Unit: 1, polygon: &vertices, low: vertices[0], high: vertices[0]}
 	var x, y, z float64
 	for _, p := range vertices {
 		g.low = GeoPoint{min(g.low.Lon, p.Lon), min(g.low.Lat, p.Lat)}
@@ -27,9 +27,10 @@ func (g *GeoArea) inPolygon(p GeoPoint) (inside bool) {
 	if p.Lat < g.low.Lat || p.Lat > g.high.Lat || p.Lon < g.low.Lon || p.Lon > g.high.Lon {
 		return false
 	}
-	g.EdgeTests += len(g.polygon)
-	from := g.polygon[len(g.polygon)-1]
-	for _, to := range g.polygon {
+	vertices := *g.polygon
+	g.EdgeTests += len(vertices)
+	from := vertices[len(vertices)-1]
+	for _, to := range vertices {
 		if (to.Lat > p.Lat) != (from.Lat > p.Lat) && p.Lon < to.Lon+(from.Lon-to.Lon)*(p.Lat-to.Lat)/(from.Lat-to.Lat) {
 			inside = !inside
 		}

@@ -20,6 +20,9 @@ import (
 
 const modulePath = "github.com/atolldb/atoll"
 
+// growing lists the constants that are defined to grow: with the format version, the number of types, and the Redis version.
+var growing = []string{"rpc.FormatNewest", "store.TypesEnd", "script.Version"}
+
 // TestGoAPI compares the exported Go names with those of each release. Where two releases conflict, for example in a function's signature,
 // the later release wins, and the changelog must name the declaration.
 func TestGoAPI(t *testing.T) {
@@ -39,7 +42,7 @@ func TestGoAPI(t *testing.T) {
 			_, contradicted := contradictions[name]
 			contradicted = contradicted || contradictions[strings.TrimSuffix(name, path.Ext(name))] == "removed"
 			switch {
-			case name == "rpc.FormatNewest": // its value grows with each format version
+			case slices.Contains(growing, name) && strings.HasPrefix(change, "value changed"):
 			case !contradicted, change == "removed" && strings.Count(name, ".") == 1:
 				t.Errorf("%s of %s: %s; keep the name in the package's deprecated.go", name, r.commit, change)
 			case !strings.Contains(string(changelog), "`"+name+"`"):

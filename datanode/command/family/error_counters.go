@@ -1,9 +1,12 @@
 package family
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
-// ErrorCodes is the number of error codes that have their own counters.
-const ErrorCodes = len(errorCodes)
+// CountedCodes is the number of error codes that have their own counters.
+const CountedCodes = len(errorCodes)
 
 // ErrorCode returns the error code with index i.
 func ErrorCode(i int) string { return errorCodes[i] }
@@ -11,31 +14,34 @@ func ErrorCode(i int) string { return errorCodes[i] }
 // codeBytesMax exceeds the length of the longest error code.
 const codeBytesMax = 32
 
-// errorCodes lists the error codes, the first words of error replies, that have their own counters. The last entry
-// stands for all other codes.
+// errorCodes lists the error codes, the first words of error replies, that have their own counters. The entry
+// at otherCode stands for all other codes. Indexes are exported, so new codes are appended.
 var errorCodes = [...]string{
-	"ERR", "BUSY", "BUSYGROUP", "BUSYKEY", "DAMAGED", "EXECABORT", "INVALIDOBJ", "LIMIT", "LOADING", "MAYBE", "MISCONF", "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO",
-	"NOSCRIPT", "NSREADONLY", "NSSUSPENDED", "OOM", "READONLY", "STALEVIEW", "TRYAGAIN", "UNBLOCKED", "WRONGPASS", "WRONGTYPE", "other",
+	"ERR", "BUSY", "BUSYKEY", "DAMAGED", "EXECABORT", "INVALIDOBJ", "LIMIT", "LOADING", "MAYBE", "MISCONF", "NOAUTH", "NOPERM", "NOPROTO", "NOSCRIPT", "NSREADONLY", "NSSUSPENDED",
+	"READONLY", "STALEVIEW", "TRYAGAIN", "WRONGPASS", "WRONGTYPE", "other", "BUSYGROUP", "NOGROUP", "OOM", "UNBLOCKED",
 }
+
+const otherCode = 21
 
 // note counts an error reply by its code. The executor later moves the counts to the namespace's counters.
 func (r *Reply) note(text string) {
 	if r.errors == nil {
-		r.errors = new([ErrorCodes]uint32)
+		r.errors = new([CountedCodes]uint32)
 	}
-	code, i := text, 0
+	code := text
 	if end := strings.IndexAny(text, " \r"); end >= 0 {
 		code = text[:end]
 	}
-	for i < len(errorCodes)-1 && errorCodes[i] != code {
-		i++
+	i := slices.Index(errorCodes[:], code)
+	if i < 0 {
+		i = otherCode
 	}
 	r.errors[i]++
 	r.failed, r.fresh = true, true
 }
 
-// Errors returns the number of error replies per code since the last call of Forget, or nil if there were none.
-func (r *Reply) Errors() *[ErrorCodes]uint32 {
+// ErrorCounts returns the number of error replies per code since the last call of Forget, or nil if there were none.
+func (r *Reply) ErrorCounts() *[CountedCodes]uint32 {
 	if !r.failed {
 		return nil
 	}

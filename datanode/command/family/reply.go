@@ -28,7 +28,7 @@ type Reply struct {
 
 	failed bool // errors has a count that isn't zero.
 	fresh  bool // An error was written since the last call of Erred.
-	errors *[ErrorCodes]uint32
+	errors *[CountedCodes]uint32
 }
 
 // headerBytesMax is an upper bound for the RESP framing around one value, in bytes.
