@@ -3,7 +3,7 @@ package family
 // ErrorCodes is the length of the result of Reply.Errors.
 //
 // Deprecated: Use CountedCodes.
-const ErrorCodes = otherCode + 1
+const ErrorCodes int = otherCode + 1
 
 // Errors is like ErrorCounts, but counts the codes from index ErrorCodes on as "other".
 //
