@@ -23,7 +23,7 @@ type namespaceCounters struct {
 	evictedKeys  atomic.Uint64 // Keys that were deleted to make room.
 
 	families  [familiesMax]atomic.Pointer[familyStats] // Indexed by command.family; nil before the first call.
-	errors    [family.CountedCodes]atomic.Uint64         // Error replies, by code.
+	errors    [family.CountedCodes]atomic.Uint64       // Error replies, by code.
 	byCommand atomic.Pointer[byCommand]                // Nil if the namespace has no counters per command.
 	base      atomic.Pointer[counts]                   // The counts at the last CONFIG RESETSTAT.
 	flow      rateMeter
