@@ -67,16 +67,17 @@ func streamState(t *testing.T, c *redis.Client, key string) string {
 		return reply
 	}
 	info := ask("XINFO", "STREAM", key).(map[any]any)
-	state := fmt.Sprintln(ask("XRANGE", key, "-", "+"), info["last-generated-id"], info["max-deleted-entry-id"], info["entries-added"])
+	var state strings.Builder
+	fmt.Fprintln(&state, ask("XRANGE", key, "-", "+"), info["last-generated-id"], info["max-deleted-entry-id"], info["entries-added"])
 	for _, group := range ask("XINFO", "GROUPS", key).([]any) {
 		g := group.(map[any]any)
-		state += fmt.Sprintln(g["name"], g["last-delivered-id"])
+		fmt.Fprintln(&state, g["name"], g["last-delivered-id"])
 		for _, entry := range ask("XPENDING", key, g["name"], "-", "+", 1<<30).([]any) {
 			p := entry.([]any)
-			state += fmt.Sprintln(p[0], p[1], p[3]) // The id, the consumer and the delivery count.
+			fmt.Fprintln(&state, p[0], p[1], p[3]) // The id, the consumer and the delivery count.
 		}
 	}
-	return state
+	return state.String()
 }
 
 // streamLoad sends random stream commands.

@@ -18,11 +18,12 @@ import (
 
 // claimReply is the reply of XREADGROUP with CLAIM for the stream s. Each entry is its id, its idle time and its delivery count.
 func claimReply(entries ...[3]int64) string {
-	reply := fmt.Sprintf("*1\r\n*2\r\n$1\r\ns\r\n*%d\r\n", len(entries))
+	var reply strings.Builder
+	fmt.Fprintf(&reply, "*1\r\n*2\r\n$1\r\ns\r\n*%d\r\n", len(entries))
 	for _, e := range entries {
-		reply += fmt.Sprintf("*4\r\n$3\r\n%d-0\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n:%d\r\n:%d\r\n", e[0], e[1], e[2])
+		fmt.Fprintf(&reply, "*4\r\n$3\r\n%d-0\r\n*2\r\n$1\r\nf\r\n$1\r\nv\r\n:%d\r\n:%d\r\n", e[0], e[1], e[2])
 	}
-	return reply
+	return reply.String()
 }
 
 // CLAIM returns the longest idle entries first, then new ones, and skips deleted ones. XNACK sets the delivery count by its mode.
@@ -145,10 +146,10 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	const n = 1100
 	var fill [][]string
-	ids := ""
+	var ids strings.Builder
 	for i := range n {
 		fill = append(fill, []string{"XADD", "s", fmt.Sprint(i + 1), "f", "v"})
-		ids += fmt.Sprint(" ", i+1)
+		fmt.Fprint(&ids, " ", i+1)
 	}
 	for i := range n {
 		g := fmt.Sprint(i)
@@ -157,7 +158,7 @@ func TestStreamReferenceChecksAreBounded(t *testing.T) {
 	b.Pipeline(t, s, fill...)
 	expect(t, b, s, "COPY s copy", ":1")
 	const refused = "DELREF and ACKED may check 1000000 references"
-	for _, l := range []string{fmt.Sprint("XDELEX s DELREF IDS ", n, ids), fmt.Sprint("XDELEX s ACKED IDS ", n, ids), "XADD s ACKED MAXLEN 0 5000 f v"} {
+	for _, l := range []string{fmt.Sprint("XDELEX s DELREF IDS ", n, ids.String()), fmt.Sprint("XDELEX s ACKED IDS ", n, ids.String()), "XADD s ACKED MAXLEN 0 5000 f v"} {
 		if got := b.Do(t, s, strings.Fields(l)...); !strings.HasPrefix(got, "-ERR") || !strings.Contains(got, refused) {
 			t.Errorf("%.30s: %.200q", l, got)
 		}

@@ -54,11 +54,12 @@ func TestLargeModuleValues(t *testing.T) {
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
 	source, m := newMove(t, Address{}), newMove(t, Address{})
 	source.ask(fmt.Sprintf(`JSON.SET document $ ["%x"]`, noise), "BF.RESERVE filter 0.01 1 EXPANSION 2000", "BF.RESERVE sparse 0.01 4000000", "BF.ADD sparse a")
-	add := "BF.MADD filter"
+	var add strings.Builder
+	add.WriteString("BF.MADD filter")
 	for i := range 2100 { // The third sub-filter is the large one.
-		add += fmt.Sprint(" ", i)
+		fmt.Fprint(&add, " ", i)
 	}
-	source.ask(add)
+	source.ask(add.String())
 	deep := JSONValue(fmt.Appendf(nil, `%s"%x"%s`, strings.Repeat("[", 128), noise, strings.Repeat("]", 128)))
 	m.valueMax, m.leaveOut = 64<<20, true
 	if err := m.importFile(dumpOf(recordOf(source, "document") + recordOf(source, "filter") + "\x07\x04deep" + string(deep.Body) + recordOf(source, "sparse"))); err != nil {

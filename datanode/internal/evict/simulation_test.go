@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -205,10 +206,11 @@ func TestHitRatio(t *testing.T) {
 			return hitRatio(tr.requests, c.request)
 		}
 		redisLRU, redisLFU, anyKey := model(false), model(true), ours(Random, 200)
-		line := fmt.Sprintf("%-9s  model lru %.1f lfu %.1f  random %.1f", tr.name, redisLRU, redisLFU, anyKey)
+		var line strings.Builder
+		fmt.Fprintf(&line, "%-9s  model lru %.1f lfu %.1f  random %.1f", tr.name, redisLRU, redisLFU, anyKey)
 		for _, bytesPerKey := range []int{200, 40, 8} {
 			lru, lfu := ours(LRU, bytesPerKey), ours(LFU, bytesPerKey)
-			line += fmt.Sprintf("  %d B/key: lru %.1f lfu %.1f", bytesPerKey, lru, lfu)
+			fmt.Fprintf(&line, "  %d B/key: lru %.1f lfu %.1f", bytesPerKey, lru, lfu)
 			switch {
 			case bytesPerKey < slotBytes:
 				if tr.name[0] == 'z' && min(lru, lfu) < anyKey {
@@ -220,6 +222,6 @@ func TestHitRatio(t *testing.T) {
 				t.Errorf("%s with %d bytes per key: LFU is behind", tr.name, bytesPerKey)
 			}
 		}
-		t.Log(line)
+		t.Log(line.String())
 	}
 }
