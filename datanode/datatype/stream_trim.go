@@ -45,17 +45,27 @@ func (s *Stream) Trim(t Trim) uint64 {
 	if most == 0 || !t.ByLength && !s.First.Less(t.Before) {
 		return 0
 	}
-	switch t.Refs {
-	case Acked:
-		return s.Deleter(Acked, nil).trimAcked(t, most)
-	case DelRef:
-		d, c := s.Deleter(DelRef, nil), s.findCut(most, t)
-		d.dropReferences(c)
-		s.cut(c)
-		d.Save() // Saving reuses the buffer that holds c.names, so it comes last.
-		return c.n
+	if t.Refs == KeepRef {
+		return s.cut(s.findCut(most, t))
 	}
-	return s.cut(s.findCut(most, t))
+	// A Deleter makes its stream escape to the heap. Giving it a copy saves an allocation when XADD has no such policy.
+	escaping := *s
+	n := escaping.trimReferenced(t, most)
+	*s = escaping
+	return n
+}
+
+// trimReferenced removes up to most entries under the policy DelRef or Acked, and returns their number.
+func (s *Stream) trimReferenced(t Trim, most uint64) uint64 {
+	d := s.Deleter(t.Refs, nil)
+	if t.Refs == Acked {
+		return d.trimAcked(t, most)
+	}
+	c := s.findCut(most, t)
+	d.dropReferences(c)
+	s.cut(c)
+	d.Save() // Saving reuses the buffer that holds c.names, so it comes last.
+	return c.n
 }
 
 // findCut describes the removal of up to n entries. It scans the entries that go, or those that stay if they are
