@@ -1,6 +1,8 @@
 // Package arena provides the reusable memory that a transaction copies keys and values into.
 package arena
 
+import "slices"
+
 const (
 	// RetainMax is the largest buffer, in bytes, that Reset keeps for reuse.
 	RetainMax = 1 << 20
@@ -34,7 +36,8 @@ func (a *Arena) Zeros(n int) []byte {
 	}
 	a.Reserve(n)
 	at := len(a.Buf)
-	a.Buf = append(a.Buf, make([]byte, n)...)
+	a.Buf = slices.Grow(a.Buf, n)[:at+n]
+	clear(a.Buf[at:])
 	return a.Buf[at:len(a.Buf):len(a.Buf)]
 }
 
