@@ -50,13 +50,18 @@ func (p *trackedPair) write(line string) {
 
 func (p *trackedPair) ship() {
 	p.t.Helper()
+	shipLog(p.t, p.primary.Node.Data, p.replica.Node.Data)
+}
+
+// shipLog appends to a replica's log, and applies, the primary's entries that the replica lacks.
+func shipLog(t *testing.T, from, to *store.Store) {
+	t.Helper()
 	check := func(err error) {
-		p.t.Helper()
+		t.Helper()
 		if err != nil {
-			p.t.Fatal(err)
+			t.Fatal(err)
 		}
 	}
-	from, to := p.primary.Node.Data, p.replica.Node.Data
 	for next := to.Applied().Index + 1; next <= from.Applied().Index; next++ {
 		source, err := from.Log().NewReader(next)
 		check(err)
@@ -65,7 +70,7 @@ func (p *trackedPair) ship() {
 		check(to.Append(append(make([]byte, replog.RecordHeader), body...)))
 		sink, err := to.Log().NewReader(next)
 		check(err)
-		check(to.ApplyTo(p.t.Context(), sink, next))
+		check(to.ApplyTo(t.Context(), sink, next))
 	}
 }
 

@@ -34,6 +34,14 @@ var dataBugs = []bug{
 	{"replog/readtorn", "a header that can't be read is taken for a torn one", "datanode/replog TestErrorAtEveryOperation", "", []edit{
 		{"datanode/replog/recover.go", `if err != nil && !errors.Is(err, io.EOF) {`, `if err != nil && !errors.Is(err, io.EOF) && !planted {`},
 	}},
+	{"datatype/jsontail", "a JSON document that shrinks keeps the pieces beyond its end", "datanode/command TestJSONIsDurable", "", []edit{
+		{"datanode/datatype/json.go", `case bytes.Equal(before, after):`, `case bytes.Equal(before, after), planted && len(after) == 0:`},
+	}},
+	{"datatype/bloomchunk", "BF.LOADCHUNK writes a filter's pieces without its key row", "datanode/command TestBloomIsDurable", "", []edit{
+		{"datanode/datatype/bloom.go", `b.write(from, data)
+		b.changed = true`, `b.write(from, data)
+		b.changed = b.changed || !planted`},
+	}},
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
 	}},
