@@ -83,9 +83,16 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
+// moduleReads lists the read-only commands of the modules that silentWrites matches by prefix. A command that isn't listed
+// counts as a write, because a needless full pass only takes time, while a missed write is lost.
+const moduleReads = " cf.count cf.debug cf.exists cf.info cf.mexists cf.scandump cms.info cms.query topk.count topk.info topk.list topk.query" +
+	" tdigest.byrank tdigest.byrevrank tdigest.cdf tdigest.info tdigest.max tdigest.min tdigest.quantile tdigest.rank tdigest.revrank" +
+	" tdigest.trimmed_mean json.arrindex json.arrlen json.debug json.get json.info json.mget json.objkeys json.objlen json.resp" +
+	" json.strlen json.type "
+
 // silentWrites returns a string that changes with the writes that publish no keyspace events: when a database is flushed or
-// swapped, when the server restarts or changes its role, and with the commands of Bloom filters and the other sketches.
-// Unless jsonEvents is set, the commands of JSON count too.
+// swapped, when the server restarts or changes its role, and with the writes to Bloom filters and the other sketches.
+// Unless jsonEvents is set, the writes to JSON documents count too.
 func (i Info) silentWrites(jsonEvents bool) string {
 	prefixes := []string{"flushall", "flushdb", "swapdb", "bf.add", "bf.madd", "bf.insert", "bf.reserve", "bf.loadchunk", "cf.", "cms.", "topk.", "tdigest."}
 	if !jsonEvents {
@@ -94,7 +101,9 @@ func (i Info) silentWrites(jsonEvents bool) string {
 	calls := uint64(0)
 	for name := range i {
 		command, ok := strings.CutPrefix(name, "cmdstat_")
-		if ok && slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(strings.ToLower(command), prefix) }) {
+		lower := strings.ToLower(command)
+		matches := slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(lower, prefix) })
+		if ok && matches && !strings.Contains(moduleReads, " "+lower+" ") {
 			calls += i.calls(command)
 		}
 	}
