@@ -135,15 +135,12 @@ func (r *jsonDump) quote(s []byte) {
 	}
 }
 
-// jsonNumberMax is enough bytes for the text of any number.
-const jsonNumberMax = 32
-
 func (r *jsonDump) signed(n int64) {
-	r.add(strconv.AppendInt(make([]byte, 0, jsonNumberMax), n, 10)...)
+	r.add(strconv.AppendInt(make([]byte, 0, jsondoc.NumberBytesMax), n, 10)...)
 }
 
 func (r *jsonDump) unsigned(n uint64) {
-	r.add(strconv.AppendUint(make([]byte, 0, jsonNumberMax), n, 10)...)
+	r.add(strconv.AppendUint(make([]byte, 0, jsondoc.NumberBytesMax), n, 10)...)
 }
 
 // float appends a number that has a precision of 32 or 64 bits.
@@ -152,7 +149,7 @@ func (r *jsonDump) float(f float64, bits int) {
 		r.Fail()
 		return
 	}
-	r.add(jsondoc.AppendFloat(make([]byte, 0, jsonNumberMax), f, bits)...)
+	r.add(jsondoc.AppendFloat(make([]byte, 0, jsondoc.NumberBytesMax), f, bits)...)
 }
 
 // container appends an array or an object that is nested in depth others. It calls element n times. Each call consumes
