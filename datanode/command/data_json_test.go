@@ -8,7 +8,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
-	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
@@ -20,13 +19,7 @@ import (
 
 // The transcripts hold the replies of Redis with RedisJSON 8.10.
 func TestJSONTranscripts(t *testing.T) {
-	const dir = "testdata/transcriptjson"
-	for name, limits := range map[string]datatype.Limits{"inline": datatype.DefaultLimits, "pieces": datatype.LimitsOf(1, 4)} {
-		t.Run(name, func(t *testing.T) {
-			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
-		})
-	}
-	t.Run("redis", func(t *testing.T) { compare.Transcripts(t, dir, redisWithJSON) })
+	runTranscripts(t, "testdata/transcriptjson", datatype.LimitsOf(1, 4), redisWithJSON)
 }
 
 func bulkReply(text string) string { return fmt.Sprintf("$%d\r\n%s\r\n", len(text), text) }

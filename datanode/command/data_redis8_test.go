@@ -24,15 +24,7 @@ func redis8(t *testing.T, options ...string) func() compare.Conn {
 }
 
 func TestTranscripts8(t *testing.T) {
-	const dir = "testdata/transcript8"
-	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
-		t.Run(name, func(t *testing.T) {
-			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
-		})
-	}
-	t.Run("redis", func(t *testing.T) {
-		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn { return redis8(t)() })
-	})
+	runTranscripts(t, "testdata/transcript8", datatype.LimitsOf(1, 40), func(t *testing.T) compare.Conn { return redis8(t)() })
 }
 
 // The keyspace events, and their order, match Redis 8.

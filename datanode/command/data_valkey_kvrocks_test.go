@@ -12,20 +12,12 @@ import (
 
 // TestTranscriptsValkey covers the commands and options that Valkey 9 has and Redis doesn't.
 func TestTranscriptsValkey(t *testing.T) {
-	const dir = "testdata/transcriptvalkey"
-	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
-		t.Run(name, func(t *testing.T) {
-			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
-		})
-	}
-	t.Run("valkey", func(t *testing.T) {
-		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
-			c := compare.Redis(t)()
-			if replies, err := c.Do([]string{"DELIFEQ"}); err != nil || strings.Contains(replies[0].Text, "unknown command") {
-				t.Skipf("redis-server is not Valkey 9: %v, %v", replies, err)
-			}
-			return c
-		})
+	runTranscripts(t, "testdata/transcriptvalkey", datatype.LimitsOf(1, 40), func(t *testing.T) compare.Conn {
+		c := compare.Redis(t)()
+		if replies, err := c.Do([]string{"DELIFEQ"}); err != nil || strings.Contains(replies[0].Text, "unknown command") {
+			t.Skipf("redis-server is not Valkey 9: %v, %v", replies, err)
+		}
+		return c
 	})
 }
 

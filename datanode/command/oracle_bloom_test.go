@@ -28,13 +28,7 @@ func redisWithBloom(t *testing.T) compare.Conn {
 }
 
 func TestBloomTranscripts(t *testing.T) {
-	const dir = "testdata/transcriptbloom"
-	for name, limits := range bloomLayouts {
-		t.Run(name, func(t *testing.T) {
-			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
-		})
-	}
-	t.Run("redis", func(t *testing.T) { compare.Transcripts(t, dir, redisWithBloom) })
+	runTranscripts(t, "testdata/transcriptbloom", bloomLayouts["spread"], redisWithBloom)
 }
 
 // scanDump returns the cursor and the data of each chunk of a filter, or nil if the key holds none.

@@ -58,6 +58,17 @@ func (m *memoryServer) Do(commands ...[]string) ([]compare.Value, error) {
 	return replies, nil
 }
 
+// runTranscripts runs the transcripts in dir against Atoll with the default limits, against Atoll with the limits spread,
+// under which small values take several rows, and against the reference server that the transcripts describe.
+func runTranscripts(t *testing.T, dir string, spread datatype.Limits, reference func(*testing.T) compare.Conn) {
+	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": spread} {
+		t.Run(name, func(t *testing.T) {
+			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
+		})
+	}
+	t.Run("redis", func(t *testing.T) { compare.Transcripts(t, dir, reference) })
+}
+
 func TestTranscripts(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
 		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
