@@ -22,7 +22,7 @@ import (
 
 func TestJSONIsDurable(t *testing.T) {
 	text := `"` + strings.Repeat("0123456789", 150) + `"`
-	checkDurable(t, [][]string{
+	m := checkDurable(t, [][]string{
 		{"JSON.SET", "inline", "$", `{"n":1}`},
 		{"JSON.NUMINCRBY", "inline", "$.n", "1"},
 		{"JSON.SET", "spread", "$", `{"n":1,"text":` + text + `,"list":[]}`},
@@ -34,11 +34,12 @@ func TestJSONIsDurable(t *testing.T) {
 		{"JSON.MSET", "spread", "$.n", "1000", "inline", "$.new", text}, // Rewrites all pieces, and spreads a document.
 		{"JSON.DEL", "inline", "$.new"},
 	})
+	expect(t, m.bench, m.session, "JSON.GET inline", bulkReply(`{"n":2}`), "JSON.GET spread", bulkReply(`{"n":1000,"text":`+text+`,"list":[`+text+`]}`))
 }
 
 func TestBloomIsDurable(t *testing.T) {
 	items := numberedItems(120)
-	checkDurable(t, [][]string{
+	m := checkDurable(t, [][]string{
 		{"BF.RESERVE", "inline", "0.01", "2"},
 		{"BF.ADD", "inline", "a"},
 		{"BF.MADD", "inline", "b", "c", "d"}, // Scales within the key row.
@@ -51,12 +52,15 @@ func TestBloomIsDurable(t *testing.T) {
 		{"BF.LOADCHUNK", "loaded", "1025", strings.Repeat("x", 1024)},
 		{"BF.LOADCHUNK", "loaded", "1200", strings.Repeat("y", 100)},
 	})
+	if found := bloomCount(t, m, "BF.MEXISTS", "spread", 0, len(items)); found != len(items) {
+		t.Errorf("%d of %d items are found", found, len(items))
+	}
 }
 
 // checkDurable executes writes with the durability local. After each write, a replica must equal the primary. After each
 // power cut, the data must be that of the last acknowledged write or of the write in flight. The writes must leave the
-// key "inline" in one row, and the key "spread" in several.
-func checkDurable(t *testing.T, writes [][]string) {
+// key "inline" in one row, and the key "spread" in several. The result is the primary.
+func checkDurable(t *testing.T, writes [][]string) *memoryServer {
 	disk := &cutDisk{MemFS: vfs.NewCrashableMem(), rng: rand.New(rand.NewPCG(seedtest.Seed(t), 0))}
 	o := storetest.Options(t, errorfs.Wrap(disk.MemFS, errorfs.InjectorFunc(disk.before)), "data")
 	o.WriteBufferBytes, o.SegmentBytes = 64<<10, 32<<10 // With this buffer, a new spread value takes several log entries.
@@ -102,6 +106,7 @@ func checkDurable(t *testing.T, writes [][]string) {
 			checkRecovery(t, o, states[cut.acknowledged:min(cut.acknowledged+2, len(states))])
 		})
 	}
+	return &memoryServer{tb: t, bench: b, session: s}
 }
 
 // checkRecovery runs the offline check on a disk, and requires that its store opens with one of the allowed contents.

@@ -40,7 +40,7 @@ var dataBugs = []bug{
 	{"datatype/bloomchunk", "BF.LOADCHUNK writes a filter's pieces without its key row", "datanode/command TestBloomIsDurable", "", []edit{
 		{"datanode/datatype/bloom.go", `b.write(from, data)
 		b.changed = true`, `b.write(from, data)
-		b.changed = b.changed || !planted`},
+		b.changed = !planted`},
 	}},
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
