@@ -18,7 +18,7 @@ type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
 	epoch   uint64 // The epoch of the last eviction.
-	// lockFreed is Tx.Freed of the last Begin that failed. No transaction begins until it is closed.
+	// lockFreed is Tx.Freed of the last Begin that failed. Until it is closed, Evict skips locked victims.
 	lockFreed <-chan struct{}
 }
 
@@ -46,6 +46,9 @@ var (
 // evictKeysMax is the most keys that one transaction evicts.
 const evictKeysMax = 256
 
+// evictKeysExtra is how many more victims Evict selects while a script holds locks, to replace the locked ones.
+const evictKeysExtra = 32
+
 // Evict deletes keys in one transaction, until they amount to both goal.Keys and goal.Bytes, and returns their amount.
 // Its work is bounded, so it may free less, or nothing. The caller must have called Store.Enter.
 // Evict returns ErrNoVictim, ErrLocked, or an error of Commit.
@@ -61,7 +64,7 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 		return freed, ErrImporting
 	case keys <= 0:
 		return freed, ErrNoVictim
-	case e.lockedOut() || !n.gateFree():
+	case !n.gateFree():
 		return freed, ErrLocked
 	}
 	if epoch := n.store.Applied().Epoch; epoch != e.epoch { // Another primary may have written keys in the meantime.
@@ -70,6 +73,10 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	}
 	mean := max(now.Bytes/max(now.Keys, 1), 1)
 	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
+	skipLocked := e.lockedOut()
+	if skipLocked {
+		want = min(want+evictKeysExtra, evictKeysMax)
+	}
 	e.cursor.waits = sc.Waits
 	defer func() {
 		e.cursor.waits = nil
@@ -79,7 +86,30 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	if e.tracker.Select(&sc.victims, &e.cursor, int(want), keys); len(sc.victims.List) == 0 {
 		return freed, nil
 	}
-	return e.deleteVictims(sc, goal)
+	victims := sc.victims.List
+	if skipLocked {
+		if victims = n.unlockedVictims(victims); len(victims) == 0 {
+			return freed, ErrLocked
+		}
+	}
+	return e.deleteVictims(sc, victims, goal)
+}
+
+// unlockedVictims moves the victims whose locks are free to the front, in their order, and returns that prefix.
+func (n *Namespace) unlockedVictims(victims []evict.Victim) []evict.Victim {
+	if !n.gate.TryRLock() {
+		return nil
+	}
+	defer n.gate.RUnlock()
+	free := 0
+	for i, v := range victims {
+		if m := &n.stripes[HashKey(v.DB, v.Name)&uint64(len(n.stripes)-1)]; m.TryLock() {
+			m.Unlock()
+			victims[free], victims[i] = v, victims[free]
+			free++
+		}
+	}
+	return victims[:free]
 }
 
 // lockedOut reports whether the lock on which Begin last gave up is still held.
@@ -93,8 +123,8 @@ func (e *Evictor) lockedOut() bool {
 }
 
 // deleteVictims deletes the victims that still qualify, in their order, until the goal is reached.
-func (e *Evictor) deleteVictims(sc *EvictScratch, goal Counters) (freed Counters, err error) {
-	n, tx, victims := e.cursor.ns, &sc.tx, sc.victims.List
+func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal Counters) (freed Counters, err error) {
+	n, tx := e.cursor.ns, &sc.tx
 	sc.hashes = sc.hashes[:0]
 	for i := range victims {
 		sc.hashes = append(sc.hashes, HashKey(victims[i].DB, victims[i].Name))

@@ -116,3 +116,35 @@ func TestEvictWaitsOnceForScript(t *testing.T) {
 		runtime.Gosched()
 	}
 }
+
+// While a script holds the lock of the first victim, Evict takes the next ones.
+func TestEvictSkipsLockedVictims(t *testing.T) {
+	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))
+	n, tx := s.Namespace(1), new(store.Tx)
+	tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.TTL, Volatile: true}, 10, 0)
+	n.Track(tracker)
+	defer s.Enter().Leave()
+	n.Begin(tx, store.TxOptions{Write: true, Exclusive: true})
+	for i := range byte(10) {
+		tx.Put(tx.DB(0), []byte{i}, store.Row{Type: store.TypeString, Data: []byte{i}, ExpireMS: 1<<50 + int64(i)})
+	}
+	if err := tx.Commit(store.Local); err != nil {
+		t.Fatal(err)
+	}
+	tx.End()
+
+	n.Begin(tx, store.TxOptions{Write: true, Script: true, Hashes: []uint64{store.HashKey(0, []byte{0})}})
+	defer tx.End()
+	evictor, sc := n.NewEvictor(tracker), new(store.EvictScratch)
+	if _, err := evictor.Evict(sc, store.Counters{Keys: 1}); !errors.Is(err, store.ErrLocked) {
+		t.Fatalf("the first call: %v", err)
+	}
+	for range 3 {
+		if freed, err := evictor.Evict(sc, store.Counters{Keys: 1}); err != nil || freed.Keys != 1 {
+			t.Errorf("freed %d keys: %v", freed.Keys, err)
+		}
+	}
+	if _, ok := tx.Get(tx.DB(0), []byte{0}); !ok {
+		t.Error("the locked key was evicted")
+	}
+}
