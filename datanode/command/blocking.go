@@ -127,9 +127,11 @@ type waiter struct {
 	state           waiterState
 	cancelRequested bool  // The wait was cancelled while a batch had reserved the waiter. It ends unless that batch serves it.
 	retry           bool  // The waiter must retry its own command, because a batch couldn't serve it.
-	onlyDue         bool  // The waiter retries only because On.Retry has passed, and has kept no write from the waiters behind it.
 	panicked        bool  // The command has panicked, so no other session's batch may call it.
 	refusal         Error // The error to reply with, for example after CLIENT UNBLOCK ERROR.
+	// onlyDue is set for a retry that only the On.Retry timer has caused. A write clears it if it stops serving a key's
+	// queue at this waiter, because the retry must then go on to serve the waiters behind it.
+	onlyDue bool
 }
 
 const (
