@@ -21,7 +21,7 @@ func (e *Executor) restartBatch(
 ) bool {
 	switch {
 	case errors.Is(err, errRestartBatch):
-		e.restartWithoutScript(sc, parts, handle, data)
+		e.rerunPreceding(sc, parts, handle, data)
 	case isPrimaryChange(err) && e.retryBatch(parts, handle):
 	case errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, onlyFrees), errors.Is(err, errSplit):
 		for i := range parts {
@@ -37,9 +37,10 @@ func (e *Executor) restartBatch(
 	return true
 }
 
-// restartWithoutScript handles a batch that was discarded because one of its scripts must be restarted. It executes the
-// commands that precede the script again, if there are any. The caller then runs the script in a batch of its own.
-func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
+// rerunPreceding handles a batch that was discarded with errRestartBatch, by a script, a MULTI or a measured command. It
+// executes the commands that precede that command again, if there are any. The caller then runs the command in a batch
+// of its own. A MULTI is restarted as a whole.
+func (e *Executor) rerunPreceding(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	part := &parts[0]
 	before := part.done - 1
 	part.undo()

@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/tidwall/redcon"
@@ -62,10 +65,76 @@ func TestEvictionMeasuresLargeWrites(t *testing.T) {
 	}
 }
 
+// A batch's estimates can far exceed its real growth. While it runs, other writers must neither evict for them nor fail.
+func TestEstimatesOfRunningBatch(t *testing.T) {
+	incrs := func(n int) [][]string { return slices.Repeat([][]string{line("INCR n")}, n) }
+	multi := func(n int) [][]string {
+		return slices.Concat([][]string{{"MULTI"}}, incrs(n), [][]string{{"HOLD"}, {"EXEC"}})
+	}
+	script := func(n string) [][]string {
+		return [][]string{{"EVAL", "for i = 1, " + n + " do redis.call('incr', KEYS[1]) end return redis.call('hold')", "1", "n"}}
+	}
+	for _, tt := range []struct {
+		name, policy string
+		batch        [][]string
+		waits        bool // The other writer waits for the batch to end.
+	}{
+		{"MULTI beyond the limit", "allkeys-lru", multi(50), false},
+		{"MULTI up to the limit", "allkeys-lru", multi(10), false},
+		{"MULTI without a policy", "noeviction", multi(12), false},
+		{"script beyond the limit", "allkeys-lru", script("50"), false},
+		{"script up to the limit", "allkeys-lru", script("10"), false},
+		{"pipeline beyond the limit", "allkeys-lru", append(incrs(12), line("HOLD")), false},
+		{"pipeline up to the limit", "allkeys-lru", append(incrs(10), line("HOLD")), true},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				resume := make(chan struct{})
+				hold := family.Spec{Name: "hold", Arity: 1, Flags: family.FlagReadOnly, Scope: family.ScopeTenant, Run: func(c *family.Ctx) {
+					<-resume
+					c.Out.OK()
+				}}
+				b := commandtest.NewWith(t, append(command.All(), hold), command.Limits{})
+				settle(t, b, asCache(t, tt.policy, 20, 0))
+				s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+				for _, key := range keysBeside("n", "old", 10) {
+					expect(t, b, s, "SET "+key+" v", "+OK")
+				}
+				batch, set := make(chan string, 1), make(chan string, 1)
+				go func() { batch <- b.Pipeline(t, s, tt.batch...) }()
+				bubbletest.Wait()
+				go func() { set <- b.Do(t, other, "SET", keysBeside("n", "new", 1)[0], "v") }()
+				time.Sleep(time.Second)
+				if waits := len(set) == 0; waits != tt.waits {
+					t.Errorf("the other writer waits: %t", waits)
+				}
+				close(resume)
+				if got := <-set + <-batch; strings.Contains(got, "-") {
+					t.Errorf("the replies are %q", got)
+				}
+				expect(t, b, s, "DBSIZE", ":12\r\n")
+			})
+		})
+	}
+}
+
+// keysBeside returns n keys that don't share a lock stripe with key.
+func keysBeside(key, prefix string, n int) (keys []string) {
+	const stripesMin = 16
+	for i := 0; len(keys) < n; i++ {
+		if k := prefix + strconv.Itoa(i); store.HashKey(0, []byte(k))%stripesMin != store.HashKey(0, []byte(key))%stripesMin {
+			keys = append(keys, k)
+		}
+	}
+	return keys
+}
+
 func TestUnflushInTransactionEvictsNothing(t *testing.T) {
 	b, s := newCache(t, "allkeys-lru", 3, 0)
-	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET x 1 y 1 z 1", "+OK",
-		"MULTI", "+OK", "SET w 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys")
+	const refused = "-EXECABORT Transaction discarded because of: LIMIT keys"
+	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
+		"MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", refused, "MSET y 1 z 1", "+OK",
+		"MULTI", "+OK", "SET w 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", refused)
 	expectKeys(t, b, s, "x y z")
 }
 

@@ -14,10 +14,11 @@ import (
 //
 // The batch ends before the command, and commits the earlier ones. The session then releases its locks and its store
 // handle, reserves the quota that the command needs, and evicts until the reservation fits. Since other writes can't
-// take reserved room, the second attempt always finds enough, and small writes can't starve a large one.
+// take reserved room, the second attempt is not refused for lack of room, and small writes can't starve a large one.
+// A writer never evicts for the reservation of a running batch, which is only an estimate. It waits for that batch.
 //
-// A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs on beyond the limit,
-// is discarded if its writes don't fit, and runs again once there is room for all of them.
+// A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs without
+// reserving quota, is discarded if its writes don't fit, and runs again once there is room for all of them.
 //
 // A single command with a large estimate is measured in the same way, because the estimate is a worst case: ZRANGESTORE
 // may copy ten members or the whole source. It is retried as the first command of a batch on its session's goroutine,
@@ -26,8 +27,8 @@ import (
 // errOOM is Redis' error for a write that eviction can't make room for.
 const errOOM = Error("OOM command not allowed when used memory > 'maxmemory'.")
 
-// releaseWait is how long a writer waits for other batches to release their reserved quota before it evicts for them
-// too. Reservations are estimates, so evicting for them at once would empty a small cache.
+// releaseWait is how long a writer waits for reserved quota to be released before it also evicts for the reservations
+// of other waiting writers. These may be estimates too, so evicting for them at once would empty a small cache.
 const releaseWait = 10 * time.Millisecond
 
 // roomState is the state of a session whose next command has found the cache full.
@@ -40,6 +41,9 @@ type roomState struct {
 	measure  bool             // The command runs beyond the limit, and checkOverdraft then checks its real growth.
 	declined bool             // makeRoom has already found once that the namespace doesn't evict.
 }
+
+// needUnknown reports whether the command has yet to run once, so that its growth can be measured.
+func (r *roomState) needUnknown() bool { return r.measure && r.need == usage{} }
 
 // end releases the room after the command was answered or abandoned.
 func (r *roomState) end() {
@@ -61,11 +65,9 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	switch {
 	case sc.tx.Importing() || cmd.Exchange != nil:
 		return refusal
-	case s.multi.running: // This covers scripts too.
+	case s.multi.running, s.room.measure && s.room.refusal == noRefusal: // multi.running covers scripts too.
 		sc.reserved.overdrawn = true
-	case s.room.measure && s.room.refusal == noRefusal:
-		sc.reserved.overdrawn = true
-		return noRefusal // The estimate isn't reserved, because other writers would evict for it.
+		return noRefusal
 	case s.room.reserved.stats == nil:
 		refusal = sc.wantRoom(s, sc.reserved.refused)
 		if refusal == noRefusal && s.room.need.bytes > s.ns.rules.spareMax().bytes {
@@ -118,6 +120,11 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
+	case sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
+		refusal = family.ErrLimitBytes
+		if s.ns.rules.lacks(sc.ctx.NS.Counters(), usage{keys: need.keys}, others.plus(need)) {
+			refusal = errLimitKeys
+		}
 	case s.room.reserved.stats != nil: // The second attempt may need a little more, which the worker then evicts.
 		refusal = sc.exceedsCache(s, need)
 	default:
@@ -129,6 +136,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 		st.counters.limited.Add(1)
 		return refusal
 	}
+	s.room.reserved.release() // The batch's reservation replaces it. Otherwise other writers would evict for both.
 	return nil
 }
 
@@ -187,7 +195,7 @@ func (st *namespaceState) reserved() usage {
 func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	s.room.wanted = false
 	c := s.ns.state.cache.Load()
-	if c == nil || s.room.measure && s.room.need == (usage{}) { // In the second case, the need is not yet known.
+	if c == nil || s.room.needUnknown() {
 		return
 	}
 	ctx, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
@@ -217,7 +225,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 	}
 	defer func() { <-c.evictLock }()
 	st, need := c.state, s.room.need
-	s.room.reserved.stats = st
+	s.room.reserved.stats, s.room.reserved.waiting = st, true
 	s.room.reserved.add(need.keys, need.bytes)
 	// After a limit was lowered, the worker may need minutes to reach it. Until then a write evicts only as much as
 	// it adds.
@@ -230,7 +238,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 		}
 		more := need
 		if forOthers {
-			more = reserved
+			more = usage{st.waitingKeys.Load(), st.waitingBytes.Load()}
 		}
 		c.full.Store(true)
 		step, needed, err := e.evictStep(c, more)

@@ -129,18 +129,34 @@ type quotaReservation struct {
 	stats       *namespaceState
 	keys, bytes int64
 	// grown is how many bytes the transaction adds to the namespace, and size is the transaction's own size. Both are
-	// as of the last measurement by the cover method.
+	// as of the last measurement by cover or trim.
 	grown, size int64
 	refused     usage // What the last refused command would have added.
-	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) runs beyond a cache's limits.
+	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) writes to a cache without
+	// reserving quota. checkOverdraft checks and reserves the real growth at its end.
 	overdrawn bool
+	exchanged bool // The batch has run a command with family.Spec.Exchange, such as UNFLUSH.
+	waiting   bool // The reservation belongs to a roomState, not to a batch.
 }
 
 // add changes the reservation by the given amounts, which may be negative.
 func (r *quotaReservation) add(keys, bytes int64) {
 	r.stats.reservedKeys.Add(keys)
 	r.stats.reservedBytes.Add(bytes)
+	if r.waiting {
+		r.stats.waitingKeys.Add(keys)
+		r.stats.waitingBytes.Add(bytes)
+	}
 	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
+}
+
+// trim replaces the estimates of the batch's earlier commands with their real growth, which it returns. next is the
+// estimate of the command that is about to run, and stays reserved.
+func (r *quotaReservation) trim(tx *store.Tx, next usage) store.Counters {
+	grown := tx.Growth()
+	r.grown, r.size = grown.Bytes, int64(tx.Size())
+	r.add(max(grown.Keys, 0)+next.keys-r.keys, max(grown.Bytes, 0)+next.bytes-r.bytes)
+	return grown
 }
 
 // cover extends the reservation if the batch has added more bytes than estimated, as happens when a command stores data
@@ -182,6 +198,11 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	}
 	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
+		// A MULTI or a script with a batch of its own may run for long. Quota that it reserved would make a cache's other
+		// writers wait, or fail, for all that time.
+		if s.ns.rules.evicts && s.multi.running && !sc.ctx.shared && p.cmd.adds() && !sc.tx.Importing() {
+			sc.reserved.stats, sc.reserved.overdrawn = s.ns.state, true
+		}
 		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 		if s.ns.rules.evicts && isQuotaError(refusal) {
 			refusal = sc.atLimit(s, p.cmd, refusal)
@@ -310,6 +331,7 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 		}
 		return r.reserve(sc, st, db, cmd, args, 0, bytes)
 	case r.counted && cmd.Exchange != nil:
+		sc.reserved.stats, sc.reserved.exchanged = st, true
 		if keys, bytes := cmd.Exchange(&sc.tx, args); keys > 0 || bytes > 0 {
 			return r.reserve(sc, st, db, cmd, args, keys, bytes)
 		}
@@ -339,12 +361,12 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 // frees space. That helps this command to pass the check, but other batches can't use the freed quota yet, because the
 // command may still fail.
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
+	if sc.reserved.overdrawn {
+		return noRefusal
+	}
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
-	if sc.reserved.overdrawn && cmd.Exchange == nil { // checkOverdraft decides at the end, but UNFLUSH must not evict.
-		return noRefusal
-	}
 	// Read the reservations before the counters. A batch releases its reservation only after its writes are counted, so
 	// in this order no write is missed.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
@@ -354,8 +376,9 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	}
 	// The batch may have used less than it has reserved, for example by writing one key twice. Check again with its
 	// actual growth.
-	grown := sc.tx.Growth()
-	others, more := k-sc.reserved.keys, b-sc.reserved.bytes+bytes+grown.Bytes
+	others, otherBytes := k-sc.reserved.keys, b-sc.reserved.bytes
+	grown := sc.reserved.trim(&sc.tx, usage{max(keys, 0), max(bytes, 0)})
+	more := otherBytes + bytes + grown.Bytes
 	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // Keys that already exist don't count as new.
 		if keys > 0 && !cmd.CountsKeys {

@@ -34,9 +34,10 @@ const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's
 // during a promotion or demotion.
 const scriptGrace = 100 * time.Millisecond
 
-// errRestartBatch abandons a batch whose script needs different locks or a batch of its own. Nothing is committed, and
-// the script is restarted.
-var errRestartBatch = errors.New("the script must be restarted in a new batch")
+// errRestartBatch abandons a batch. Nothing is committed, and the current command or MULTI runs again in a new batch.
+// Either a script needs different locks or a batch of its own, or a script, a MULTI or a measured command needs keys to
+// be evicted first (checkOverdraft).
+var errRestartBatch = errors.New("the command must be restarted in a new batch")
 
 // Scripts.
 //
