@@ -3,6 +3,8 @@ package rowcache
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/atolldb/atoll/datanode/store/prefetch"
 )
 
 // slabs stores values in a ring of fixed-size slabs. Records are appended to the head slab. When all slabs are full,
@@ -79,6 +81,7 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	binary.LittleEndian.PutUint32(r[12:], uint32(len(value)))
 	copy(r[recordHeader+copy(r[recordHeader:], key):], value)
 	s.ends[s.head] += need
+	prefetch.Slice(r[need:min(len(r), need+prefetchRecordBytes)]) // The next record goes to memory that has long been unused.
 	return s.place(s.head, at)
 }
 
