@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"math"
 	"strconv"
@@ -154,7 +155,7 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
 	publish := func(k *store.SweptKey, event string) {
 		if ns.Notify.Tells(event) {
-			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, k.Key, event)
+			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, bytes.Clone(k.Key), event)
 		}
 	}
 	for i := range swept.Keys {

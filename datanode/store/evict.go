@@ -35,6 +35,7 @@ type EvictScratch struct {
 	tx      Tx
 	victims evict.Victims
 	hashes  []uint64
+	deleted [Databases][]SweptKey
 }
 
 // Errors of Evict.
@@ -44,7 +45,7 @@ var (
 )
 
 // evictKeysMax is the most keys that one transaction evicts.
-const evictKeysMax = 256
+const evictKeysMax = 512
 
 // evictKeysExtra is how many more victims Evict selects while a script holds locks, to replace the locked ones.
 const evictKeysExtra = 32
@@ -138,8 +139,11 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 	for i := range victims {
 		tx.Expect(tx.DB(victims[i].DB), victims[i].Name)
 	}
-	tx.Gather()
-	var deleted [Databases][]SweptKey
+	tx.gatherMetadata()
+	deleted := &sc.deleted
+	for db := range deleted {
+		deleted[db] = deleted[db][:0]
+	}
 	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
 		v := &victims[i]
 		db := tx.DB(v.DB)
@@ -149,9 +153,6 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		}
 		freed.add(p.old, 1)
 		v.Evicted = true
-		if deleted[v.DB] == nil {
-			deleted[v.DB] = make([]SweptKey, 0, len(victims)-i)
-		}
 		// Delete returns false for a key that has expired, which is then reported as that.
 		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
 	}

@@ -58,7 +58,7 @@ type Options struct {
 	// transaction has removed or replaced.
 	Expired func(namespace uint64, keys, fields int)
 	// Swept, if not nil, is called with the expired keys that were deleted in the background, while their locks are
-	// still held.
+	// still held. The keys are only valid during the call.
 	Swept func(Swept)
 	// Listeners, if not nil, is called before a replica applies a log entry, and returns two functions. The first
 	// returns the Listener to notify of a namespace's changed keys. It is nil if no client is listening. The second is

@@ -55,6 +55,12 @@ func (tx *Tx) Gather() {
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
+// gatherMetadata is like Gather for rows whose values aren't needed.
+func (tx *Tx) gatherMetadata() {
+	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
+	tx.prefetchQueue = tx.prefetchQueue[:0]
+}
+
 // CachedVersion returns the version number that is part of the row keys of a large collection's members. It returns
 // false if the collection at key is stored inline or isn't in the row cache. The result ignores the transaction's own
 // writes, so use it only for prefetching.

@@ -18,8 +18,8 @@ const (
 	// ExactKeys is the number of keys up to which Select compares all of them, and returns exactly the coldest.
 	ExactKeys = 256
 
-	sampleSize   = 256
-	namesHintMax = 16 << 10 // The most bytes that Select allocates for names in advance.
+	sampleSize     = 256
+	namesRetainMax = 64 << 10 // The most bytes for names that Victims keeps for the next call of Select.
 	// candidatesMax bounds the work of one call of Select.
 	candidatesMax = 4096
 	// rotateMax is how many candidates are examined while the queue is locked, which delays the writers of new keys.
@@ -53,8 +53,7 @@ type Victim struct {
 	rank uint64
 }
 
-// Victims is the result of Select. It can be reused. The names stay valid, because messages about the keys may be sent
-// later.
+// Victims is the result of Select. It can be reused, which overwrites the names.
 type Victims struct {
 	List  []Victim
 	names []byte
@@ -90,7 +89,9 @@ type search struct {
 // Select fills v with up to want victims. keys is the number of keys that the policy may evict. The work is bounded, so
 // v may stay empty, and the next call then continues the search. Settle must follow.
 func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
-	v.List, v.names = v.List[:0], make([]byte, 0, min(len(v.names), namesHintMax))
+	if v.List, v.names = v.List[:0], v.names[:0]; cap(v.names) > namesRetainMax {
+		v.names = nil
+	}
 	s := search{ranking: t.ranking(), tab: t.table.Load(), out: v, want: want, newFrom: math.MaxUint64, threshold: math.MaxUint64}
 	if t.policy.Order == TTL {
 		c.Rewind()
@@ -243,6 +244,12 @@ func (t *Tracker) searchStore(s *search, c Cursor, keys int64) {
 		t.passKeys, t.passBytes = 0, 0
 		t.names.finish()
 	}
+}
+
+// InMemory reports whether Select finds its candidates in memory, without the cursor.
+func (t *Tracker) InMemory() bool {
+	_, _, complete := t.names.status()
+	return complete
 }
 
 // Unused reports whether a victim has had no access since Select chose it.
