@@ -35,6 +35,7 @@ type scratch struct {
 	listener    store.Listener // Appends the store's change notifications to changes.
 	nowNS       int64          // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
 	reserved    quotaReservation
+	refill      *cache      // The cache in which the event loop evicts after the batch, if it is short of room.
 	script      *scriptCall // State of the last script call, reused by the next call.
 }
 

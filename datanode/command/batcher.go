@@ -456,6 +456,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			n++
 		}
 		e.transact(sc, parts[:n], handle, true)
+		e.refillInLoop(sc, handle)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}

@@ -24,7 +24,8 @@ import (
 // a cache has been full, a background worker keeps a little room free in it, with a few hundred deletions in each
 // transaction. Most writes then pass the ordinary check of limits.go. A write that finds no room leaves its batch,
 // evicts on its own goroutine, and is tried again (eviction_wait.go). A small cache has no spare room, so each write to
-// it takes that path, and evicts exactly what Redis would.
+// it takes that path, and evicts exactly what Redis would. An event loop does the worker's job itself where that is
+// cheaper (eviction_loop.go).
 //
 // What must hold:
 //
@@ -165,8 +166,8 @@ func (v *evictionState) close(c *cache) {
 
 // prepareCache is called before a batch in a namespace with a policy takes its locks. It returns the tracker for the
 // batch's accesses, and wakes the worker if the batch writes and the cache is short of room.
-func (e *Executor) prepareCache(s *Session, data *store.Namespace, locks *store.TxOptions) *evict.Tracker {
-	r := s.ns.rules
+func (e *Executor) prepareCache(sc *scratch, s *Session, locks *store.TxOptions) *evict.Tracker {
+	r, data := s.ns.rules, sc.ctx.NS
 	c := e.cacheOf(s.ns.state, data, r.of)
 	if !locks.Write {
 		return c.tracker
@@ -174,9 +175,12 @@ func (e *Executor) prepareCache(s *Session, data *store.Namespace, locks *store.
 	now := data.Counters()
 	keys := now.Keys + int64(len(locks.Hashes))
 	crowded := c.tracker.Crowded(keys)
-	if crowded && keys <= resizeKeysMax {
+	switch {
+	case crowded && keys <= resizeKeysMax:
 		c.tryResize(keys)
-	} else if crowded || r.excess(now, c.spare(r, now)).positive() {
+	case !crowded && sc.ctx.crossConnection && c.loopRefills(r, now):
+		sc.refill = c
+	case crowded || r.excess(now, c.spare(r, now)).positive():
 		e.eviction.enqueue(c)
 	}
 	return c.tracker

@@ -316,6 +316,19 @@ func TestEvictionInEventLoop(t *testing.T) {
 	}
 }
 
+// Without the worker, an event loop keeps the spare room of a full cache free, so that no write has to wait for room.
+func TestEventLoopRestoresSpareRoom(t *testing.T) {
+	const limit, spare = 1280, 20
+	b, s := newCache(t, "allkeys-lru", limit, 0)
+	setMany(t, b, s, "k", 0, 3*limit, "v") // By now the tracker has all names in memory.
+	for i := range 10 * spare {
+		executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf("SET new" + strconv.Itoa(i) + " v")})
+		if free := limit - b.Node.Data.Usage(commandtest.AID).Keys; free < spare || free > 2*spare {
+			t.Fatalf("after write %d, there is room for %d keys, want %d to %d", i, free, spare, 2*spare)
+		}
+	}
+}
+
 func TestImportEvictsNothing(t *testing.T) {
 	b, s := newCache(t, "allkeys-lru", 1, 0)
 	importing(t, b, line("SET a 1", "+OK"), []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"},

@@ -146,43 +146,6 @@ func (r *rules) lacks(now store.Counters, need, all usage) bool {
 	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
 }
 
-// evictInLoop is called between two cross-connection batches if a session has found its cache full. Under a heavy load
-// the worker falls behind again and again, and each writer would leave the event loop, which halves the throughput. So
-// the loop restores the spare room itself, and keeps the session if that has worked.
-func (e *Executor) evictInLoop(sc *scratch, s *Session, handle StoreHandle) {
-	c, need := s.ns.state.cache.Load(), s.room.need
-	if c == nil || s.room.measure {
-		return
-	}
-	c.full.Store(true)
-	if spare := c.spare(s.ns.rules, c.data.Counters()); need.keys > spare.keys || need.bytes > spare.bytes || !c.lockBriefly(sc.onWait) {
-		return
-	}
-	defer func() { <-c.evictLock }()
-	_, _, err := e.evictBatch(c, handle, need, sc.onWait)
-	s.room.wanted = err != nil || s.ns.rules.lacks(c.data.Counters(), need, c.state.reserved().plus(need))
-}
-
-// lockBriefly waits for c.evictLock for at most releaseWait. It calls waits, if that is not nil, before it blocks.
-func (c *cache) lockBriefly(waits func()) bool {
-	select {
-	case c.evictLock <- struct{}{}:
-		return true
-	default:
-	}
-	if waits != nil {
-		waits()
-	}
-	t := time.NewTimer(releaseWait)
-	defer t.Stop()
-	select {
-	case c.evictLock <- struct{}{}:
-		return true
-	case <-t.C:
-		return false
-	}
-}
-
 // reserved returns the quota that batches and waiting writers have reserved.
 func (st *namespaceState) reserved() usage {
 	return usage{st.reservedKeys.Load(), st.reservedBytes.Load()}
