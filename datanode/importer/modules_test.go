@@ -1,9 +1,11 @@
 package importer
 
 import (
+	"bytes"
 	"fmt"
 	"hash/maphash"
 	"math/rand/v2"
+	"net"
 	"reflect"
 	"strings"
 	"testing"
@@ -118,5 +120,38 @@ func TestVerifyModules(t *testing.T) {
 	got, err := c.different([]string{"same", "other", "equal", "bits", "capacity"})
 	if want := map[string]string{"other": differsValue, "bits": differsValue, "capacity": differsValue}; err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("the differences are %v, %v", got, err)
+	}
+}
+
+// documentCounter records the number of JSON.GET commands in each write.
+type documentCounter struct {
+	net.Conn
+	counts []int
+}
+
+func (c *documentCounter) Write(p []byte) (int, error) {
+	c.counts = append(c.counts, bytes.Count(p, []byte("JSON.GET")))
+	return c.Conn.Write(p)
+}
+
+// A server buffers the replies to a whole pipeline, so Verify requests only a few documents at a time.
+func TestVerifyBoundsDocumentPipelines(t *testing.T) {
+	source, keys := newMove(t, Address{}), make([]string, 20)
+	for i := range keys {
+		keys[i] = fmt.Sprint("k", i)
+		source.ask("JSON.SET " + keys[i] + " $ 1")
+	}
+	c, err := source.node.dial(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = c.Close() }()
+	counter := &documentCounter{Conn: c.Conn}
+	in := inspector{conn: NewConn(counter), seed: maphash.MakeSeed()}
+	if _, err := in.read(t.Context(), keys); err != nil {
+		t.Fatal(err)
+	}
+	if want := []int{0, 8, 8, 4}; !reflect.DeepEqual(counter.counts, want) { // The first pipeline reads the types.
+		t.Errorf("the pipelines request %v documents, want %v", counter.counts, want)
 	}
 }

@@ -30,7 +30,8 @@ type inspector struct {
 	// Whether the server supports PEXPIRETIME (Redis 7.0) and hash field expiries (Redis 7.4).
 	expireTime, fieldTimes bool
 
-	queue []request
+	queue     []request
+	documents int // Number of JSON documents requested so far.
 }
 
 // request is a command, and what to do with its reply.

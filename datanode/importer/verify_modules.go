@@ -63,8 +63,15 @@ func canonicalNumber(n json.Number, inArray bool) json.Number {
 	return json.Number(strconv.FormatFloat(f, 'g', -1, 64))
 }
 
+// pipelineDocuments is the largest number of JSON.GET commands in one pipeline. A document is read whole and may have
+// 64 MiB, so the server buffers at most about as much as for verifyKeys pages of strings.
+const pipelineDocuments = 8
+
 func (in *inspector) document(c *content, key string) {
-	in.ask(func(v any) { c.value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v))) }, "JSON.GET", key)
+	in.documents++
+	in.queue = append(in.queue, request{args: []string{"JSON.GET", key}, large: in.documents%pipelineDocuments == 0, take: func(v any) {
+		c.value = maphash.Bytes(in.seed, CanonicalJSON(textOf(v)))
+	}})
 }
 
 // filter reads a Bloom filter's parameters and bits. Servers differ in the size of their chunks, so the bits are hashed
