@@ -69,6 +69,7 @@ func TestJSONBounds(t *testing.T) {
 		{"JSON.CLEAR k $.list[?$.list[?$.list[?@==1]]]", work},
 		{`JSON.DEL k $[?@=~"a{1000}a{1000}b"]`, work},
 		{`JSON.DEL k $[?@=~"(?i)[` + strings.Repeat(`B-\\x{1E942}`, 20) + `]"]`, work},
+		{`JSON.DEL k $[?@=~"(?:x)(?sUi-m:[` + strings.Repeat(`B-\\x{1E942}`, 20) + `])"]`, work},
 		{"JSON.SET k $ " + strings.Repeat(`{"a":0,"a":`, 127) + `"` + strings.Repeat("x", 1<<20) + `"` + strings.Repeat("}", 127), work},
 		{"JSON.GET k INDENT " + strings.Repeat("x", 10_000) + " $.deep", work},
 		{`JSON.SET k $.list[*] "` + strings.Repeat("x", 20_000) + `"`, work},
@@ -78,6 +79,18 @@ func TestJSONBounds(t *testing.T) {
 		}
 	}
 	expect(t, b, s, "JSON.GET k", bulkReply(document), "JSON.ARRAPPEND k "+innermost+" 1", "*1\r\n:1", "JSON.SET k $ "+nestedArrays(127), "+OK")
+}
+
+// Ranges beyond ASCII are costly only in a case-insensitive pattern, and not in every pattern that has a group.
+func TestJSONPatternWithGroups(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, `JSON.SET k $ ["Zoë-Léa","R2"]`, "+OK")
+	const word = "[A-Za-zÀ-ÖØ-öø-ÿ]+"
+	path := `$[?@=~"^` + word + `(?: ` + word + `)*(?:-` + word + `)?$"]`
+	if got, want := b.Do(t, s, "JSON.GET", "k", path), bulkReply(`["Zoë-Léa"]`); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
 
 func TestJSONSizeLimit(t *testing.T) {

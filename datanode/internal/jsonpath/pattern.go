@@ -31,6 +31,9 @@ const (
 	matchSteps = 2
 )
 
+// foldFlag matches a flag group that turns on case-insensitive matching, such as (?i) or (?si:x).
+var foldFlag = regexp.MustCompile(`\(\?[msU]*i`)
+
 type patternKey struct {
 	text  string
 	whole bool
@@ -66,12 +69,12 @@ func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool 
 
 // compile returns nil if the expression is invalid.
 func (e *Evaluator) compile(source string, whole bool) *pattern {
-	cost := parseSteps
-	if strings.Contains(source, `\p`) || strings.Contains(source, `\P`) || strings.Contains(source, "(?") && strings.Contains(source, "[") {
+	cost, folds := parseSteps, foldFlag.MatchString(source)
+	if strings.Contains(source, `\p`) || strings.Contains(source, `\P`) || folds && strings.Contains(source, "[") {
 		cost = classSteps
 	}
 	e.Use((len(source) + 1) * cost)
-	for i := 1; i < len(source) && strings.Contains(source, "(?"); i++ {
+	for i := 1; folds && i < len(source); i++ {
 		if source[i-1] == '-' && (source[i] >= utf8.RuneSelf || strings.HasPrefix(source[i:], `\x`)) {
 			e.Spend(foldSteps)
 		}
