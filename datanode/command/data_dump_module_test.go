@@ -141,6 +141,7 @@ func TestRestoreBadModules(t *testing.T) {
 		{"invalid text", moduleValue(rdb.ModuleJSON, 3, stringItem("{")), bad},
 		{"item after the text", moduleValue(rdb.ModuleJSON, 3, stringItem("1"), uintItems(1)), bad},
 		{"deep text", moduleValue(rdb.ModuleJSON, 3, stringItem(strings.Repeat("[", 128)+strings.Repeat("]", 128))), deep},
+		{"duplicates at many levels", moduleValue(rdb.ModuleJSON, 3, stringItem(strings.Repeat(`{"a":0,"a":`, 127)+`"`+strings.Repeat("x", 1<<20)+`"`+strings.Repeat("}", 127))), "-LIMIT JSON work"},
 		{"deep tree", moduleValue(rdb.ModuleJSON, 0, strings.Repeat(uintItems(64, 1), 100_000), uintItems(1)), deep},
 		{"tree with a huge count", moduleValue(rdb.ModuleJSON, 0, uintItems(64, math.MaxUint64, 1)), bad},
 		{"deep CBOR", cbor(strings.Repeat("\x81", 100_000) + "\x01"), deep},

@@ -36,7 +36,7 @@ func EncodeJSON(text []byte) []byte {
 }
 
 // document validates a dump of RedisJSON, and returns the document's stored form. The errors are ErrDump,
-// jsondoc.ErrSize and jsondoc.ErrDepth.
+// jsondoc.ErrSize, jsondoc.ErrDepth and jsondoc.ErrWork.
 func (d *Dump) document() ([]byte, error) {
 	r := jsonDump{dumpReader: d.reader()}
 	switch version := r.ModuleID().Version(); version {

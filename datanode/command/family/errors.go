@@ -55,6 +55,9 @@ const (
 
 var errLongName = Error(fmt.Sprintf("ERR a name is too long, nothing was written: keys, members, fields, groups and consumers may have %d bytes", datatype.NameMax))
 
+var errJSONWork = Error(fmt.Sprintf("LIMIT JSON work: the command takes too long, nothing was written; it may take %d steps and %d more for each "+
+	"byte of its arguments and documents, up to %d", jsondoc.StepsBase, jsondoc.StepsPerByte, jsondoc.StepsMax))
+
 // failures maps the errors of package datatype to error replies.
 var failures = [...]struct {
 	err  error
@@ -75,6 +78,7 @@ var failures = [...]struct {
 	{datatype.ErrLongName, errLongName},
 	{jsondoc.ErrSize, "ERR the JSON document would be too large: its limit is 67108864 bytes"},
 	{jsondoc.ErrDepth, "ERR the JSON document would be too deep: its limit is 127 nested arrays and objects"},
+	{jsondoc.ErrWork, errJSONWork},
 	{datatype.ErrDump, "ERR Bad data format"},
 	{datatype.ErrDumpFooter, "ERR DUMP payload version or checksum are wrong"},
 	{datatype.ErrMemberTimes, "ERR members of the set expire, which only fields of hashes do here; nothing was written"},

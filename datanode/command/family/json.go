@@ -99,9 +99,6 @@ func jsonError(err error) error {
 		return reply("ERR the path is too long: it may have %d bytes and %d levels of nesting", jsonpath.BytesMax, jsonpath.NestingMax)
 	case errors.Is(err, jsonpath.ErrPattern):
 		return reply("ERR a regular expression in the path is too long: it may have %d bytes", jsonpath.PatternBytesMax)
-	case errors.Is(err, jsondoc.ErrWork):
-		return reply("LIMIT JSON work: the command takes too long, nothing was written; it may take %d steps and %d more for each "+
-			"byte of its arguments and documents, up to %d", jsondoc.StepsBase, jsondoc.StepsPerByte, jsondoc.StepsMax)
 	}
 	return err
 }
