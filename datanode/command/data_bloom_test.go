@@ -156,7 +156,8 @@ func TestCopyOfSparseValueIsLimited(t *testing.T) {
 		b, s := m.bench, m.session
 		b.Do(t, s, strings.Fields(create)...)
 		bound(t, b, &atollpb.Limits{Bytes: hard(400_000)})
-		expect(t, b, s, "COPY f "+long, "-LIMIT bytes", "RENAME f "+long, "-LIMIT bytes", "SET "+long+" v", "+OK",
+		expect(t, b, s, "COPY f "+long, "-LIMIT bytes", "RENAME f "+long, "-LIMIT bytes", "RENAMENX f "+long, "-LIMIT bytes",
+			"SET "+long+" v", "+OK", "RENAMENX f "+long, ":0", "COPY f "+long, ":0", "COPY f "+long+" REPLACE", "-LIMIT bytes",
 			"RENAME f "+long, "-LIMIT bytes", "COPY f g", ":1", "RENAME f longer", "+OK")
 	}
 }

@@ -21,7 +21,7 @@ func keySpecs() []Spec {
 		{Name: "pexpiretime", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.0.0", Summary: "Returns when a key expires, as a Unix time in milliseconds.", Run: onData(pexpiretimeCommand)},
 		{Name: "pttl", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Returns the milliseconds left until a key expires.", Run: onData(pttlCommand)},
 		{Name: "rename", Arity: 3, Flags: flagsWrite, Keys: At("1 RW access delete; 2 OW update"), Since: "1.0.0", Summary: "Renames a key, replacing any key that has the new name.", Run: onData(renameCommand), Grows: renameGrows},
-		{Name: "renamenx", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 OW insert"), Since: "1.0.0", Summary: "Renames a key, unless the new name is in use.", Run: onData(renamenxCommand), Grows: renameGrows},
+		{Name: "renamenx", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 OW insert"), Since: "1.0.0", Summary: "Renames a key, unless the new name is in use.", Run: onData(renamenxCommand), Grows: renamenxGrows},
 		{Name: "touch", Arity: -2, Flags: flagsReadFast, Keys: At("1..-1 RO"), Since: "3.2.1", Summary: "Counts the given keys that exist, and records an access to them for eviction.", Run: onData(existsCommand)},
 		{Name: "ttl", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Returns the seconds left until a key expires.", Run: onData(ttlCommand)},
 		{Name: "type", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "1.0.0", Summary: "Returns the type of a key's value.", Run: onData(typeCommand)},
@@ -152,6 +152,14 @@ func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 		return bytes, nil
 	}
 	return bytes + int64(longer), args[2:3]
+}
+
+// renamenxGrows is like renameGrows, but RENAMENX adds nothing if the new key exists.
+func renamenxGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
+	if absent(tx, db, args[2]) == 0 {
+		return 0, nil
+	}
+	return renameGrows(tx, db, args)
 }
 
 func renameCommand(c *Ctx, w *dataCall)   { rename(c, w, false) }
