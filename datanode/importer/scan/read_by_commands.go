@@ -25,7 +25,7 @@ type plainType struct {
 var plainTypes = map[string]plainType{
 	"string":       {"GET", nil, rdb.TypeString, ""},
 	"bitmap":       {"GET", nil, rdb.TypeString, ""},
-	rdb.ModuleJSON: {"JSON.GET", nil, rdb.TypeString, "string"}, // If the target can't store the document.
+	rdb.ModuleJSON: {"JSON.GET", nil, rdb.TypeString, "string"}, // If the target can't store the document, whatever the source is.
 	"list":         {"LRANGE", []string{"0", "-1"}, rdb.TypeList, ""},
 	"set":          {"SMEMBERS", nil, rdb.TypeSet, ""},
 	"hash":         {"HGETALL", nil, rdb.TypeHash, ""},

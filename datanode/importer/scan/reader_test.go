@@ -159,15 +159,18 @@ func TestDocumentsAsStrings(t *testing.T) {
 	to.expect([][2]string{{"GET json", `{"a":1}`}})
 }
 
-// A document beyond Atoll's limits arrives as a string, as all documents did in earlier releases.
+// A document beyond Atoll's limits arrives as a string, as all documents did in earlier releases. Without INFO and DUMP,
+// the source passes for a Redis that forbids DUMP.
 func TestDeepDocumentAsString(t *testing.T) {
-	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
-	deep := strings.Repeat("[", 128) + strings.Repeat("]", 128)
-	k.Lines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
-	if left := to.read(dial(t, k), "deep", "flat"); !maps.Equal(left, map[string]string{"deep": "JSON document as string"}) {
-		t.Errorf("left out or converted: %v", left)
+	for _, without := range [][]string{nil, {"INFO", "DUMP"}} {
+		k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
+		deep := strings.Repeat("[", 128) + strings.Repeat("]", 128)
+		k.Lines("", "JSON.SET deep $ "+deep, "JSON.SET flat $ 1")
+		if left := to.read(dial(t, k), "deep", "flat"); !maps.Equal(left, map[string]string{"deep": "JSON document as string"}) {
+			t.Errorf("without %v: left out or converted: %v", without, left)
+		}
+		to.expect([][2]string{{"GET deep", deep}, {"JSON.GET flat", "1"}})
 	}
-	to.expect([][2]string{{"GET deep", deep}, {"JSON.GET flat", "1"}})
 }
 
 // Strings that look like numbers must be imported unchanged, although Kvrocks' DUMP encodes them as integers.
