@@ -51,7 +51,11 @@ func carryEviction(ctx context.Context, out io.Writer, f *importFlags, source *i
 		fmt.Fprintf(out, "The source's max-db-size of %s is not carried over, since it limits a whole server's files. To limit a namespace: atoll ns update %s --limit bytes=SIZE\n",
 			config.FormatSize(m.kvrocksBytes), name)
 		return
-	case m.bytes == 0: // Without a limit no policy has an effect, so the namespace behaves as the source did.
+	case m.bytes == 0 && m.policy.Evicts():
+		fmt.Fprintf(out, "The source's policy %s is not carried over: its maxmemory is 0, so it evicts nothing. For a cache: atoll ns update %s --eviction %[1]s --limit bytes=SIZE\n",
+			m.policy.Name(), name)
+		return
+	case m.bytes == 0:
 		return
 	}
 	size := config.FormatSize(m.bytes)
@@ -160,8 +164,6 @@ func readNodeMemory(ctx context.Context, a *importer.Address) (m memorySettings,
 	if m.bytes, err = strconv.ParseInt(limit, 10, 64); err != nil || m.bytes < 0 || policy == "" {
 		return m, false, errors.New("neither INFO nor CONFIG GET shows them")
 	}
-	if m.bytes > 0 {
-		m.policy, err = atollpb.ParseEvictionPolicy(policy)
-	}
+	m.policy, err = atollpb.ParseEvictionPolicy(policy)
 	return m, info["cluster_enabled"] == "1", err
 }
