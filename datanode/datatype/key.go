@@ -107,7 +107,7 @@ func CopyPadding(row *store.Row, to []byte) int64 {
 	case !row.Spread:
 	case row.Type == store.TypeBloom && row.Piece < bloomPiece(to, 1):
 		dense = storedBloomBytes(int64(row.Length))
-	case row.Type == store.TypeString && len(to) > 1<<defaultPiece/4:
+	case row.Type == store.TypeString && len(to) > defaultSpreadKeyMax:
 		dense = int64(row.Length)
 	}
 	return max(0, dense-int64(row.Bytes))

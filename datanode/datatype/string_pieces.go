@@ -32,7 +32,7 @@ func StringLen(row *store.Row) int64 {
 // pieces that contain a field are stored.
 func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 	more := max(0, length-StringLen(row))
-	if length <= defaultString || len(key) > 1<<defaultPiece/4 {
+	if length <= defaultString || len(key) > defaultSpreadKeyMax {
 		return more
 	}
 	return min(length, fields<<defaultPiece)
@@ -120,6 +120,9 @@ func (s Space) spreads(key []byte, length int64, limit int) bool {
 }
 
 const keyMin = 64
+
+// defaultSpreadKeyMax is the length of the longest key whose string is split into pieces under DefaultLimits.
+const defaultSpreadKeyMax = 1 << defaultPiece / 4
 
 // pieces is a long string that is being changed.
 type pieces struct{ collection }
