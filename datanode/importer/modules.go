@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
@@ -35,8 +36,8 @@ func JSONValue(text []byte) Value {
 
 // FitsDocument reports whether the JSON text is within Atoll's limits for a document.
 func FitsDocument(text []byte) bool {
-	d, err := datatype.OpenValue(rdb.TypeModule, datatype.EncodeJSON(text), rdb.Redis)
-	return err == nil && d.Bytes() > 0
+	_, err := jsondoc.Compact(nil, text)
+	return err == nil
 }
 
 // ErrBloom means that a Bloom filter is beyond Atoll's limits, or has a format that isn't known.

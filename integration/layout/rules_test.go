@@ -71,7 +71,7 @@ var layers = []layer{
 		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
 	}},
 	{"datanode/lost", []string{"rpc/...", "datanode/internal/recipient", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
-	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client of both source and target
+	{"datanode/importer", []string{"datanode/internal/jsondoc", "datanode/rdb", "datanode/datatype"}}, // a client of both source and target
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{
