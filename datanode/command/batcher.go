@@ -460,12 +460,13 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}
+		busy := false
 		for i := range parts[:n] { // The batch may have ended before all commands of these sessions were executed.
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
-			if s.room.wanted {
-				e.evictInLoop(sc, s, handle)
+			if s.room.wanted && !busy {
+				busy = e.evictInLoop(sc, s, handle)
 			}
 			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
 			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.room.wanted || s.Out.Len() > e.limits.RunBytes/16) {

@@ -33,7 +33,8 @@ import (
 //   - One goroutine at a time evicts in a namespace (cache.evictLock). A goroutine that holds a store handle waits for
 //     that lock only briefly, because its owner may be waiting for a handle.
 //   - The worker serves the caches in turn, one bounded step each. If it falls behind, writers evict for themselves, so
-//     no tenant's writes wait for another tenant's eviction.
+//     no tenant's writes wait for room because of another tenant. An event loop evicts about as much as its own batch
+//     has added, so its other tenants see only a batch that took longer.
 //   - Data that has always fitted into the limits loses no key.
 //
 // Package evict chooses the victims, and store.Evictor deletes them.
@@ -96,6 +97,7 @@ type evictionState struct {
 type usage struct{ keys, bytes int64 }
 
 func (u usage) plus(o usage) usage { return usage{u.keys + o.keys, u.bytes + o.bytes} }
+func (u usage) half() usage        { return usage{u.keys / 2, u.bytes / 2} }
 func (u usage) positive() bool     { return u.keys > 0 || u.bytes > 0 }
 
 // hardLimits returns the limits on keys and bytes. A missing limit is far above any usage.
@@ -245,7 +247,7 @@ func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits fu
 	if !r.excess(now, more.plus(spare)).positive() {
 		return freed, false, nil
 	}
-	goal := r.excess(now, more.plus(spare).plus(usage{spare.keys / 2, spare.bytes / 2}))
+	goal := r.excess(now, more.plus(spare).plus(spare.half()))
 	sc, _ := e.eviction.scratch.Get().(*store.EvictScratch)
 	if sc == nil {
 		sc = new(store.EvictScratch)

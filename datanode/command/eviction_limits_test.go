@@ -76,16 +76,18 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name, policy string
+		keys         int // The limit is 10 more.
 		batch        [][]string
 		waits        bool // The other writer waits for the batch to end.
 	}{
-		{"MULTI beyond the limit", "allkeys-lru", multi(50), false},
-		{"MULTI up to the limit", "allkeys-lru", multi(10), false},
-		{"MULTI without a policy", "noeviction", multi(12), false},
-		{"script beyond the limit", "allkeys-lru", script("50"), false},
-		{"script up to the limit", "allkeys-lru", script("10"), false},
-		{"pipeline beyond the limit", "allkeys-lru", append(incrs(12), line("HOLD")), false},
-		{"pipeline up to the limit", "allkeys-lru", append(incrs(10), line("HOLD")), true},
+		{"MULTI beyond the limit", "allkeys-lru", 10, multi(50), false},
+		{"MULTI up to the limit", "allkeys-lru", 10, multi(10), false},
+		{"MULTI without a policy", "noeviction", 10, multi(12), false},
+		{"script beyond the limit", "allkeys-lru", 10, script("50"), false},
+		{"script up to the limit", "allkeys-lru", 10, script("10"), false},
+		{"pipeline beyond the limit", "allkeys-lru", 10, append(incrs(12), line("HOLD")), false},
+		{"pipeline up to the limit", "allkeys-lru", 10, append(incrs(10), line("HOLD")), true},
+		{"pipeline up to the limit of a large cache", "allkeys-lru", 1000, append(incrs(10), line("HOLD")), true},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
@@ -95,9 +97,9 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 					c.Out.OK()
 				}}
 				b := commandtest.NewWith(t, append(command.All(), hold), command.Limits{})
-				settle(t, b, asCache(t, tt.policy, 20, 0))
+				settle(t, b, asCache(t, tt.policy, uint64(tt.keys+10), 0))
 				s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-				for _, key := range keysBeside("n", "old", 10) {
+				for _, key := range keysBeside("n", "old", tt.keys) {
 					expect(t, b, s, "SET "+key+" v", "+OK")
 				}
 				batch, set := make(chan string, 1), make(chan string, 1)
@@ -112,7 +114,7 @@ func TestEstimatesOfRunningBatch(t *testing.T) {
 				if got := <-set + <-batch; strings.Contains(got, "-") {
 					t.Errorf("the replies are %q", got)
 				}
-				expect(t, b, s, "DBSIZE", ":12\r\n")
+				expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(tt.keys+2)+"\r\n")
 			})
 		})
 	}
@@ -136,6 +138,8 @@ func TestUnflushInTransactionEvictsNothing(t *testing.T) {
 		"MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", refused, "MSET y 1 z 1", "+OK",
 		"MULTI", "+OK", "SET w 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", refused)
 	expectKeys(t, b, s, "x y z")
+	expect(t, b, s, "MULTI", "+OK", "UNFLUSH LIST", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", "*2")
+	expectKeys(t, b, s, "w y z")
 }
 
 func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {

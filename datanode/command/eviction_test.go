@@ -13,9 +13,11 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/tidwall/redcon"
 )
 
@@ -327,6 +329,29 @@ func TestEventLoopRestoresSpareRoom(t *testing.T) {
 			t.Fatalf("after write %d, there is room for %d keys, want %d to %d", i, free, spare, 2*spare)
 		}
 	}
+}
+
+// A batch of large values adds more than one step frees in a cache of small ones. The worker must then help.
+func TestEventLoopWakesWorker(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const limit, spare = 1 << 20, 16 << 10
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.RowCacheBytes = 64 << 20 // The loop evicts only while the row cache has the victims.
+		b := commandtest.NewOver(t, storetest.OpenWith(t, o))
+		settle(t, b, asCache(t, "allkeys-lru", 0, limit))
+		s := b.Session(t, commandtest.AWriteSecret)
+		setMany(t, b, s, "k", 0, 200_000, "v")
+		runEviction(t, b)
+		bubbletest.Wait()
+		for i := range 10 {
+			set := func(key string) string { return "SET " + key + strconv.Itoa(i) + " " + strings.Repeat("v", 2500) }
+			executeShared(t, b.Executor.NewJoint(), []*command.Session{s}, [][]redcon.Command{pipelineOf(set("a"), set("b"), set("c"))})
+			bubbletest.Wait()
+			if free := limit - b.Node.Data.Usage(commandtest.AID).Bytes; free < spare/2 {
+				t.Fatalf("after batch %d, there is room for %d bytes, want at least %d", i, free, spare/2)
+			}
+		}
+	})
 }
 
 func TestImportEvictsNothing(t *testing.T) {

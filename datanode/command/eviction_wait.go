@@ -17,8 +17,9 @@ import (
 // take reserved room, the second attempt is not refused for lack of room, and small writes can't starve a large one.
 // A writer never evicts for the reservation of a running batch, which is only an estimate. It waits for that batch.
 //
-// A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs without
-// reserving quota, is discarded if its writes don't fit, and runs again once there is room for all of them.
+// A MULTI or a script can't stop halfway, and what it needs is only known at its end. So it runs on beyond the limit,
+// is discarded if its writes don't fit, and runs again once there is room for all of them. In a batch of its own, it
+// reserves no quota before that.
 //
 // A single command with a large estimate is measured in the same way, because the estimate is a worst case: ZRANGESTORE
 // may copy ten members or the whole source. It is retried as the first command of a batch on its session's goroutine,
@@ -146,6 +147,14 @@ func (r *rules) lacks(now store.Counters, need, all usage) bool {
 	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
 }
 
+// noteFull marks the cache as full if its data leaves no room for all. A write that was refused only because of the
+// estimates of running batches doesn't count, since a full cache evicts to keep room free.
+func (c *cache) noteFull(r *rules, need, all usage) {
+	if r.lacks(c.data.Counters(), need, all) {
+		c.full.Store(true)
+	}
+}
+
 // reserved returns the quota that batches and waiting writers have reserved.
 func (st *namespaceState) reserved() usage {
 	return usage{st.reservedKeys.Load(), st.reservedBytes.Load()}
@@ -203,7 +212,7 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 		if forOthers {
 			more = usage{st.waitingKeys.Load(), st.waitingBytes.Load()}
 		}
-		c.full.Store(true)
+		c.noteFull(r, need, more)
 		step, needed, err := e.evictStep(c, more)
 		freed = freed.plus(step)
 		switch {

@@ -331,8 +331,11 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 		}
 		return r.reserve(sc, st, db, cmd, args, 0, bytes)
 	case r.counted && cmd.Exchange != nil:
-		sc.reserved.stats, sc.reserved.exchanged = st, true
-		if keys, bytes := cmd.Exchange(&sc.tx, args); keys > 0 || bytes > 0 {
+		keys, bytes := cmd.Exchange(&sc.tx, args)
+		if keys != 0 || bytes != 0 {
+			sc.reserved.stats, sc.reserved.exchanged = st, true
+		}
+		if keys > 0 || bytes > 0 {
 			return r.reserve(sc, st, db, cmd, args, keys, bytes)
 		}
 	case r.counted && cmd.adds():

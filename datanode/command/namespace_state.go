@@ -21,7 +21,7 @@ type namespaceState struct {
 	rules                       atomic.Pointer[rules] // A cache for rulesOf.
 	rates                       namespaceRates
 	reservedKeys, reservedBytes atomic.Int64          // Quota that running batches and waiting writers have reserved.
-	waitingKeys, waitingBytes   atomic.Int64          // The part of it for which writers have evicted, or are evicting.
+	waitingKeys, waitingBytes   atomic.Int64          // The part of the reserved quota that belongs to waiting writers.
 	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
 
 	blocked     blockedClients

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/cespare/xxhash/v2"
@@ -13,19 +14,24 @@ import (
 // Evictor deletes the keys that a namespace's tracker chooses. It finds candidates without locks, and then checks each
 // victim again under its lock. The log sees plain deletions, so replicas and recovery know nothing of eviction.
 //
-// An Evictor is not safe for concurrent use.
+// Only InMemory is safe for concurrent use.
 type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
 	epoch   uint64 // The epoch of the last eviction.
 	// lockFreed is Tx.Freed of the last Begin that failed. Until it is closed, Evict skips locked victims.
 	lockFreed <-chan struct{}
+	uncached  atomic.Bool // The last transaction had to read many of its victims, which may take the disk.
 }
 
 // NewEvictor returns an Evictor for the tracker that was passed to Track.
 func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 	return &Evictor{tracker: t, cursor: keyCursor{ns: n, policy: t.Policy()}}
 }
+
+// InMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
+// nearly all of the last victims.
+func (e *Evictor) InMemory() bool { return !e.uncached.Load() && e.tracker.InMemory() }
 
 // EvictScratch holds the options and the working memory of Evict. It can be reused.
 type EvictScratch struct {
@@ -46,6 +52,9 @@ var (
 
 // evictKeysMax is the most keys that one transaction evicts.
 const evictKeysMax = 512
+
+// uncachedShare is the inverse of the share of victims that may miss the row cache while InMemory is true.
+const uncachedShare = 64
 
 // evictKeysExtra is how many more victims Evict selects while a script holds locks, to replace the locked ones.
 const evictKeysExtra = 32
@@ -144,6 +153,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 	for db := range deleted {
 		deleted[db] = deleted[db][:0]
 	}
+	var read int64
 	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
 		v := &victims[i]
 		db := tx.DB(v.DB)
@@ -151,11 +161,14 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.Unused(v) {
 			continue
 		}
-		freed.add(p.old, 1)
+		if freed.add(p.old, 1); p.loaded {
+			read++
+		}
 		v.Evicted = true
 		// Delete returns false for a key that has expired, which is then reported as that.
 		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
 	}
+	e.uncached.Store(read > freed.Keys/uncachedShare)
 	if err := tx.Commit(Later); err != nil {
 		return Counters{}, err
 	}

@@ -85,6 +85,48 @@ func checkCacheImage(t *testing.T, o store.Options, name string) {
 	}
 }
 
+// After a restart the names of the keys are soon in memory, but the victims must still be read.
+func TestEvictorInMemory(t *testing.T) {
+	const keys = 2000
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	inMemory := func(s *store.Store) bool {
+		n := s.Namespace(1)
+		tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, keys, 0)
+		n.Track(tracker)
+		evictor := n.NewEvictor(tracker)
+		defer s.Enter().Leave()
+		for !tracker.InMemory() {
+			if _, err := evictor.Evict(new(store.EvictScratch), store.Counters{Keys: 100}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return evictor.InMemory()
+	}
+	s, tx := storetest.OpenWith(t, o), new(store.Tx)
+	s.Namespace(1).Begin(tx, store.TxOptions{Write: true, Exclusive: true})
+	for i := range keys {
+		tx.Put(tx.DB(0), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, 100)})
+	}
+	err := tx.Commit(store.Local)
+	tx.End()
+	if err != nil || !inMemory(s) {
+		t.Errorf("keys that were just written don't count as being in memory (%v)", err)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if s, err = store.Open(o); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if err := s.BeginEpoch(2, "history", 0); err != nil {
+		t.Fatal(err)
+	}
+	if inMemory(s) {
+		t.Error("keys count as being in memory after a restart")
+	}
+}
+
 // While a script holds a victim's lock, only the first Evict waits for it.
 func TestEvictWaitsOnceForScript(t *testing.T) {
 	s := storetest.OpenWith(t, storetest.Options(t, vfs.NewMem(), "data"))

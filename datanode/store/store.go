@@ -57,8 +57,8 @@ type Options struct {
 	// Expired, if not nil, is called after a commit with the number of expired keys and hash fields that the
 	// transaction has removed or replaced.
 	Expired func(namespace uint64, keys, fields int)
-	// Swept, if not nil, is called with the expired keys that were deleted in the background, while their locks are
-	// still held. The keys are only valid during the call.
+	// Swept, if not nil, is called with the expired or evicted keys that were deleted in the background, while their
+	// locks are still held. The keys are only valid during the call.
 	Swept func(Swept)
 	// Listeners, if not nil, is called before a replica applies a log entry, and returns two functions. The first
 	// returns the Listener to notify of a namespace's changed keys. It is nil if no client is listening. The second is
