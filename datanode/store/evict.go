@@ -21,7 +21,8 @@ type Evictor struct {
 	epoch   uint64 // The epoch of the last eviction.
 	// lockFreed is Tx.Freed of the last Begin that failed. Until it is closed, Evict skips locked victims.
 	lockFreed <-chan struct{}
-	uncached  atomic.Bool // The last transaction had to read many of its victims, which may take the disk.
+	// missScore rises by missWeight for each victim that the row cache lacks, and falls by one for each victim.
+	missScore atomic.Int64
 }
 
 // NewEvictor returns an Evictor for the tracker that was passed to Track.
@@ -30,8 +31,8 @@ func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
 }
 
 // InMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
-// nearly all of the last victims.
-func (e *Evictor) InMemory() bool { return !e.uncached.Load() && e.tracker.InMemory() }
+// nearly all of the recent victims.
+func (e *Evictor) InMemory() bool { return e.missScore.Load() <= missScoreMax && e.tracker.InMemory() }
 
 // EvictScratch holds the options and the working memory of Evict. It can be reused.
 type EvictScratch struct {
@@ -53,8 +54,12 @@ var (
 // evictKeysMax is the most keys that one transaction evicts.
 const evictKeysMax = 512
 
-// uncachedShare is the inverse of the share of victims that may miss the row cache while InMemory is true.
-const uncachedShare = 64
+// While InMemory is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
+// with free room loses a row now and then.
+const (
+	missWeight   = 64
+	missScoreMax = 4 * missWeight
+)
 
 // evictKeysExtra is how many more victims Evict selects while a script holds locks, to replace the locked ones.
 const evictKeysExtra = 32
@@ -168,7 +173,7 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 		// Delete returns false for a key that has expired, which is then reported as that.
 		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
 	}
-	e.uncached.Store(read > freed.Keys/uncachedShare)
+	e.missScore.Store(min(max(e.missScore.Load()+read*missWeight-freed.Keys, 0), 2*missScoreMax))
 	if err := tx.Commit(Later); err != nil {
 		return Counters{}, err
 	}

@@ -88,42 +88,63 @@ func checkCacheImage(t *testing.T, o store.Options, name string) {
 // After a restart the names of the keys are soon in memory, but the victims must still be read.
 func TestEvictorInMemory(t *testing.T) {
 	const keys = 2000
-	o := storetest.Options(t, vfs.NewMem(), "data")
-	inMemory := func(s *store.Store) bool {
-		n := s.Namespace(1)
-		tracker := evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, keys, 0)
-		n.Track(tracker)
-		evictor := n.NewEvictor(tracker)
-		defer s.Enter().Leave()
-		for !tracker.InMemory() {
-			if _, err := evictor.Evict(new(store.EvictScratch), store.Counters{Keys: 100}); err != nil {
+	for _, tt := range []struct {
+		name     string
+		uncached int // The keys that are not written again after the restart.
+		want     bool
+	}{
+		{"all keys cached", 0, true},
+		{"one key uncached", 1, true},
+		{"no key cached", keys, false},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			o := storetest.Options(t, vfs.NewMem(), "data")
+			o.RowCacheBytes = 64 << 20
+			write := func(s *store.Store, from int) {
+				tx := new(store.Tx)
+				s.Namespace(1).Begin(tx, store.TxOptions{Write: true, Exclusive: true})
+				defer tx.End()
+				for i := from; i < keys; i++ {
+					tx.Put(tx.DB(0), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, 100)})
+				}
+				if err := tx.Commit(store.Local); err != nil {
+					t.Fatal(err)
+				}
+			}
+			s := storetest.OpenWith(t, o)
+			write(s, 0)
+			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
-		}
-		return evictor.InMemory()
-	}
-	s, tx := storetest.OpenWith(t, o), new(store.Tx)
-	s.Namespace(1).Begin(tx, store.TxOptions{Write: true, Exclusive: true})
-	for i := range keys {
-		tx.Put(tx.DB(0), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, 100)})
-	}
-	err := tx.Commit(store.Local)
-	tx.End()
-	if err != nil || !inMemory(s) {
-		t.Errorf("keys that were just written don't count as being in memory (%v)", err)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if s, err = store.Open(o); err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	if err := s.BeginEpoch(2, "history", 0); err != nil {
-		t.Fatal(err)
-	}
-	if inMemory(s) {
-		t.Error("keys count as being in memory after a restart")
+			s, err := store.Open(o)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			if err := s.BeginEpoch(2, "history", 0); err != nil {
+				t.Fatal(err)
+			}
+			write(s, tt.uncached)
+
+			n, tracker := s.Namespace(1), evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, keys, 0)
+			n.Track(tracker)
+			evictor, checked := n.NewEvictor(tracker), 0
+			defer s.Enter().Leave()
+			for n.Counters().Keys > 0 {
+				if _, err := evictor.Evict(new(store.EvictScratch), store.Counters{Keys: 10}); err != nil {
+					t.Fatal(err)
+				}
+				if !tracker.InMemory() {
+					continue
+				}
+				if checked++; evictor.InMemory() != tt.want {
+					t.Fatalf("with %d keys left, InMemory is not %v", n.Counters().Keys, tt.want)
+				}
+			}
+			if checked == 0 {
+				t.Error("the tracker never had the names in memory")
+			}
+		})
 	}
 }
 
