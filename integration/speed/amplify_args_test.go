@@ -26,7 +26,7 @@ func amplifyValues() map[string]string {
 		"other": "destination destkey dst newkey",
 		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
 			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
-			"function-code flush position item bloom/data indent newline space",
+			"function-code flush position item bloom/data indent newline space capability",
 		"*":           "pattern library-name-pattern",
 		"g":           "group",
 		"command":     "command",
@@ -120,7 +120,7 @@ func (a *amplifier) item(item string) ([]string, error) {
 	inner, repeated := strings.CutSuffix(item[1:len(item)-1], "...")
 	first, _ := cutSyntax(inner, '|')
 	amplifies := func(word string) bool { return strings.Contains(first, word) }
-	if item[0] == '[' && !repeated && !slices.ContainsFunc([]string{"...", "count", "WITH", "GET", "FULL", "REPLACE", "message"}, amplifies) {
+	if item[0] == '[' && !repeated && !slices.ContainsFunc([]string{"...", "count", "WITH", "GET", "FULL", "REPLACE", "message", "path"}, amplifies) {
 		return nil, nil
 	}
 	args, err := a.expand(first)
@@ -189,7 +189,7 @@ func amplifyFixture(command, group string) ([][]string, bool) {
 		}
 		return [][]string{{"BF.RESERVE", "k", "0.001", "100000000"}, {"BF.ADD", "k", largeArg}}, true
 	case "json":
-		return [][]string{{"JSON.SET", "k", "$", `[["` + a + `"],"` + b + `",1,true]`}}, true
+		return [][]string{{"JSON.SET", "k", "$", `[["` + a + `"],"` + b + `",{"` + a + `":1},1,true]`}}, true
 	case "hyperloglog":
 		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
 	case "stream":
