@@ -158,22 +158,22 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 	for db := range deleted {
 		deleted[db] = deleted[db][:0]
 	}
-	var read int64
+	var misses int64
 	for i := 0; i < len(victims) && (freed.Keys < goal.Keys || freed.Bytes < goal.Bytes); i++ {
 		v := &victims[i]
 		db := tx.DB(v.DB)
-		p := tx.peek(db, v.Name)
+		p, read := tx.peekOrRead(db, v.Name)
 		if v.Gone = !p.exists || !e.tracker.Evictable(p.expires()); v.Gone || !e.tracker.Unused(v) {
 			continue
 		}
-		if freed.add(p.old, 1); p.loaded {
-			read++
+		if freed.add(p.old, 1); read {
+			misses++
 		}
 		v.Evicted = true
 		// Delete returns false for a key that has expired, which is then reported as that.
 		deleted[v.DB] = append(deleted[v.DB], SweptKey{Key: v.Name, Gone: true, Evicted: tx.Delete(db, v.Name)})
 	}
-	e.missScore.Store(min(max(e.missScore.Load()+read*missWeight-freed.Keys, 0), 2*missScoreMax))
+	e.missScore.Store(min(max(e.missScore.Load()+misses*missWeight-freed.Keys, 0), 2*missScoreMax))
 	if err := tx.Commit(Later); err != nil {
 		return Counters{}, err
 	}

@@ -87,15 +87,17 @@ func checkCacheImage(t *testing.T, o store.Options, name string) {
 
 // After a restart the names of the keys are soon in memory, but the victims must still be read.
 func TestEvictorInMemory(t *testing.T) {
-	const keys = 2000
+	const keys = 600
 	for _, tt := range []struct {
 		name     string
 		uncached int // The keys that are not written again after the restart.
+		size     int
 		want     bool
 	}{
-		{"all keys cached", 0, true},
-		{"one key uncached", 1, true},
-		{"no key cached", keys, false},
+		{"all keys cached", 0, 100, true},
+		{"one key uncached", 1, 100, true},
+		{"no key cached", keys, 100, false},
+		{"no large value cached", keys, 64 << 10, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			o := storetest.Options(t, vfs.NewMem(), "data")
@@ -105,7 +107,7 @@ func TestEvictorInMemory(t *testing.T) {
 				s.Namespace(1).Begin(tx, store.TxOptions{Write: true, Exclusive: true})
 				defer tx.End()
 				for i := from; i < keys; i++ {
-					tx.Put(tx.DB(0), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, 100)})
+					tx.Put(tx.DB(0), fmt.Append(nil, "key", i), store.Row{Type: store.TypeString, Data: make([]byte, tt.size)})
 				}
 				if err := tx.Commit(store.Local); err != nil {
 					t.Fatal(err)

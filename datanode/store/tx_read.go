@@ -35,8 +35,14 @@ type txReader struct {
 // If peek has to read a large value, it drops the value at once, so the read is exempt from the memory limits. This way
 // every key can still be deleted after a memory limit was lowered.
 func (tx *Tx) peek(db DB, key []byte) *txRow {
+	p, _ := tx.peekOrRead(db, key)
+	return p
+}
+
+// peekOrRead is like peek, and also reports whether it had to read the row.
+func (tx *Tx) peekOrRead(db DB, key []byte) (p *txRow, read bool) {
 	tx.mem.peeking = true
-	p, read := tx.loadMeta(db, key)
+	p, read = tx.loadMeta(db, key)
 	tx.mem.peeking = false
 	// Drop large strings, because a transaction may peek at thousands of them.
 	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 {
@@ -47,7 +53,7 @@ func (tx *Tx) peek(db DB, key []byte) *txRow {
 	if len(tx.keys.rows) > smallSet {
 		tx.charge(0)
 	}
-	return p
+	return p, read
 }
 
 // loadMeta finds the metadata of a Redis key in the transaction or the row cache, and otherwise reads the key's main
