@@ -140,6 +140,12 @@ func TestUnflushInTransactionEvictsNothing(t *testing.T) {
 	expectKeys(t, b, s, "x y z")
 	expect(t, b, s, "MULTI", "+OK", "UNFLUSH LIST", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", "*2")
 	expectKeys(t, b, s, "w y z")
+
+	// This UNFLUSH restores exactly as much as it replaces.
+	b, s = newCache(t, "allkeys-lru", 3, 0)
+	expect(t, b, s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "MSET c 1 d 1", "+OK", "SELECT 1", "+OK", "SET x 1", "+OK",
+		"MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET w 1", "+QUEUED", "EXEC", refused, "SELECT 0", "+OK")
+	expectKeys(t, b, s, "c d")
 }
 
 func TestEvictionClosesCacheOfStaleBatch(t *testing.T) {

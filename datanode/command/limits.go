@@ -331,8 +331,8 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 		}
 		return r.reserve(sc, st, db, cmd, args, 0, bytes)
 	case r.counted && cmd.Exchange != nil:
-		keys, bytes := cmd.Exchange(&sc.tx, args)
-		if keys != 0 || bytes != 0 {
+		keys, bytes, ok := cmd.Exchange(&sc.tx, args)
+		if ok {
 			sc.reserved.stats, sc.reserved.exchanged = st, true
 		}
 		if keys > 0 || bytes > 0 {

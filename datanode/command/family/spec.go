@@ -117,8 +117,8 @@ type Spec struct {
 	// the call would add, and the arguments that would become new names.
 	Grows func(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte)
 	// Exchange is for commands that replace whole databases, such as UNFLUSH. For the quota check, it returns the
-	// change in the namespace's number of keys and bytes. Either may be negative.
-	Exchange func(tx *store.Tx, args [][]byte) (keys, bytes int64)
+	// change in the namespace's number of keys and bytes. Either may be negative. ok is false if the call replaces nothing.
+	Exchange func(tx *store.Tx, args [][]byte) (keys, bytes int64, ok bool)
 	// More is for commands whose flags depend on their arguments. It returns the call's additional flags.
 	More func(args [][]byte) Flags
 	// UsesOf is for commands whose use of their key depends on their arguments. It returns Redis' key flags, such as

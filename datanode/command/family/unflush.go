@@ -62,16 +62,16 @@ func chooseFlush(tx *store.Tx, args [][]byte) (*store.DetachedFlush, Error) {
 }
 
 // unflushExchange returns the keys and bytes that UNFLUSH restores, minus those that the same databases hold now.
-func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64) {
+func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64, ok bool) {
 	chosen, refusal := chooseFlush(tx, args)
 	if refusal != "" {
-		return 0, 0
+		return 0, 0, false
 	}
 	for _, d := range chosen.Databases {
 		now := tx.Counters(tx.DB(d.DB))
 		keys, bytes = keys+d.Keys-now.Keys, bytes+d.Bytes-now.Bytes
 	}
-	return keys, bytes
+	return keys, bytes, true
 }
 
 func replyDetached(c *Ctx, a *store.DetachedFlush) {
