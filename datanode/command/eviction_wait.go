@@ -141,16 +141,17 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	return nil
 }
 
-// lacks reports whether adding all would exceed a limit that matters to a write, which adds need.
-func (r *rules) lacks(now store.Counters, need, all usage) bool {
-	over := r.excess(now, all)
+// lacks reports whether adding total would exceed a limit that matters to a write, which adds need.
+func (r *rules) lacks(now store.Counters, need, total usage) bool {
+	over := r.excess(now, total)
 	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
 }
 
-// noteFull marks the cache as full if its data leaves no room for all. A write that was refused only because of the
-// estimates of running batches doesn't count, since a full cache evicts to keep room free.
-func (c *cache) noteFull(r *rules, need, all usage) {
-	if r.lacks(c.data.Counters(), need, all) {
+// noteFull marks the cache as full if its data leaves no room for total, which is what one write needs plus what other
+// waiting writers have reserved. A write that was refused only because of the estimates of running batches doesn't
+// count, since a full cache evicts to keep room free.
+func (c *cache) noteFull(r *rules, need, total usage) {
+	if r.lacks(c.data.Counters(), need, total) {
 		c.full.Store(true)
 	}
 }
