@@ -38,15 +38,23 @@ func TestPowerCutsDuringEviction(t *testing.T) {
 		}}, "data")
 		o.WriteBufferBytes, o.SegmentBytes = 64<<10, 32<<10
 		s := storetest.OpenWith(t, o)
-		arm(true)
-		churnCache(t, s, policy, sizetest.Pick(t, 10, 60))
-		arm(false)
-		for i, image := range images {
-			o.FS = image
-			checkCacheImage(t, o, fmt.Sprintf("%+v, cut %d of %d", policy, i, len(images)))
+		cuts := 0
+		check := func() { // Called after each round, because all images together would take gigabytes.
+			mu.Lock()
+			taken := images
+			images = nil
+			mu.Unlock()
+			for _, image := range taken {
+				o.FS = image
+				cuts++
+				checkCacheImage(t, o, fmt.Sprintf("%+v, cut %d", policy, cuts))
+			}
 		}
-		if len(images) < 10 {
-			t.Errorf("only %d power cuts", len(images))
+		arm(true)
+		churnCache(t, s, policy, sizetest.Pick(t, 10, 60), check)
+		arm(false)
+		if check(); cuts < 10 {
+			t.Errorf("only %d power cuts", cuts)
 		}
 	}
 }
@@ -54,7 +62,7 @@ func TestPowerCutsDuringEviction(t *testing.T) {
 const cacheKeys, cacheBatch = 300, 100
 
 // churnCache writes batches of keys to two databases of namespace 1, and evicts down to cacheKeys after each.
-func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
+func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int, afterRound func()) {
 	n := s.Namespace(1)
 	tracker := evict.NewPool(1<<20).NewTracker(policy, cacheKeys, 0)
 	n.Track(tracker)
@@ -73,6 +81,7 @@ func churnCache(t *testing.T, s *store.Store, policy evict.Policy, rounds int) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		afterRound()
 	}
 	if keys := n.Counters().Keys; keys != cacheKeys {
 		t.Errorf("%d keys are left", keys)
