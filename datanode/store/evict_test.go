@@ -104,7 +104,7 @@ func TestEvictorInMemory(t *testing.T) {
 		want     bool
 	}{
 		{"all keys cached", 0, 100, true},
-		{"one key uncached", 1, 100, true},
+		{"three keys uncached", 3, 100, true},
 		{"no key cached", keys, 100, false},
 		{"no large value cached", keys, 64 << 10, false},
 	} {
