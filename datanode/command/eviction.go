@@ -34,7 +34,7 @@ import (
 //     that lock only briefly, because its owner may be waiting for a handle.
 //   - The worker serves the caches in turn, one bounded step each. If it falls behind, writers evict for themselves, so
 //     no tenant's writes wait for room because of another tenant. An event loop evicts in steps of at most 512 keys, and
-//     hands its other tenants to another goroutine when a step blocks or reads from the disk.
+//     another goroutine takes over its other tenants if a step stalls on a lock or the disk.
 //   - Data that has always fitted into the limits loses no key.
 //
 // Package evict chooses the victims, and store.Evictor deletes them.

@@ -147,9 +147,9 @@ func (r *rules) lacks(now store.Counters, need, total usage) bool {
 	return need.keys > 0 && over.keys > 0 || need.bytes > 0 && over.bytes > 0
 }
 
-// noteFull marks the cache as full if its data leaves no room for total, which is what one write needs plus what other
-// waiting writers have reserved. A write that was refused only because of the estimates of running batches doesn't
-// count, since a full cache evicts to keep room free.
+// noteFull marks the cache as full if its data leaves no room for total, which includes the need of one write and may
+// include that of other waiting writers. A write that was refused only because of the estimates of running batches
+// doesn't count, since a full cache evicts to keep room free.
 func (c *cache) noteFull(r *rules, need, total usage) {
 	if r.lacks(c.data.Counters(), need, total) {
 		c.full.Store(true)
