@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // destinationRetry is the longest delay before the log upload retries a backup destination that couldn't be opened, or
@@ -23,13 +24,14 @@ var errLogAhead = errors.New("the archived log is ahead of the primary's, which 
 func (b *Scheduler) shipLog(ctx context.Context) {
 	var w *logWriter
 	var next time.Time
-	var destination string // The backup destination that w and next refer to.
+	var schedule *atollpb.BackupSchedule // The schedule that w and next refer to.
 	defer func() { w.close() }()
 	for range retry.Ticks(ctx, pollInterval) {
 		s, rows := b.assignedSchedule(), b.node.Member.Store()
-		if s.GetPlace() != destination || w != nil && w.rows != rows {
+		// A new schedule restarts the upload even at the same destination, which may have been emptied in between.
+		if !proto.Equal(s, schedule) || w != nil && w.rows != rows {
 			w.close()
-			w, next, destination = nil, time.Time{}, s.GetPlace()
+			w, next, schedule = nil, time.Time{}, s
 		}
 		if s == nil || rows == nil || time.Now().Before(next) {
 			continue
@@ -42,7 +44,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			if err != nil {
 				b.logFailed(s.Place, err)
 				// Full backups wait for the log upload to start. Let them run, so that they report the error too.
-				b.update(func(*atollpb.BackupState) { b.logDestination = s.Place })
+				b.update(func(*atollpb.BackupState) { b.logSchedule = s })
 				next = time.Now().Add(min(b.cfg.LogEvery, destinationRetry))
 				continue
 			}
@@ -60,7 +62,7 @@ func (b *Scheduler) shipLog(ctx context.Context) {
 			if gap { // Point-in-time restore can't cross a gap in the archived log, so request a new backup.
 				b.requests++
 			}
-			b.logDestination = s.Place
+			b.logSchedule = s
 			if err == nil && !w.entries.Waiting() {
 				state.LogMs = time.Now().UnixMilli()
 			}

@@ -53,9 +53,9 @@ type Scheduler struct {
 	requestsServed uint64           // Number of requests that a finished backup has satisfied.
 	progress       *backup.Progress // Progress of the running backup, or nil.
 
-	logDestination string // The backup destination of the last attempt to upload the log.
-	logError       string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
-	logErrorMs     int64
+	logSchedule *atollpb.BackupSchedule // The schedule at the last attempt to upload the log.
+	logError    string                  // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
+	logErrorMs  int64
 }
 
 // Node holds the parts of the data node that a Scheduler uses.
@@ -187,7 +187,7 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 			continue
 		}
 		b.mu.Lock()
-		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, b.logDestination == s.Place
+		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, proto.Equal(b.logSchedule, s)
 		b.mu.Unlock()
 		// The log upload must start before the backup, so that every time after the backup can be restored.
 		if !logStarted || !asked && time.Now().Before(next) {

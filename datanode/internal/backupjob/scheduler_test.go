@@ -99,7 +99,7 @@ func TestBackupRequestedDuringBackup(t *testing.T) {
 			t.Error(err)
 		}
 	})}
-	b.assignedUntil, b.logDestination = time.Now().Add(time.Hour), s.Place
+	b.assignedUntil, b.logSchedule = time.Now().Add(time.Hour), s
 	var work sync.WaitGroup
 	work.Go(func() { b.makeBackups(t.Context()) })
 	t.Cleanup(work.Wait)
@@ -145,6 +145,36 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 	b.update(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
 	if got := b.State().GetError(); got != "" {
 		t.Errorf("after the log was stored the error is %q", got)
+	}
+}
+
+// Backups are turned off and on again at the same destination, and the scheduler never sees them off. The log upload
+// must start anew before the next backup, and its earlier error must not be reported with that backup.
+func TestRescheduleAtSameDestination(t *testing.T) {
+	b := newScheduler(t)
+	b.cfg.LogEvery = time.Hour
+	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10, SetMs: 1}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.FormatVersion, cluster.Backups = 3, s })
+	b.assignedUntil = time.Now().Add(time.Hour)
+	var work sync.WaitGroup
+	work.Go(func() { b.Run(t.Context()) })
+	t.Cleanup(work.Wait)
+	for b.State().GetError() == "" { // The destination isn't claimed.
+		time.Sleep(time.Millisecond)
+	}
+
+	if _, err := b.tryDestination(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: s.Place}); err != nil {
+		t.Fatal(err)
+	}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups.SetMs = 2 })
+	if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
+		t.Fatal(err)
+	}
+	for b.State().LastMs == 0 {
+		time.Sleep(time.Millisecond)
+	}
+	if got := b.State(); got.Error != "" || got.LogMs == 0 {
+		t.Errorf("after the backup the state is %v", got)
 	}
 }
 
