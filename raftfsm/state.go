@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-memdb"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -225,9 +226,10 @@ func (r reader) GroupOf(nodeID string) *atollpb.Group {
 	return r.Group(firstGroup)
 }
 
-// GroupWith returns the group that stores a namespace's data. That is always the first group, since a cluster has only
-// one.
-func (r reader) GroupWith(*atollpb.Namespace) *atollpb.Group { return r.Group(firstGroup) }
+// GroupWith returns the group that owns a namespace.
+func (r reader) GroupWith(n *atollpb.Namespace) *atollpb.Group {
+	return r.Group(placement.Owner(n.GetPlacement()))
+}
 
 // Groups iterates over the groups by id.
 func (r reader) Groups() iter.Seq[*atollpb.Group] {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
@@ -27,6 +28,9 @@ type Namespace struct {
 	IgnoreSelect     bool // SELECT answers OK and changes nothing
 	// Eviction is the eviction policy. With any policy but noeviction, Limits has a hard limit on keys or bytes.
 	Eviction atollpb.EvictionPolicy
+	// Placement says which group stores the namespace. It is nil for a namespace that has always been in group 1.
+	Placement   *atollpb.Placement
+	ClusterMode bool // Clients see a Redis Cluster with one shard.
 
 	extras *namespaceExtras // Nil for most namespaces.
 }
@@ -36,6 +40,9 @@ type namespaceExtras struct {
 	labels    []*atollpb.Label
 	purgeAtMS int64
 }
+
+// Owner returns the ID of the group that serves the namespace.
+func (n *Namespace) Owner() uint32 { return placement.Owner(n.Placement) }
 
 // Active reports whether the namespace is in the active state. An active namespace may still be suspended.
 func (n *Namespace) Active() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE }
@@ -89,7 +96,7 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 		ModifiedRevision: m.GetModifiedRevision(), CreatedMS: m.GetCreatedMs(), ModifiedMS: m.GetModifiedMs(),
 		DeletedRevision: m.GetDeletedRevision(), PurgedBy: m.GetPurgedBy(),
 		Limits: fromLimits(m.GetLimits()), Suspended: m.GetSuspended(), ReadOnly: m.GetReadOnly(), IgnoreSelect: m.GetIgnoreSelect(),
-		Eviction: m.GetEviction(),
+		Eviction: m.GetEviction(), Placement: m.GetPlacement(), ClusterMode: m.GetClusterMode(),
 	}
 	n.Notify, _ = keyevent.Parse(m.GetNotifyEvents()) // The metadata service has validated the string.
 	if len(m.GetLabels()) > 0 || m.GetPurgeAtMs() != 0 {
@@ -105,7 +112,7 @@ func (n *Namespace) proto() *atollpb.Namespace {
 		ModifiedRevision: n.ModifiedRevision, CreatedMs: n.CreatedMS, ModifiedMs: n.ModifiedMS,
 		DeletedRevision: n.DeletedRevision, PurgedBy: n.PurgedBy,
 		Limits: n.Limits.proto(), Suspended: n.Suspended, ReadOnly: n.ReadOnly, NotifyEvents: n.Notify.String(), IgnoreSelect: n.IgnoreSelect,
-		Eviction: n.Eviction,
+		Eviction: n.Eviction, Placement: n.Placement, ClusterMode: n.ClusterMode,
 	}
 	if n.extras != nil {
 		m.Labels, m.PurgeAtMs = n.extras.labels, n.extras.purgeAtMS

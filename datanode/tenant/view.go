@@ -10,6 +10,7 @@ import (
 	"maps"
 	"strings"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -56,15 +57,20 @@ func (v *View) Nodes() iter.Seq[*atollpb.Node] { return maps.Values(v.nodes) }
 // Group returns the group of that id, or nil.
 func (v *View) Group(id uint32) *atollpb.Group { return v.groups[id] }
 
-// firstGroup is the ID of the group that every cluster starts with. A record without a group ID refers to it.
-const firstGroup = 1
+// Groups yields every group, in no order.
+func (v *View) Groups() iter.Seq[*atollpb.Group] { return maps.Values(v.groups) }
 
-// GroupOf returns the replication group that stores a namespace, or nil if no group exists yet. Namespaces can't be
-// assigned to groups yet, so all of them are in the first group.
-func (v *View) GroupOf(_ uint64) *atollpb.Group { return v.groups[firstGroup] }
+// GroupOf returns the group that owns a namespace, or nil if no group exists yet. For an unknown namespace it returns
+// the first group.
+func (v *View) GroupOf(namespace uint64) *atollpb.Group {
+	if n := v.Namespace(namespace); n != nil {
+		return v.groups[n.Owner()]
+	}
+	return v.groups[placement.FirstGroup]
+}
 
 // GroupID returns the id of g. For a nil g, as on a node that has not joined yet, it returns the id of the first group.
-func GroupID(g *atollpb.Group) uint32 { return max(g.GetId(), firstGroup) }
+func GroupID(g *atollpb.Group) uint32 { return max(g.GetId(), placement.FirstGroup) }
 
 // Namespace returns the namespace or tombstone with that ID, or nil. Nil means that the ID is unknown to this view, and
 // must not be taken to mean that the namespace was deleted.

@@ -31,6 +31,7 @@ type layer struct {
 // layers lists what each package may import, from the bottom up. Every package may also import the top-level
 // internal folder. A package of this module that no row names is a violation by itself.
 var layers = []layer{
+	{"internal/placement/...", []string{"rpc/..."}},
 	{"internal/...", nil},
 	{"rpc/...", []string{"rpc/..."}},
 	{"raftfsm", []string{"rpc/..."}},
@@ -373,7 +374,7 @@ func checkNames(t *tree) (bad []string) {
 }
 
 // deterministic are the folders whose functions give the same result for the same arguments.
-var deterministic = []string{"raftfsm", "rpc/group"}
+var deterministic = []string{"raftfsm", "rpc/group", "internal/placement"}
 
 // checkDeterminism rejects goroutines and clock reads in deterministic packages. They could make two replicas of the state machine diverge,
 // or a simulation differ from the product.

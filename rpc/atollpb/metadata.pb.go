@@ -362,6 +362,7 @@ type JoinRequest struct {
 	FormatVersion uint64 `protobuf:"varint,12,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
 	// Changes at each reboot, and whenever the disk may have lost unsynced writes without one. See rpc/group.Member.
 	Boot          string `protobuf:"bytes,13,opt,name=boot,proto3" json:"boot,omitempty"`
+	GroupId       uint32 `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"` // the group that the node is configured for, or has joined before; 0: that of its invitation, or 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -485,6 +486,13 @@ func (x *JoinRequest) GetBoot() string {
 		return x.Boot
 	}
 	return ""
+}
+
+func (x *JoinRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
 }
 
 type LeaseRequest struct {
@@ -1112,6 +1120,7 @@ type ViewFrame struct {
 	Nodes             []*Node                `protobuf:"bytes,11,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	RemovedNodes      []string               `protobuf:"bytes,12,rep,name=removed_nodes,json=removedNodes,proto3" json:"removed_nodes,omitempty"`
 	Groups            []*Group               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`
+	RemovedGroups     []uint32               `protobuf:"varint,14,rep,packed,name=removed_groups,json=removedGroups,proto3" json:"removed_groups,omitempty"` // since format version 3
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1233,6 +1242,13 @@ func (x *ViewFrame) GetRemovedNodes() []string {
 func (x *ViewFrame) GetGroups() []*Group {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *ViewFrame) GetRemovedGroups() []uint32 {
+	if x != nil {
+		return x.RemovedGroups
 	}
 	return nil
 }
@@ -4029,7 +4045,7 @@ var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xa2\x03\n" +
+	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xbd\x03\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4047,7 +4063,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"data_epoch\x18\v \x01(\x04R\tdataEpoch\x12%\n" +
 	"\x0eformat_version\x18\f \x01(\x04R\rformatVersion\x12\x12\n" +
-	"\x04boot\x18\r \x01(\tR\x04boot\"\xd1\x01\n" +
+	"\x04boot\x18\r \x01(\tR\x04boot\x12\x19\n" +
+	"\bgroup_id\x18\x0e \x01(\rR\agroupId\"\xd1\x01\n" +
 	"\fLeaseRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -4102,7 +4119,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\tR\vincarnation\x12.\n" +
 	"\x13metadata_history_id\x18\x04 \x01(\tR\x11metadataHistoryId\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x04R\brevision\x12!\n" +
-	"\fwire_version\x18\x06 \x01(\rR\vwireVersion\"\xeb\x03\n" +
+	"\fwire_version\x18\x06 \x01(\rR\vwireVersion\"\x92\x04\n" +
 	"\tViewFrame\x12\x12\n" +
 	"\x04full\x18\x01 \x01(\bR\x04full\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\bR\x04last\x12\x1c\n" +
@@ -4119,7 +4136,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x03(\tR\rremovedTokens\x12$\n" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
-	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\"\x8e\b\n" +
+	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\x8e\b\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +

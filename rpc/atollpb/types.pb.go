@@ -259,6 +259,64 @@ func (Role) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_types_proto_rawDescGZIP(), []int{3}
 }
 
+type MoveState int32
+
+const (
+	MoveState_MOVE_STATE_UNSPECIFIED MoveState = 0
+	MoveState_MOVE_STATE_QUEUED      MoveState = 1 // waiting for its first or next attempt
+	MoveState_MOVE_STATE_RUNNING     MoveState = 2 // Placement.move is set
+	MoveState_MOVE_STATE_DONE        MoveState = 3
+	MoveState_MOVE_STATE_FAILED      MoveState = 4 // no attempts are left, or the move has become impossible
+	MoveState_MOVE_STATE_CANCELLED   MoveState = 5
+)
+
+// Enum value maps for MoveState.
+var (
+	MoveState_name = map[int32]string{
+		0: "MOVE_STATE_UNSPECIFIED",
+		1: "MOVE_STATE_QUEUED",
+		2: "MOVE_STATE_RUNNING",
+		3: "MOVE_STATE_DONE",
+		4: "MOVE_STATE_FAILED",
+		5: "MOVE_STATE_CANCELLED",
+	}
+	MoveState_value = map[string]int32{
+		"MOVE_STATE_UNSPECIFIED": 0,
+		"MOVE_STATE_QUEUED":      1,
+		"MOVE_STATE_RUNNING":     2,
+		"MOVE_STATE_DONE":        3,
+		"MOVE_STATE_FAILED":      4,
+		"MOVE_STATE_CANCELLED":   5,
+	}
+)
+
+func (x MoveState) Enum() *MoveState {
+	p := new(MoveState)
+	*p = x
+	return p
+}
+
+func (x MoveState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveState) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_types_proto_enumTypes[4].Descriptor()
+}
+
+func (MoveState) Type() protoreflect.EnumType {
+	return &file_atoll_v1_types_proto_enumTypes[4]
+}
+
+func (x MoveState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveState.Descriptor instead.
+func (MoveState) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
 type Failover int32
 
 const (
@@ -292,11 +350,11 @@ func (x Failover) String() string {
 }
 
 func (Failover) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_types_proto_enumTypes[4].Descriptor()
+	return file_atoll_v1_types_proto_enumTypes[5].Descriptor()
 }
 
 func (Failover) Type() protoreflect.EnumType {
-	return &file_atoll_v1_types_proto_enumTypes[4]
+	return &file_atoll_v1_types_proto_enumTypes[5]
 }
 
 func (x Failover) Number() protoreflect.EnumNumber {
@@ -305,7 +363,7 @@ func (x Failover) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Failover.Descriptor instead.
 func (Failover) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
 }
 
 // Limit is a namespace's quota for one resource. 0 means unlimited.
@@ -526,6 +584,8 @@ type Namespace struct {
 	NotifyEvents     string                 `protobuf:"bytes,15,opt,name=notify_events,json=notifyEvents,proto3" json:"notify_events,omitempty"`          // the classes of keyspace notifications, in the letters of rpc/keyevent; empty: none
 	IgnoreSelect     bool                   `protobuf:"varint,16,opt,name=ignore_select,json=ignoreSelect,proto3" json:"ignore_select,omitempty"`         // SELECT answers OK and changes nothing: clients stay in database 0
 	Eviction         EvictionPolicy         `protobuf:"varint,17,opt,name=eviction,proto3,enum=atoll.v1.EvictionPolicy" json:"eviction,omitempty"`        // any but noeviction comes with a hard limit on keys or bytes
+	Placement        *Placement             `protobuf:"bytes,18,opt,name=placement,proto3" json:"placement,omitempty"`                                    // since format version 3; unset: the namespace is in group 1, and has never moved
+	ClusterMode      bool                   `protobuf:"varint,19,opt,name=cluster_mode,json=clusterMode,proto3" json:"cluster_mode,omitempty"`            // since format version 3; clients see a Redis Cluster with one shard
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -679,6 +739,429 @@ func (x *Namespace) GetEviction() EvictionPolicy {
 	return EvictionPolicy_EVICTION_POLICY_NOEVICTION
 }
 
+func (x *Namespace) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
+func (x *Namespace) GetClusterMode() bool {
+	if x != nil {
+		return x.ClusterMode
+	}
+	return false
+}
+
+// Placement says which group stores a namespace. Package internal/placement has the rules.
+type Placement struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         uint32                 `protobuf:"varint,1,opt,name=owner,proto3" json:"owner,omitempty"`                       // the group that serves the namespace; 0 means 1
+	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"` // the move that brought the namespace to its owner; 0: it was created there
+	Request       *MoveRequest           `protobuf:"bytes,3,opt,name=request,proto3" json:"request,omitempty"`                    // the latest move that an operator has asked for; unset: none
+	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                          // the attempt that is in progress; unset: none
+	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                        // at most one for each group, sorted by group
+	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                          // oldest first, bounded
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Placement) GetOwner() uint32 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *Placement) GetPlacedBy() uint64 {
+	if x != nil {
+		return x.PlacedBy
+	}
+	return 0
+}
+
+func (x *Placement) GetRequest() *MoveRequest {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *Placement) GetMove() *Move {
+	if x != nil {
+		return x.Move
+	}
+	return nil
+}
+
+func (x *Placement) GetStale() []*StaleCopy {
+	if x != nil {
+		return x.Stale
+	}
+	return nil
+}
+
+func (x *Placement) GetPast() []*PastOwner {
+	if x != nil {
+		return x.Past
+	}
+	return nil
+}
+
+// Move is one attempt to transfer a namespace from its owner to another group.
+type Move struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // the revision that opened it
+	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
+	SourceEpoch   uint64                 `protobuf:"varint,3,opt,name=source_epoch,json=sourceEpoch,proto3" json:"source_epoch,omitempty"` // a new epoch in either group aborts the move
+	TargetEpoch   uint64                 `protobuf:"varint,4,opt,name=target_epoch,json=targetEpoch,proto3" json:"target_epoch,omitempty"`
+	BegunMs       int64                  `protobuf:"varint,5,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"` // Unix milliseconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Move) Reset() {
+	*x = Move{}
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Move) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Move) ProtoMessage() {}
+
+func (x *Move) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Move.ProtoReflect.Descriptor instead.
+func (*Move) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Move) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Move) GetTarget() uint32 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *Move) GetSourceEpoch() uint64 {
+	if x != nil {
+		return x.SourceEpoch
+	}
+	return 0
+}
+
+func (x *Move) GetTargetEpoch() uint64 {
+	if x != nil {
+		return x.TargetEpoch
+	}
+	return 0
+}
+
+func (x *Move) GetBegunMs() int64 {
+	if x != nil {
+		return x.BegunMs
+	}
+	return 0
+}
+
+// MoveRequest is an operator's request to move a namespace. The metadata leader opens attempts until one succeeds.
+type MoveRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Revision       uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of the request
+	Source         uint32                 `protobuf:"varint,2,opt,name=source,proto3" json:"source,omitempty"`
+	Target         uint32                 `protobuf:"varint,3,opt,name=target,proto3" json:"target,omitempty"`
+	State          MoveState              `protobuf:"varint,4,opt,name=state,proto3,enum=atoll.v1.MoveState" json:"state,omitempty"`
+	BytesPerSecond uint64                 `protobuf:"varint,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // the bound on the copy's rate; 0: the source node's default
+	Force          bool                   `protobuf:"varint,6,opt,name=force,proto3" json:"force,omitempty"`                                           // the target may have fewer in-sync members than the source's min_insync
+	Reason         string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`                                          // why the move was planned, for operators
+	Attempts       uint32                 `protobuf:"varint,8,opt,name=attempts,proto3" json:"attempts,omitempty"`                                     // opened so far
+	Error          string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                                            // why the last attempt was aborted
+	RequestedMs    int64                  `protobuf:"varint,10,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`           // Unix milliseconds, as is the next
+	ChangedMs      int64                  `protobuf:"varint,11,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`                 // of the last change of state
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *MoveRequest) Reset() {
+	*x = MoveRequest{}
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveRequest) ProtoMessage() {}
+
+func (x *MoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
+func (*MoveRequest) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *MoveRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetSource() uint32 {
+	if x != nil {
+		return x.Source
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetTarget() uint32 {
+	if x != nil {
+		return x.Target
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetState() MoveState {
+	if x != nil {
+		return x.State
+	}
+	return MoveState_MOVE_STATE_UNSPECIFIED
+}
+
+func (x *MoveRequest) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *MoveRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetAttempts() uint32 {
+	if x != nil {
+		return x.Attempts
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *MoveRequest) GetRequestedMs() int64 {
+	if x != nil {
+		return x.RequestedMs
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetChangedMs() int64 {
+	if x != nil {
+		return x.ChangedMs
+	}
+	return 0
+}
+
+// StaleCopy names rows of a namespace that a group no longer needs. A group drops no other rows.
+type StaleCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                           // the move that has sealed the copy, or the aborted move that was writing it
+	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"` // Unix milliseconds; the group may drop the copy earlier if its disk is low
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StaleCopy) Reset() {
+	*x = StaleCopy{}
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StaleCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StaleCopy) ProtoMessage() {}
+
+func (x *StaleCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StaleCopy.ProtoReflect.Descriptor instead.
+func (*StaleCopy) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *StaleCopy) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *StaleCopy) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *StaleCopy) GetDropAtMs() int64 {
+	if x != nil {
+		return x.DropAtMs
+	}
+	return 0
+}
+
+// PastOwner is a group that served a namespace until a move took it away.
+type PastOwner struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
+	PlacedBy      uint64                 `protobuf:"varint,2,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"` // Placement.placed_by of that time
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`    // Unix milliseconds of the switch
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastOwner) Reset() {
+	*x = PastOwner{}
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastOwner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastOwner) ProtoMessage() {}
+
+func (x *PastOwner) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastOwner.ProtoReflect.Descriptor instead.
+func (*PastOwner) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PastOwner) GetGroup() uint32 {
+	if x != nil {
+		return x.Group
+	}
+	return 0
+}
+
+func (x *PastOwner) GetPlacedBy() uint64 {
+	if x != nil {
+		return x.PlacedBy
+	}
+	return 0
+}
+
+func (x *PastOwner) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type Token struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // public
@@ -696,7 +1179,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +1191,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[4]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +1204,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Token) GetId() string {
@@ -806,7 +1289,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1301,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1314,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Node) GetId() string {
@@ -915,7 +1398,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -927,7 +1410,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -940,7 +1423,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -968,7 +1451,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -980,7 +1463,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -993,7 +1476,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Promotion) GetTarget() string {
@@ -1029,7 +1512,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1524,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1537,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Member) GetNode() string {
@@ -1090,7 +1573,7 @@ type GroupNode struct {
 
 func (x *GroupNode) Reset() {
 	*x = GroupNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1102,7 +1585,7 @@ func (x *GroupNode) String() string {
 func (*GroupNode) ProtoMessage() {}
 
 func (x *GroupNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1115,7 +1598,7 @@ func (x *GroupNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNode.ProtoReflect.Descriptor instead.
 func (*GroupNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GroupNode) GetMember() *Member {
@@ -1152,7 +1635,7 @@ type GroupTerm struct {
 
 func (x *GroupTerm) Reset() {
 	*x = GroupTerm{}
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1647,7 @@ func (x *GroupTerm) String() string {
 func (*GroupTerm) ProtoMessage() {}
 
 func (x *GroupTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1660,7 @@ func (x *GroupTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTerm.ProtoReflect.Descriptor instead.
 func (*GroupTerm) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupTerm) GetEpoch() uint64 {
@@ -1226,7 +1709,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1238,7 +1721,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1251,7 +1734,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupRecord) GetRevision() uint64 {
@@ -1332,13 +1815,15 @@ type Group struct {
 	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced promotion ended, newest last, bounded
 	// Since format version 2. Unset: only an operator replaces the primary, and no durability beyond the primary's disk is offered.
 	Record        *GroupRecord `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
+	Labels        []*Label     `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`      // since format version 3, as is the next; sorted by key
+	Draining      bool         `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"` // no namespace is placed in the group or moved to it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1350,7 +1835,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1363,7 +1848,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Group) GetId() uint32 {
@@ -1450,6 +1935,20 @@ func (x *Group) GetRecord() *GroupRecord {
 	return nil
 }
 
+func (x *Group) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Group) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
+}
+
 type MetadataNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1462,7 +1961,7 @@ type MetadataNode struct {
 
 func (x *MetadataNode) Reset() {
 	*x = MetadataNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1973,7 @@ func (x *MetadataNode) String() string {
 func (*MetadataNode) ProtoMessage() {}
 
 func (x *MetadataNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1986,7 @@ func (x *MetadataNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataNode.ProtoReflect.Descriptor instead.
 func (*MetadataNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MetadataNode) GetId() string {
@@ -1544,7 +2043,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1556,7 +2055,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1569,7 +2068,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ClusterInfo) GetClusterId() string {
@@ -1671,7 +2170,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +2182,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +2195,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -1753,7 +2252,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +2264,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +2277,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -1821,7 +2320,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"valueBytes\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"\xf8\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\xce\x05\n" +
 	"\tNamespace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12.\n" +
@@ -1844,7 +2343,45 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\vpurge_at_ms\x18\x0e \x01(\x03R\tpurgeAtMs\x12#\n" +
 	"\rnotify_events\x18\x0f \x01(\tR\fnotifyEvents\x12#\n" +
 	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
-	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\"\x94\x02\n" +
+	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
+	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
+	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\xe7\x01\n" +
+	"\tPlacement\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
+	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
+	"\arequest\x18\x03 \x01(\v2\x15.atoll.v1.MoveRequestR\arequest\x12\"\n" +
+	"\x04move\x18\x04 \x01(\v2\x0e.atoll.v1.MoveR\x04move\x12)\n" +
+	"\x05stale\x18\x05 \x03(\v2\x13.atoll.v1.StaleCopyR\x05stale\x12'\n" +
+	"\x04past\x18\x06 \x03(\v2\x13.atoll.v1.PastOwnerR\x04past\"\x8f\x01\n" +
+	"\x04Move\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\rR\x06target\x12!\n" +
+	"\fsource_epoch\x18\x03 \x01(\x04R\vsourceEpoch\x12!\n" +
+	"\ftarget_epoch\x18\x04 \x01(\x04R\vtargetEpoch\x12\x19\n" +
+	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\"\xd0\x02\n" +
+	"\vMoveRequest\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
+	"\x06target\x18\x03 \x01(\rR\x06target\x12)\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x13.atoll.v1.MoveStateR\x05state\x12(\n" +
+	"\x10bytes_per_second\x18\x05 \x01(\x04R\x0ebytesPerSecond\x12\x14\n" +
+	"\x05force\x18\x06 \x01(\bR\x05force\x12\x16\n" +
+	"\x06reason\x18\a \x01(\tR\x06reason\x12\x1a\n" +
+	"\battempts\x18\b \x01(\rR\battempts\x12\x14\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12!\n" +
+	"\frequested_ms\x18\n" +
+	" \x01(\x03R\vrequestedMs\x12\x1d\n" +
+	"\n" +
+	"changed_ms\x18\v \x01(\x03R\tchangedMs\"S\n" +
+	"\tStaleCopy\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
+	"\x04move\x18\x02 \x01(\x04R\x04move\x12\x1c\n" +
+	"\n" +
+	"drop_at_ms\x18\x03 \x01(\x03R\bdropAtMs\"Y\n" +
+	"\tPastOwner\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
+	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\x94\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12\x12\n" +
@@ -1904,7 +2441,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0emin_insync_set\x18\x06 \x01(\bR\fminInsyncSet\x12*\n" +
 	"\x11failover_after_ms\x18\a \x01(\x03R\x0ffailoverAfterMs\x12.\n" +
 	"\bfailover\x18\b \x01(\x0e2\x12.atoll.v1.FailoverR\bfailover\x12)\n" +
-	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xb0\x03\n" +
+	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xf5\x03\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +
@@ -1919,7 +2456,9 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x13primary_incarnation\x18\n" +
 	" \x01(\tR\x12primaryIncarnation\x12%\n" +
 	"\x0epast_histories\x18\v \x03(\tR\rpastHistories\x12-\n" +
-	"\x06record\x18\f \x01(\v2\x15.atoll.v1.GroupRecordR\x06record\"\x80\x01\n" +
+	"\x06record\x18\f \x01(\v2\x15.atoll.v1.GroupRecordR\x06record\x12'\n" +
+	"\x06labels\x18\r \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x1a\n" +
+	"\bdraining\x18\x0e \x01(\bR\bdraining\"\x80\x01\n" +
 	"\fMetadataNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
@@ -1983,7 +2522,14 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"ROLE_ADMIN\x10\x03\x12\x0f\n" +
 	"\vROLE_VIEWER\x10\x04\x12\x11\n" +
-	"\rROLE_OPERATOR\x10\x05*B\n" +
+	"\rROLE_OPERATOR\x10\x05*\x9c\x01\n" +
+	"\tMoveState\x12\x1a\n" +
+	"\x16MOVE_STATE_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11MOVE_STATE_QUEUED\x10\x01\x12\x16\n" +
+	"\x12MOVE_STATE_RUNNING\x10\x02\x12\x13\n" +
+	"\x0fMOVE_STATE_DONE\x10\x03\x12\x15\n" +
+	"\x11MOVE_STATE_FAILED\x10\x04\x12\x18\n" +
+	"\x14MOVE_STATE_CANCELLED\x10\x05*B\n" +
 	"\bFailover\x12\x10\n" +
 	"\fFAILOVER_OFF\x10\x00\x12\x13\n" +
 	"\x0fFAILOVER_ARMING\x10\x01\x12\x0f\n" +
@@ -2001,64 +2547,77 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_types_proto_rawDescData
 }
 
-var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),    // 0: atoll.v1.NamespaceState
 	(Durability)(0),        // 1: atoll.v1.Durability
 	(EvictionPolicy)(0),    // 2: atoll.v1.EvictionPolicy
 	(Role)(0),              // 3: atoll.v1.Role
-	(Failover)(0),          // 4: atoll.v1.Failover
-	(*Limit)(nil),          // 5: atoll.v1.Limit
-	(*Limits)(nil),         // 6: atoll.v1.Limits
-	(*Label)(nil),          // 7: atoll.v1.Label
-	(*Namespace)(nil),      // 8: atoll.v1.Namespace
-	(*Token)(nil),          // 9: atoll.v1.Token
-	(*Node)(nil),           // 10: atoll.v1.Node
-	(*EpochStart)(nil),     // 11: atoll.v1.EpochStart
-	(*Promotion)(nil),      // 12: atoll.v1.Promotion
-	(*Member)(nil),         // 13: atoll.v1.Member
-	(*GroupNode)(nil),      // 14: atoll.v1.GroupNode
-	(*GroupTerm)(nil),      // 15: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),    // 16: atoll.v1.GroupRecord
-	(*Group)(nil),          // 17: atoll.v1.Group
-	(*MetadataNode)(nil),   // 18: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),    // 19: atoll.v1.ClusterInfo
-	(*BackupSchedule)(nil), // 20: atoll.v1.BackupSchedule
-	(*Position)(nil),       // 21: atoll.v1.Position
+	(MoveState)(0),         // 4: atoll.v1.MoveState
+	(Failover)(0),          // 5: atoll.v1.Failover
+	(*Limit)(nil),          // 6: atoll.v1.Limit
+	(*Limits)(nil),         // 7: atoll.v1.Limits
+	(*Label)(nil),          // 8: atoll.v1.Label
+	(*Namespace)(nil),      // 9: atoll.v1.Namespace
+	(*Placement)(nil),      // 10: atoll.v1.Placement
+	(*Move)(nil),           // 11: atoll.v1.Move
+	(*MoveRequest)(nil),    // 12: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),      // 13: atoll.v1.StaleCopy
+	(*PastOwner)(nil),      // 14: atoll.v1.PastOwner
+	(*Token)(nil),          // 15: atoll.v1.Token
+	(*Node)(nil),           // 16: atoll.v1.Node
+	(*EpochStart)(nil),     // 17: atoll.v1.EpochStart
+	(*Promotion)(nil),      // 18: atoll.v1.Promotion
+	(*Member)(nil),         // 19: atoll.v1.Member
+	(*GroupNode)(nil),      // 20: atoll.v1.GroupNode
+	(*GroupTerm)(nil),      // 21: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),    // 22: atoll.v1.GroupRecord
+	(*Group)(nil),          // 23: atoll.v1.Group
+	(*MetadataNode)(nil),   // 24: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),    // 25: atoll.v1.ClusterInfo
+	(*BackupSchedule)(nil), // 26: atoll.v1.BackupSchedule
+	(*Position)(nil),       // 27: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
-	5,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
-	5,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
-	5,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
-	5,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
-	5,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
-	5,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
-	5,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
+	6,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
+	6,  // 1: atoll.v1.Limits.bytes:type_name -> atoll.v1.Limit
+	6,  // 2: atoll.v1.Limits.connections:type_name -> atoll.v1.Limit
+	6,  // 3: atoll.v1.Limits.commands_per_second:type_name -> atoll.v1.Limit
+	6,  // 4: atoll.v1.Limits.in_bytes_per_second:type_name -> atoll.v1.Limit
+	6,  // 5: atoll.v1.Limits.out_bytes_per_second:type_name -> atoll.v1.Limit
+	6,  // 6: atoll.v1.Limits.value_bytes:type_name -> atoll.v1.Limit
 	0,  // 7: atoll.v1.Namespace.state:type_name -> atoll.v1.NamespaceState
 	1,  // 8: atoll.v1.Namespace.durability:type_name -> atoll.v1.Durability
-	7,  // 9: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
-	6,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
+	8,  // 9: atoll.v1.Namespace.labels:type_name -> atoll.v1.Label
+	7,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 11: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
-	3,  // 12: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	13, // 13: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	13, // 14: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	13, // 15: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	15, // 16: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	13, // 17: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	4,  // 18: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	14, // 19: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	11, // 20: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	12, // 21: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	16, // 22: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	18, // 23: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 24: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	20, // 25: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	26, // [26:26] is the sub-list for method output_type
-	26, // [26:26] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	10, // 12: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
+	12, // 13: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	11, // 14: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	13, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	14, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	4,  // 17: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	3,  // 18: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	19, // 19: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	19, // 20: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	19, // 21: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	21, // 22: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	19, // 23: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	5,  // 24: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	20, // 25: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	17, // 26: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	18, // 27: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	22, // 28: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	8,  // 29: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	24, // 30: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 31: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	26, // 32: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -2071,8 +2630,8 @@ func file_atoll_v1_types_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   17,
+			NumEnums:      6,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,80 @@
+// Package placement decides which group serves a namespace, and how a namespace moves to another group. Its functions
+// are pure: they have no clock, network or disk.
+//
+// Two records take part in each decision. The metadata's atollpb.Placement names the owner and the open move. Each
+// group's Copy, which is replicated in the group's own log, says what that group's rows are worth. Either may be ahead
+// of the other on any node, so a node serves a namespace only if both agree.
+package placement
+
+import (
+	"errors"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// FirstGroup is the ID of the group that every cluster starts with. It owns the default namespace, and every record
+// without a group ID refers to it.
+const FirstGroup = 1
+
+// Reasons why a group doesn't serve a namespace. In each case the command has had no effect.
+var (
+	// ErrOtherGroup means that another group owns the namespace.
+	ErrOtherGroup = errors.New("the namespace is in another group")
+	// ErrSealed means that a move is about to be switched or aborted. A later view says which.
+	ErrSealed = errors.New("the namespace is being moved to another group")
+	// ErrNotArrived means that the group owns the namespace, but this node doesn't have its rows. That is temporary on
+	// a replica that lags. On a primary the rows are lost, and an operator has to assign the namespace to a group.
+	ErrNotArrived = errors.New("the namespace's data has not arrived on this node")
+)
+
+// Owner returns the ID of the group that serves a namespace. p may be nil.
+func Owner(p *atollpb.Placement) uint32 { return max(p.GetOwner(), FirstGroup) }
+
+// Phase is the state of a group's rows of a namespace.
+type Phase uint8
+
+// The phases are stored, so their numbers never change.
+const (
+	Complete Phase = iota // The rows are whole, as of the move Copy.Move.
+	Incoming              // The move Copy.Move is still writing the rows.
+	Dropped               // The rows have been deleted.
+)
+
+// Copy describes one group's rows of a namespace. The zero value stands for a namespace that no move has touched in
+// this group.
+type Copy struct {
+	Phase    Phase
+	Move     uint64 // The move that brought the rows here, or 0 if the namespace was created here.
+	SealedBy uint64 // The move that has stopped the group from executing commands, or 0.
+	// History is the ID of the metadata history to which the move IDs belong. After the metadata has been restored from
+	// a backup, the same revisions name other events.
+	History string
+}
+
+// Admission is what the view that admitted a command says about the command's namespace.
+type Admission struct {
+	Group     uint32 // The group of the node that executes the command.
+	Revision  uint64
+	History   string             // The ID of the view's metadata history.
+	Placement *atollpb.Placement // May be nil.
+}
+
+// Check returns nil if a node may execute an admitted command on its copy. Otherwise it returns ErrOtherGroup,
+// ErrNotArrived or ErrSealed. The copy must not change until the command has committed.
+func Check(a Admission, c Copy) error {
+	switch {
+	case Owner(a.Placement) != a.Group:
+		return ErrOtherGroup
+	case c.SealedBy != 0 && sealHolds(a, c):
+		return ErrSealed
+	case c.Phase != Complete || c.Move != a.Placement.GetPlacedBy():
+		return ErrNotArrived
+	}
+	return nil
+}
+
+// sealHolds reports whether the move that sealed a copy may have been switched, or may yet be. A seal is void only if
+// the view knows the move, and shows that it has ended.
+func sealHolds(a Admission, c Copy) bool {
+	return c.History != a.History || c.SealedBy > a.Revision || c.SealedBy == a.Placement.GetMove().GetId()
+}
