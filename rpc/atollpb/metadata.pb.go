@@ -72,6 +72,58 @@ func (GroupChangeKind) EnumDescriptor() ([]byte, []int) {
 	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{0}
 }
 
+type MoveChange int32
+
+const (
+	MoveChange_MOVE_CHANGE_UNSPECIFIED MoveChange = 0
+	MoveChange_MOVE_CHANGE_SWITCH      MoveChange = 1 // from the target: its copy is complete and durable
+	MoveChange_MOVE_CHANGE_ABORT       MoveChange = 2 // from the source or the target
+	MoveChange_MOVE_CHANGE_DROPPED     MoveChange = 3 // from a group that has durably dropped the copy that a StaleCopy lists, or has no such copy
+)
+
+// Enum value maps for MoveChange.
+var (
+	MoveChange_name = map[int32]string{
+		0: "MOVE_CHANGE_UNSPECIFIED",
+		1: "MOVE_CHANGE_SWITCH",
+		2: "MOVE_CHANGE_ABORT",
+		3: "MOVE_CHANGE_DROPPED",
+	}
+	MoveChange_value = map[string]int32{
+		"MOVE_CHANGE_UNSPECIFIED": 0,
+		"MOVE_CHANGE_SWITCH":      1,
+		"MOVE_CHANGE_ABORT":       2,
+		"MOVE_CHANGE_DROPPED":     3,
+	}
+)
+
+func (x MoveChange) Enum() *MoveChange {
+	p := new(MoveChange)
+	*p = x
+	return p
+}
+
+func (x MoveChange) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveChange) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_metadata_proto_enumTypes[1].Descriptor()
+}
+
+func (MoveChange) Type() protoreflect.EnumType {
+	return &file_atoll_v1_metadata_proto_enumTypes[1]
+}
+
+func (x MoveChange) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveChange.Descriptor instead.
+func (MoveChange) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{1}
+}
+
 type NodeState int32
 
 const (
@@ -111,11 +163,11 @@ func (x NodeState) String() string {
 }
 
 func (NodeState) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_metadata_proto_enumTypes[1].Descriptor()
+	return file_atoll_v1_metadata_proto_enumTypes[2].Descriptor()
 }
 
 func (NodeState) Type() protoreflect.EnumType {
-	return &file_atoll_v1_metadata_proto_enumTypes[1]
+	return &file_atoll_v1_metadata_proto_enumTypes[2]
 }
 
 func (x NodeState) Number() protoreflect.EnumNumber {
@@ -124,7 +176,62 @@ func (x NodeState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NodeState.Descriptor instead.
 func (NodeState) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{1}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{2}
+}
+
+type MovePhase int32
+
+const (
+	MovePhase_MOVE_PHASE_UNSPECIFIED MovePhase = 0
+	MovePhase_MOVE_PHASE_COPYING     MovePhase = 1 // the rows as of one log entry
+	MovePhase_MOVE_PHASE_CATCHING_UP MovePhase = 2 // the log after that entry
+	MovePhase_MOVE_PHASE_SEALED      MovePhase = 3 // the source holds the namespace's commands
+	MovePhase_MOVE_PHASE_ARRIVED     MovePhase = 4 // the target's copy is complete, and it has asked for the switch
+)
+
+// Enum value maps for MovePhase.
+var (
+	MovePhase_name = map[int32]string{
+		0: "MOVE_PHASE_UNSPECIFIED",
+		1: "MOVE_PHASE_COPYING",
+		2: "MOVE_PHASE_CATCHING_UP",
+		3: "MOVE_PHASE_SEALED",
+		4: "MOVE_PHASE_ARRIVED",
+	}
+	MovePhase_value = map[string]int32{
+		"MOVE_PHASE_UNSPECIFIED": 0,
+		"MOVE_PHASE_COPYING":     1,
+		"MOVE_PHASE_CATCHING_UP": 2,
+		"MOVE_PHASE_SEALED":      3,
+		"MOVE_PHASE_ARRIVED":     4,
+	}
+)
+
+func (x MovePhase) Enum() *MovePhase {
+	p := new(MovePhase)
+	*p = x
+	return p
+}
+
+func (x MovePhase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MovePhase) Descriptor() protoreflect.EnumDescriptor {
+	return file_atoll_v1_metadata_proto_enumTypes[3].Descriptor()
+}
+
+func (MovePhase) Type() protoreflect.EnumType {
+	return &file_atoll_v1_metadata_proto_enumTypes[3]
+}
+
+func (x MovePhase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MovePhase.Descriptor instead.
+func (MovePhase) EnumDescriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{3}
 }
 
 type NamespacesOp int32
@@ -169,11 +276,11 @@ func (x NamespacesOp) String() string {
 }
 
 func (NamespacesOp) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_metadata_proto_enumTypes[2].Descriptor()
+	return file_atoll_v1_metadata_proto_enumTypes[4].Descriptor()
 }
 
 func (NamespacesOp) Type() protoreflect.EnumType {
-	return &file_atoll_v1_metadata_proto_enumTypes[2]
+	return &file_atoll_v1_metadata_proto_enumTypes[4]
 }
 
 func (x NamespacesOp) Number() protoreflect.EnumNumber {
@@ -182,7 +289,7 @@ func (x NamespacesOp) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NamespacesOp.Descriptor instead.
 func (NamespacesOp) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{2}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{4}
 }
 
 type NamespacesResult int32
@@ -227,11 +334,11 @@ func (x NamespacesResult) String() string {
 }
 
 func (NamespacesResult) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_metadata_proto_enumTypes[3].Descriptor()
+	return file_atoll_v1_metadata_proto_enumTypes[5].Descriptor()
 }
 
 func (NamespacesResult) Type() protoreflect.EnumType {
-	return &file_atoll_v1_metadata_proto_enumTypes[3]
+	return &file_atoll_v1_metadata_proto_enumTypes[5]
 }
 
 func (x NamespacesResult) Number() protoreflect.EnumNumber {
@@ -240,7 +347,7 @@ func (x NamespacesResult) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use NamespacesResult.Descriptor instead.
 func (NamespacesResult) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{3}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{5}
 }
 
 type VotersOp int32
@@ -276,11 +383,11 @@ func (x VotersOp) String() string {
 }
 
 func (VotersOp) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_metadata_proto_enumTypes[4].Descriptor()
+	return file_atoll_v1_metadata_proto_enumTypes[6].Descriptor()
 }
 
 func (VotersOp) Type() protoreflect.EnumType {
-	return &file_atoll_v1_metadata_proto_enumTypes[4]
+	return &file_atoll_v1_metadata_proto_enumTypes[6]
 }
 
 func (x VotersOp) Number() protoreflect.EnumNumber {
@@ -289,7 +396,7 @@ func (x VotersOp) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VotersOp.Descriptor instead.
 func (VotersOp) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{4}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{6}
 }
 
 // Contact says how the metadata leader reaches a data node's process.
@@ -329,11 +436,11 @@ func (x Contact) String() string {
 }
 
 func (Contact) Descriptor() protoreflect.EnumDescriptor {
-	return file_atoll_v1_metadata_proto_enumTypes[5].Descriptor()
+	return file_atoll_v1_metadata_proto_enumTypes[7].Descriptor()
 }
 
 func (Contact) Type() protoreflect.EnumType {
-	return &file_atoll_v1_metadata_proto_enumTypes[5]
+	return &file_atoll_v1_metadata_proto_enumTypes[7]
 }
 
 func (x Contact) Number() protoreflect.EnumNumber {
@@ -342,7 +449,7 @@ func (x Contact) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Contact.Descriptor instead.
 func (Contact) EnumDescriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 type JoinRequest struct {
@@ -775,6 +882,176 @@ func (x *ChangeGroupResponse) GetRefused() string {
 	return ""
 }
 
+// ChangeMoveRequest is sent since format version 3.
+type ChangeMoveRequest struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId         string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NodeId            string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                                    // the caller
+	GroupId           uint32                 `protobuf:"varint,3,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`                                // of which the caller is the primary
+	Epoch             uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`                                                   // in which it is the primary
+	MetadataHistoryId string                 `protobuf:"bytes,5,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"` // of the view that named the move
+	NamespaceId       uint64                 `protobuf:"varint,6,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	MoveId            uint64                 `protobuf:"varint,7,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"` // Move.id, or StaleCopy.move
+	Change            MoveChange             `protobuf:"varint,8,opt,name=change,proto3,enum=atoll.v1.MoveChange" json:"change,omitempty"`
+	Reason            string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`                    // of an abort; cut to 256 bytes
+	PauseMs           int64                  `protobuf:"varint,10,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"` // of a switch: the time since the seal, if known
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ChangeMoveRequest) Reset() {
+	*x = ChangeMoveRequest{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeMoveRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeMoveRequest) ProtoMessage() {}
+
+func (x *ChangeMoveRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeMoveRequest.ProtoReflect.Descriptor instead.
+func (*ChangeMoveRequest) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ChangeMoveRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ChangeMoveRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *ChangeMoveRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *ChangeMoveRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *ChangeMoveRequest) GetMetadataHistoryId() string {
+	if x != nil {
+		return x.MetadataHistoryId
+	}
+	return ""
+}
+
+func (x *ChangeMoveRequest) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *ChangeMoveRequest) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *ChangeMoveRequest) GetChange() MoveChange {
+	if x != nil {
+		return x.Change
+	}
+	return MoveChange_MOVE_CHANGE_UNSPECIFIED
+}
+
+func (x *ChangeMoveRequest) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *ChangeMoveRequest) GetPauseMs() int64 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// ChangeMoveResponse says whether the change has been made, by this call or an earlier one. Callers act on their view, not on this answer.
+type ChangeMoveResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // a view at or above it shows the change; 0 if it was refused
+	Refused       string                 `protobuf:"bytes,2,opt,name=refused,proto3" json:"refused,omitempty"`    // the reason for a refusal, which a retry doesn't change
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeMoveResponse) Reset() {
+	*x = ChangeMoveResponse{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeMoveResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeMoveResponse) ProtoMessage() {}
+
+func (x *ChangeMoveResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeMoveResponse.ProtoReflect.Descriptor instead.
+func (*ChangeMoveResponse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ChangeMoveResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *ChangeMoveResponse) GetRefused() string {
+	if x != nil {
+		return x.Refused
+	}
+	return ""
+}
+
 type HandOverRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -792,7 +1069,7 @@ type HandOverRequest struct {
 
 func (x *HandOverRequest) Reset() {
 	*x = HandOverRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[5]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +1081,7 @@ func (x *HandOverRequest) String() string {
 func (*HandOverRequest) ProtoMessage() {}
 
 func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[5]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +1094,7 @@ func (x *HandOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverRequest.ProtoReflect.Descriptor instead.
 func (*HandOverRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *HandOverRequest) GetClusterId() string {
@@ -894,7 +1171,7 @@ type HandOverResponse struct {
 
 func (x *HandOverResponse) Reset() {
 	*x = HandOverResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[6]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1183,7 @@ func (x *HandOverResponse) String() string {
 func (*HandOverResponse) ProtoMessage() {}
 
 func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[6]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1196,7 @@ func (x *HandOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOverResponse.ProtoReflect.Descriptor instead.
 func (*HandOverResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *HandOverResponse) GetRevision() uint64 {
@@ -956,7 +1233,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[7]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1245,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[7]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1258,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -1033,7 +1310,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[8]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1045,7 +1322,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[8]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1058,7 +1335,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WatchRequest) GetClusterId() string {
@@ -1127,7 +1404,7 @@ type ViewFrame struct {
 
 func (x *ViewFrame) Reset() {
 	*x = ViewFrame{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[9]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1139,7 +1416,7 @@ func (x *ViewFrame) String() string {
 func (*ViewFrame) ProtoMessage() {}
 
 func (x *ViewFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[9]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1152,7 +1429,7 @@ func (x *ViewFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ViewFrame.ProtoReflect.Descriptor instead.
 func (*ViewFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ViewFrame) GetFull() bool {
@@ -1283,13 +1560,17 @@ type NodeReport struct {
 	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // locked by an import, ascending
 	Health              *DataHealth       `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
 	Disk                *DiskUse          `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	Moves               []*MoveProgress   `protobuf:"bytes,38,rep,name=moves,proto3" json:"moves,omitempty"`                                                                // only from a primary: the open moves of which its group is the source or the target
+	// Only from a primary, at most 256: the copies that disagree with its view. Those are the namespaces that the group owns but refuses (other
+	// than for the seal of an open move), and the copies that it holds although it isn't the owner, the target of the open move, or able to drop them.
+	StrayCopies   []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[10]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1582,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[10]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1595,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeReport) GetNodeId() string {
@@ -1506,6 +1787,198 @@ func (x *NodeReport) GetDisk() *DiskUse {
 	return nil
 }
 
+func (x *NodeReport) GetMoves() []*MoveProgress {
+	if x != nil {
+		return x.Moves
+	}
+	return nil
+}
+
+func (x *NodeReport) GetStrayCopies() []*CopyReport {
+	if x != nil {
+		return x.StrayCopies
+	}
+	return nil
+}
+
+// MoveProgress is a primary's view of an open move. The leader aborts a move whose phase and bytes_copied stay the same for a minute on both sides.
+type MoveProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	MoveId        uint64                 `protobuf:"varint,2,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	Phase         MovePhase              `protobuf:"varint,3,opt,name=phase,proto3,enum=atoll.v1.MovePhase" json:"phase,omitempty"`
+	BytesCopied   uint64                 `protobuf:"varint,4,opt,name=bytes_copied,json=bytesCopied,proto3" json:"bytes_copied,omitempty"`       // rows and log
+	BytesExpected uint64                 `protobuf:"varint,5,opt,name=bytes_expected,json=bytesExpected,proto3" json:"bytes_expected,omitempty"` // an estimate of the rows; 0: unknown
+	LagBytes      uint64                 `protobuf:"varint,6,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"`                // of the source's log that the target doesn't have yet
+	PauseMs       int64                  `protobuf:"varint,7,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`                   // since the seal
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveProgress) Reset() {
+	*x = MoveProgress{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveProgress) ProtoMessage() {}
+
+func (x *MoveProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveProgress.ProtoReflect.Descriptor instead.
+func (*MoveProgress) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *MoveProgress) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetPhase() MovePhase {
+	if x != nil {
+		return x.Phase
+	}
+	return MovePhase_MOVE_PHASE_UNSPECIFIED
+}
+
+func (x *MoveProgress) GetBytesCopied() uint64 {
+	if x != nil {
+		return x.BytesCopied
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetBytesExpected() uint64 {
+	if x != nil {
+		return x.BytesExpected
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetLagBytes() uint64 {
+	if x != nil {
+		return x.LagBytes
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetPauseMs() int64 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+// CopyReport is a group's placement.Copy of a namespace.
+type CopyReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	Phase         uint32                 `protobuf:"varint,2,opt,name=phase,proto3" json:"phase,omitempty"` // a placement.Phase
+	Move          uint64                 `protobuf:"varint,3,opt,name=move,proto3" json:"move,omitempty"`
+	SealedBy      uint64                 `protobuf:"varint,4,opt,name=sealed_by,json=sealedBy,proto3" json:"sealed_by,omitempty"`
+	History       string                 `protobuf:"bytes,5,opt,name=history,proto3" json:"history,omitempty"`
+	Keys          uint64                 `protobuf:"varint,6,opt,name=keys,proto3" json:"keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CopyReport) Reset() {
+	*x = CopyReport{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CopyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CopyReport) ProtoMessage() {}
+
+func (x *CopyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CopyReport.ProtoReflect.Descriptor instead.
+func (*CopyReport) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *CopyReport) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *CopyReport) GetPhase() uint32 {
+	if x != nil {
+		return x.Phase
+	}
+	return 0
+}
+
+func (x *CopyReport) GetMove() uint64 {
+	if x != nil {
+		return x.Move
+	}
+	return 0
+}
+
+func (x *CopyReport) GetSealedBy() uint64 {
+	if x != nil {
+		return x.SealedBy
+	}
+	return 0
+}
+
+func (x *CopyReport) GetHistory() string {
+	if x != nil {
+		return x.History
+	}
+	return ""
+}
+
+func (x *CopyReport) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
 // DataHealth is what only a data node itself can know about its problems.
 type DataHealth struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -1525,7 +1998,7 @@ type DataHealth struct {
 
 func (x *DataHealth) Reset() {
 	*x = DataHealth{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +2010,7 @@ func (x *DataHealth) String() string {
 func (*DataHealth) ProtoMessage() {}
 
 func (x *DataHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +2023,7 @@ func (x *DataHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataHealth.ProtoReflect.Descriptor instead.
 func (*DataHealth) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DataHealth) GetDiskFull() bool {
@@ -1635,7 +2108,7 @@ type MetadataHealth struct {
 
 func (x *MetadataHealth) Reset() {
 	*x = MetadataHealth{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +2120,7 @@ func (x *MetadataHealth) String() string {
 func (*MetadataHealth) ProtoMessage() {}
 
 func (x *MetadataHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +2133,7 @@ func (x *MetadataHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataHealth.ProtoReflect.Descriptor instead.
 func (*MetadataHealth) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *MetadataHealth) GetDiskFull() bool {
@@ -1696,7 +2169,7 @@ type CertificateLife struct {
 
 func (x *CertificateLife) Reset() {
 	*x = CertificateLife{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1708,7 +2181,7 @@ func (x *CertificateLife) String() string {
 func (*CertificateLife) ProtoMessage() {}
 
 func (x *CertificateLife) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1721,7 +2194,7 @@ func (x *CertificateLife) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateLife.ProtoReflect.Descriptor instead.
 func (*CertificateLife) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CertificateLife) GetPort() string {
@@ -1761,7 +2234,7 @@ type DiskUse struct {
 
 func (x *DiskUse) Reset() {
 	*x = DiskUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +2246,7 @@ func (x *DiskUse) String() string {
 func (*DiskUse) ProtoMessage() {}
 
 func (x *DiskUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +2259,7 @@ func (x *DiskUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUse.ProtoReflect.Descriptor instead.
 func (*DiskUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DiskUse) GetDataBytes() uint64 {
@@ -1864,7 +2337,7 @@ type BackupState struct {
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1876,7 +2349,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1889,7 +2362,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BackupState) GetTends() bool {
@@ -2024,7 +2497,7 @@ type FollowerReport struct {
 
 func (x *FollowerReport) Reset() {
 	*x = FollowerReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2036,7 +2509,7 @@ func (x *FollowerReport) String() string {
 func (*FollowerReport) ProtoMessage() {}
 
 func (x *FollowerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2049,7 +2522,7 @@ func (x *FollowerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerReport.ProtoReflect.Descriptor instead.
 func (*FollowerReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *FollowerReport) GetNodeId() string {
@@ -2092,7 +2565,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2577,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2590,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TokenUse) GetTokenId() string {
@@ -2160,7 +2633,7 @@ type NamespaceUse struct {
 
 func (x *NamespaceUse) Reset() {
 	*x = NamespaceUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2645,7 @@ func (x *NamespaceUse) String() string {
 func (*NamespaceUse) ProtoMessage() {}
 
 func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2658,7 @@ func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUse.ProtoReflect.Descriptor instead.
 func (*NamespaceUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NamespaceUse) GetNamespaceId() uint64 {
@@ -2269,7 +2742,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2754,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2767,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -2327,7 +2800,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2812,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2825,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -2378,7 +2851,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2390,7 +2863,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2403,7 +2876,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -2471,7 +2944,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2483,7 +2956,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2496,7 +2969,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -2527,7 +3000,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +3012,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +3025,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -2653,7 +3126,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2665,7 +3138,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2678,7 +3151,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -2727,7 +3200,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +3212,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +3225,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -2781,7 +3254,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2793,7 +3266,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2806,7 +3279,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -2847,7 +3320,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +3332,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +3345,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -2899,7 +3372,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2911,7 +3384,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2924,7 +3397,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -2954,7 +3427,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2966,7 +3439,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2979,7 +3452,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -3023,7 +3496,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3035,7 +3508,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3048,7 +3521,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -3102,7 +3575,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3587,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3600,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -3195,7 +3668,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3207,7 +3680,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3220,7 +3693,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -3243,7 +3716,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3728,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3741,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -3314,7 +3787,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3326,7 +3799,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3339,7 +3812,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 type ReportsRequest struct {
@@ -3353,7 +3826,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3365,7 +3838,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3378,7 +3851,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -3411,7 +3884,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3896,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3909,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -3458,7 +3931,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3470,7 +3943,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3483,7 +3956,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -3518,7 +3991,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3530,7 +4003,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3543,7 +4016,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -3577,7 +4050,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3589,7 +4062,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3602,7 +4075,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -3629,7 +4102,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +4114,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +4127,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -3685,7 +4158,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +4170,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +4183,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -3759,7 +4232,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +4244,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +4257,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -3867,7 +4340,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3879,7 +4352,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3892,7 +4365,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -3929,7 +4402,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3941,7 +4414,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3954,7 +4427,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -4087,6 +4560,22 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tforwarded\x18\b \x01(\bR\tforwarded\"K\n" +
 	"\x13ChangeGroupResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\xc9\x02\n" +
+	"\x11ChangeMoveRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x19\n" +
+	"\bgroup_id\x18\x03 \x01(\rR\agroupId\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12.\n" +
+	"\x13metadata_history_id\x18\x05 \x01(\tR\x11metadataHistoryId\x12!\n" +
+	"\fnamespace_id\x18\x06 \x01(\x04R\vnamespaceId\x12\x17\n" +
+	"\amove_id\x18\a \x01(\x04R\x06moveId\x12,\n" +
+	"\x06change\x18\b \x01(\x0e2\x14.atoll.v1.MoveChangeR\x06change\x12\x16\n" +
+	"\x06reason\x18\t \x01(\tR\x06reason\x12\x19\n" +
+	"\bpause_ms\x18\n" +
+	" \x01(\x03R\apauseMs\"J\n" +
+	"\x12ChangeMoveResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\tR\arefused\"\x88\x02\n" +
 	"\x0fHandOverRequest\x12\x1d\n" +
 	"\n" +
@@ -4137,7 +4626,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
 	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
-	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\x8e\b\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xf5\b\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -4169,7 +4658,25 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x11restore_window_ms\x18\" \x01(\x03R\x0frestoreWindowMs\x121\n" +
 	"\x14importing_namespaces\x18# \x03(\x04R\x13importingNamespaces\x12,\n" +
 	"\x06health\x18$ \x01(\v2\x14.atoll.v1.DataHealthR\x06health\x12%\n" +
-	"\x04disk\x18% \x01(\v2\x11.atoll.v1.DiskUseR\x04disk\"\xe1\x03\n" +
+	"\x04disk\x18% \x01(\v2\x11.atoll.v1.DiskUseR\x04disk\x12,\n" +
+	"\x05moves\x18& \x03(\v2\x16.atoll.v1.MoveProgressR\x05moves\x127\n" +
+	"\fstray_copies\x18' \x03(\v2\x14.atoll.v1.CopyReportR\vstrayCopies\"\xf7\x01\n" +
+	"\fMoveProgress\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x17\n" +
+	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12)\n" +
+	"\x05phase\x18\x03 \x01(\x0e2\x13.atoll.v1.MovePhaseR\x05phase\x12!\n" +
+	"\fbytes_copied\x18\x04 \x01(\x04R\vbytesCopied\x12%\n" +
+	"\x0ebytes_expected\x18\x05 \x01(\x04R\rbytesExpected\x12\x1b\n" +
+	"\tlag_bytes\x18\x06 \x01(\x04R\blagBytes\x12\x19\n" +
+	"\bpause_ms\x18\a \x01(\x03R\apauseMs\"\xa4\x01\n" +
+	"\n" +
+	"CopyReport\x12!\n" +
+	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x14\n" +
+	"\x05phase\x18\x02 \x01(\rR\x05phase\x12\x12\n" +
+	"\x04move\x18\x03 \x01(\x04R\x04move\x12\x1b\n" +
+	"\tsealed_by\x18\x04 \x01(\x04R\bsealedBy\x12\x18\n" +
+	"\ahistory\x18\x05 \x01(\tR\ahistory\x12\x12\n" +
+	"\x04keys\x18\x06 \x01(\x04R\x04keys\"\xe1\x03\n" +
 	"\n" +
 	"DataHealth\x12\x1b\n" +
 	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
@@ -4415,13 +4922,25 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0fGroupChangeKind\x12!\n" +
 	"\x1dGROUP_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15GROUP_CHANGE_KIND_ADD\x10\x01\x12\x1c\n" +
-	"\x18GROUP_CHANGE_KIND_REMOVE\x10\x02*\x89\x01\n" +
+	"\x18GROUP_CHANGE_KIND_REMOVE\x10\x02*q\n" +
+	"\n" +
+	"MoveChange\x12\x1b\n" +
+	"\x17MOVE_CHANGE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12MOVE_CHANGE_SWITCH\x10\x01\x12\x15\n" +
+	"\x11MOVE_CHANGE_ABORT\x10\x02\x12\x17\n" +
+	"\x13MOVE_CHANGE_DROPPED\x10\x03*\x89\x01\n" +
 	"\tNodeState\x12\x1a\n" +
 	"\x16NODE_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12NODE_STATE_LOADING\x10\x01\x12\x16\n" +
 	"\x12NODE_STATE_SYNCING\x10\x02\x12\x16\n" +
 	"\x12NODE_STATE_SERVING\x10\x03\x12\x18\n" +
-	"\x14NODE_STATE_READ_ONLY\x10\x04*\xa7\x01\n" +
+	"\x14NODE_STATE_READ_ONLY\x10\x04*\x8a\x01\n" +
+	"\tMovePhase\x12\x1a\n" +
+	"\x16MOVE_PHASE_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12MOVE_PHASE_COPYING\x10\x01\x12\x1a\n" +
+	"\x16MOVE_PHASE_CATCHING_UP\x10\x02\x12\x15\n" +
+	"\x11MOVE_PHASE_SEALED\x10\x03\x12\x16\n" +
+	"\x12MOVE_PHASE_ARRIVED\x10\x04*\xa7\x01\n" +
 	"\fNamespacesOp\x12\x1d\n" +
 	"\x19NAMESPACES_OP_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11NAMESPACES_OP_ADD\x10\x01\x12\x15\n" +
@@ -4444,7 +4963,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13CONTACT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCONTACT_ANSWERS\x10\x01\x12\x13\n" +
 	"\x0fCONTACT_REFUSED\x10\x02\x12\x12\n" +
-	"\x0eCONTACT_SILENT\x10\x032\x91\x04\n" +
+	"\x0eCONTACT_SILENT\x10\x032\xda\x04\n" +
 	"\bMetadata\x125\n" +
 	"\x04Join\x12\x15.atoll.v1.JoinRequest\x1a\x16.atoll.v1.JoinResponse\x126\n" +
 	"\x05Watch\x12\x16.atoll.v1.WatchRequest\x1a\x13.atoll.v1.ViewFrame0\x01\x12;\n" +
@@ -4455,7 +4974,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vChangeGroup\x12\x1c.atoll.v1.ChangeGroupRequest\x1a\x1d.atoll.v1.ChangeGroupResponse\x12A\n" +
 	"\bHandOver\x12\x19.atoll.v1.HandOverRequest\x1a\x1a.atoll.v1.HandOverResponse\x12G\n" +
 	"\n" +
-	"Namespaces\x12\x1b.atoll.v1.NamespacesRequest\x1a\x1c.atoll.v1.NamespacesResponse2\xda\x03\n" +
+	"Namespaces\x12\x1b.atoll.v1.NamespacesRequest\x1a\x1c.atoll.v1.NamespacesResponse\x12G\n" +
+	"\n" +
+	"ChangeMove\x12\x1b.atoll.v1.ChangeMoveRequest\x1a\x1c.atoll.v1.ChangeMoveResponse2\xda\x03\n" +
 	"\tConsensus\x12>\n" +
 	"\aPropose\x12\x18.atoll.v1.ProposeRequest\x1a\x19.atoll.v1.ProposeResponse\x12D\n" +
 	"\tReadIndex\x12\x1a.atoll.v1.ReadIndexRequest\x1a\x1b.atoll.v1.ReadIndexResponse\x12A\n" +
@@ -4477,147 +4998,159 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 	return file_atoll_v1_metadata_proto_rawDescData
 }
 
-var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
-	(NodeState)(0),                // 1: atoll.v1.NodeState
-	(NamespacesOp)(0),             // 2: atoll.v1.NamespacesOp
-	(NamespacesResult)(0),         // 3: atoll.v1.NamespacesResult
-	(VotersOp)(0),                 // 4: atoll.v1.VotersOp
-	(Contact)(0),                  // 5: atoll.v1.Contact
-	(*JoinRequest)(nil),           // 6: atoll.v1.JoinRequest
-	(*LeaseRequest)(nil),          // 7: atoll.v1.LeaseRequest
-	(*LeaseResponse)(nil),         // 8: atoll.v1.LeaseResponse
-	(*ChangeGroupRequest)(nil),    // 9: atoll.v1.ChangeGroupRequest
-	(*ChangeGroupResponse)(nil),   // 10: atoll.v1.ChangeGroupResponse
-	(*HandOverRequest)(nil),       // 11: atoll.v1.HandOverRequest
-	(*HandOverResponse)(nil),      // 12: atoll.v1.HandOverResponse
-	(*JoinResponse)(nil),          // 13: atoll.v1.JoinResponse
-	(*WatchRequest)(nil),          // 14: atoll.v1.WatchRequest
-	(*ViewFrame)(nil),             // 15: atoll.v1.ViewFrame
-	(*NodeReport)(nil),            // 16: atoll.v1.NodeReport
-	(*DataHealth)(nil),            // 17: atoll.v1.DataHealth
-	(*MetadataHealth)(nil),        // 18: atoll.v1.MetadataHealth
-	(*CertificateLife)(nil),       // 19: atoll.v1.CertificateLife
-	(*DiskUse)(nil),               // 20: atoll.v1.DiskUse
-	(*BackupState)(nil),           // 21: atoll.v1.BackupState
-	(*FollowerReport)(nil),        // 22: atoll.v1.FollowerReport
-	(*TokenUse)(nil),              // 23: atoll.v1.TokenUse
-	(*NamespaceUse)(nil),          // 24: atoll.v1.NamespaceUse
-	(*ReportRequest)(nil),         // 25: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 26: atoll.v1.ReportResponse
-	(*BeginEpochRequest)(nil),     // 27: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 28: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 29: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 30: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 31: atoll.v1.WrittenBack
-	(*NamespacesResponse)(nil),    // 32: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 33: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 34: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 35: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 36: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 37: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 38: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 39: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 40: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 41: atoll.v1.ReportsRequest
-	(*ReportsResponse)(nil),       // 42: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 43: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 44: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 45: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 46: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 47: atoll.v1.GroupState
-	(*MemberState)(nil),           // 48: atoll.v1.MemberState
-	nil,                           // 49: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 50: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 51: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 52: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 53: atoll.v1.Member
-	(*Group)(nil),                 // 54: atoll.v1.Group
-	(*Node)(nil),                  // 55: atoll.v1.Node
-	(*MetadataNode)(nil),          // 56: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 57: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 58: atoll.v1.Namespace
-	(*Token)(nil),                 // 59: atoll.v1.Token
-	(*Position)(nil),              // 60: atoll.v1.Position
-	(NodeRole)(0),                 // 61: atoll.v1.NodeRole
+	(MoveChange)(0),               // 1: atoll.v1.MoveChange
+	(NodeState)(0),                // 2: atoll.v1.NodeState
+	(MovePhase)(0),                // 3: atoll.v1.MovePhase
+	(NamespacesOp)(0),             // 4: atoll.v1.NamespacesOp
+	(NamespacesResult)(0),         // 5: atoll.v1.NamespacesResult
+	(VotersOp)(0),                 // 6: atoll.v1.VotersOp
+	(Contact)(0),                  // 7: atoll.v1.Contact
+	(*JoinRequest)(nil),           // 8: atoll.v1.JoinRequest
+	(*LeaseRequest)(nil),          // 9: atoll.v1.LeaseRequest
+	(*LeaseResponse)(nil),         // 10: atoll.v1.LeaseResponse
+	(*ChangeGroupRequest)(nil),    // 11: atoll.v1.ChangeGroupRequest
+	(*ChangeGroupResponse)(nil),   // 12: atoll.v1.ChangeGroupResponse
+	(*ChangeMoveRequest)(nil),     // 13: atoll.v1.ChangeMoveRequest
+	(*ChangeMoveResponse)(nil),    // 14: atoll.v1.ChangeMoveResponse
+	(*HandOverRequest)(nil),       // 15: atoll.v1.HandOverRequest
+	(*HandOverResponse)(nil),      // 16: atoll.v1.HandOverResponse
+	(*JoinResponse)(nil),          // 17: atoll.v1.JoinResponse
+	(*WatchRequest)(nil),          // 18: atoll.v1.WatchRequest
+	(*ViewFrame)(nil),             // 19: atoll.v1.ViewFrame
+	(*NodeReport)(nil),            // 20: atoll.v1.NodeReport
+	(*MoveProgress)(nil),          // 21: atoll.v1.MoveProgress
+	(*CopyReport)(nil),            // 22: atoll.v1.CopyReport
+	(*DataHealth)(nil),            // 23: atoll.v1.DataHealth
+	(*MetadataHealth)(nil),        // 24: atoll.v1.MetadataHealth
+	(*CertificateLife)(nil),       // 25: atoll.v1.CertificateLife
+	(*DiskUse)(nil),               // 26: atoll.v1.DiskUse
+	(*BackupState)(nil),           // 27: atoll.v1.BackupState
+	(*FollowerReport)(nil),        // 28: atoll.v1.FollowerReport
+	(*TokenUse)(nil),              // 29: atoll.v1.TokenUse
+	(*NamespaceUse)(nil),          // 30: atoll.v1.NamespaceUse
+	(*ReportRequest)(nil),         // 31: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 32: atoll.v1.ReportResponse
+	(*BeginEpochRequest)(nil),     // 33: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 34: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 35: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 36: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 37: atoll.v1.WrittenBack
+	(*NamespacesResponse)(nil),    // 38: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 39: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 40: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 41: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 42: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 43: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 44: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 45: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 46: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 47: atoll.v1.ReportsRequest
+	(*ReportsResponse)(nil),       // 48: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 49: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 50: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 51: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 52: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 53: atoll.v1.GroupState
+	(*MemberState)(nil),           // 54: atoll.v1.MemberState
+	nil,                           // 55: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 56: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 57: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 58: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 59: atoll.v1.Member
+	(*Group)(nil),                 // 60: atoll.v1.Group
+	(*Node)(nil),                  // 61: atoll.v1.Node
+	(*MetadataNode)(nil),          // 62: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 63: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 64: atoll.v1.Namespace
+	(*Token)(nil),                 // 65: atoll.v1.Token
+	(*Position)(nil),              // 66: atoll.v1.Position
+	(NodeRole)(0),                 // 67: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	53, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	53, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	59, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	59, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	53, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
-	54, // 4: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	55, // 5: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	56, // 6: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	57, // 7: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	58, // 8: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	59, // 9: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	55, // 10: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	54, // 11: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
-	1,  // 12: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	60, // 13: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
-	23, // 14: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
-	24, // 15: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
-	22, // 16: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
-	21, // 17: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
-	17, // 18: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
-	20, // 19: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
-	49, // 20: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
-	19, // 21: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	19, // 22: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	16, // 23: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	2,  // 24: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	30, // 25: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	3,  // 26: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	43, // 27: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	50, // 28: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	4,  // 29: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	51, // 30: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	61, // 31: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	18, // 32: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	48, // 33: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	52, // 34: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	5,  // 35: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	53, // 36: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	60, // 37: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	16, // 38: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	6,  // 39: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	14, // 40: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	25, // 41: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	27, // 42: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	7,  // 43: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	9,  // 44: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	11, // 45: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	29, // 46: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	33, // 47: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	35, // 48: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	37, // 49: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	41, // 50: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	39, // 51: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	44, // 52: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	46, // 53: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	13, // 54: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	15, // 55: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	26, // 56: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	28, // 57: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	8,  // 58: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	10, // 59: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	12, // 60: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	32, // 61: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	34, // 62: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	36, // 63: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	38, // 64: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	42, // 65: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	40, // 66: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	45, // 67: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	47, // 68: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	54, // [54:69] is the sub-list for method output_type
-	39, // [39:54] is the sub-list for method input_type
-	39, // [39:39] is the sub-list for extension type_name
-	39, // [39:39] is the sub-list for extension extendee
-	0,  // [0:39] is the sub-list for field type_name
+	59, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
+	60, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	61, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	62, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	63, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	64, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	65, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	61, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	60, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
+	66, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	29, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
+	30, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
+	28, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
+	27, // 18: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
+	23, // 19: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
+	26, // 20: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
+	21, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
+	22, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
+	3,  // 23: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
+	55, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	25, // 25: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	25, // 26: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	20, // 27: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	4,  // 28: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	36, // 29: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 30: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	49, // 31: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	56, // 32: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 33: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	57, // 34: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	67, // 35: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	24, // 36: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	54, // 37: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	58, // 38: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 39: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	59, // 40: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	66, // 41: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 42: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 43: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 44: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	31, // 45: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	33, // 46: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 47: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 48: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 49: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	35, // 50: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 51: atoll.v1.Metadata.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	39, // 52: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	41, // 53: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	43, // 54: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	47, // 55: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	45, // 56: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	50, // 57: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	52, // 58: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 59: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 60: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	32, // 61: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	34, // 62: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 63: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 64: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 65: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	38, // 66: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 67: atoll.v1.Metadata.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	40, // 68: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	42, // 69: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	44, // 70: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	48, // 71: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	46, // 72: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	51, // 73: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	53, // 74: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	59, // [59:75] is the sub-list for method output_type
+	43, // [43:59] is the sub-list for method input_type
+	43, // [43:43] is the sub-list for extension type_name
+	43, // [43:43] is the sub-list for extension extendee
+	0,  // [0:43] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -4632,8 +5165,8 @@ func file_atoll_v1_metadata_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   47,
+			NumEnums:      8,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

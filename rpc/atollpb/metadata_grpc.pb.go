@@ -29,6 +29,7 @@ const (
 	Metadata_ChangeGroup_FullMethodName = "/atoll.v1.Metadata/ChangeGroup"
 	Metadata_HandOver_FullMethodName    = "/atoll.v1.Metadata/HandOver"
 	Metadata_Namespaces_FullMethodName  = "/atoll.v1.Metadata/Namespaces"
+	Metadata_ChangeMove_FullMethodName  = "/atoll.v1.Metadata/ChangeMove"
 )
 
 // MetadataClient is the client API for Metadata service.
@@ -53,6 +54,8 @@ type MetadataClient interface {
 	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
 	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(ctx context.Context, in *NamespacesRequest, opts ...grpc.CallOption) (*NamespacesResponse, error)
+	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
+	ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error)
 }
 
 type metadataClient struct {
@@ -152,6 +155,16 @@ func (c *metadataClient) Namespaces(ctx context.Context, in *NamespacesRequest, 
 	return out, nil
 }
 
+func (c *metadataClient) ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeMoveResponse)
+	err := c.cc.Invoke(ctx, Metadata_ChangeMove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // MetadataServer is the server API for Metadata service.
 // All implementations must embed UnimplementedMetadataServer
 // for forward compatibility.
@@ -174,6 +187,8 @@ type MetadataServer interface {
 	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
 	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(context.Context, *NamespacesRequest) (*NamespacesResponse, error)
+	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
+	ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error)
 	mustEmbedUnimplementedMetadataServer()
 }
 
@@ -207,6 +222,9 @@ func (UnimplementedMetadataServer) HandOver(context.Context, *HandOverRequest) (
 }
 func (UnimplementedMetadataServer) Namespaces(context.Context, *NamespacesRequest) (*NamespacesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Namespaces not implemented")
+}
+func (UnimplementedMetadataServer) ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeMove not implemented")
 }
 func (UnimplementedMetadataServer) mustEmbedUnimplementedMetadataServer() {}
 func (UnimplementedMetadataServer) testEmbeddedByValue()                  {}
@@ -366,6 +384,24 @@ func _Metadata_Namespaces_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Metadata_ChangeMove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeMoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MetadataServer).ChangeMove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Metadata_ChangeMove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MetadataServer).ChangeMove(ctx, req.(*ChangeMoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Metadata_ServiceDesc is the grpc.ServiceDesc for Metadata service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -400,6 +436,10 @@ var Metadata_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Namespaces",
 			Handler:    _Metadata_Namespaces_Handler,
+		},
+		{
+			MethodName: "ChangeMove",
+			Handler:    _Metadata_ChangeMove_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -762,6 +762,7 @@ type Placement struct {
 	Move          *Move                  `protobuf:"bytes,4,opt,name=move,proto3" json:"move,omitempty"`                          // the attempt that is in progress; unset: none
 	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                        // at most one for each group, sorted by group
 	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                          // oldest first, bounded
+	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`              // set if placed_by is the revision of an operator's assignment, and not of a move
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -838,6 +839,58 @@ func (x *Placement) GetPast() []*PastOwner {
 	return nil
 }
 
+func (x *Placement) GetAssignment() *Assignment {
+	if x != nil {
+		return x.Assignment
+	}
+	return nil
+}
+
+// Assignment tells the owner's primary to serve the copy that its group has, whichever move brought or sealed it.
+type Assignment struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BeginEmpty    bool                   `protobuf:"varint,1,opt,name=begin_empty,json=beginEmpty,proto3" json:"begin_empty,omitempty"` // if the group has no complete copy, the namespace starts without keys
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Assignment) Reset() {
+	*x = Assignment{}
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Assignment) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Assignment) ProtoMessage() {}
+
+func (x *Assignment) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Assignment.ProtoReflect.Descriptor instead.
+func (*Assignment) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Assignment) GetBeginEmpty() bool {
+	if x != nil {
+		return x.BeginEmpty
+	}
+	return false
+}
+
 // Move is one attempt to transfer a namespace from its owner to another group.
 type Move struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -852,7 +905,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +917,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[5]
+	mi := &file_atoll_v1_types_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +930,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{5}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Move) GetId() uint64 {
@@ -935,7 +988,7 @@ type MoveRequest struct {
 
 func (x *MoveRequest) Reset() {
 	*x = MoveRequest{}
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1000,7 @@ func (x *MoveRequest) String() string {
 func (*MoveRequest) ProtoMessage() {}
 
 func (x *MoveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[6]
+	mi := &file_atoll_v1_types_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1013,7 @@ func (x *MoveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRequest.ProtoReflect.Descriptor instead.
 func (*MoveRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MoveRequest) GetRevision() uint64 {
@@ -1044,15 +1097,16 @@ func (x *MoveRequest) GetChangedMs() int64 {
 type StaleCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         uint32                 `protobuf:"varint,1,opt,name=group,proto3" json:"group,omitempty"`
-	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                           // the move that has sealed the copy, or the aborted move that was writing it
-	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"` // Unix milliseconds; the group may drop the copy earlier if its disk is low
+	Move          uint64                 `protobuf:"varint,2,opt,name=move,proto3" json:"move,omitempty"`                               // the move that has sealed the copy, or the aborted move that was writing it
+	DropAtMs      int64                  `protobuf:"varint,3,opt,name=drop_at_ms,json=dropAtMs,proto3" json:"drop_at_ms,omitempty"`     // Unix milliseconds; the group may drop the copy earlier if its disk is low
+	AnyHistory    bool                   `protobuf:"varint,4,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"` // listed by an assignment, so it also covers a copy from an earlier metadata history
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StaleCopy) Reset() {
 	*x = StaleCopy{}
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1118,7 @@ func (x *StaleCopy) String() string {
 func (*StaleCopy) ProtoMessage() {}
 
 func (x *StaleCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[7]
+	mi := &file_atoll_v1_types_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1131,7 @@ func (x *StaleCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaleCopy.ProtoReflect.Descriptor instead.
 func (*StaleCopy) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StaleCopy) GetGroup() uint32 {
@@ -1101,6 +1155,13 @@ func (x *StaleCopy) GetDropAtMs() int64 {
 	return 0
 }
 
+func (x *StaleCopy) GetAnyHistory() bool {
+	if x != nil {
+		return x.AnyHistory
+	}
+	return false
+}
+
 // PastOwner is a group that served a namespace until a move took it away.
 type PastOwner struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1113,7 +1174,7 @@ type PastOwner struct {
 
 func (x *PastOwner) Reset() {
 	*x = PastOwner{}
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1125,7 +1186,7 @@ func (x *PastOwner) String() string {
 func (*PastOwner) ProtoMessage() {}
 
 func (x *PastOwner) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[8]
+	mi := &file_atoll_v1_types_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1138,7 +1199,7 @@ func (x *PastOwner) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PastOwner.ProtoReflect.Descriptor instead.
 func (*PastOwner) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PastOwner) GetGroup() uint32 {
@@ -1179,7 +1240,7 @@ type Token struct {
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1191,7 +1252,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[9]
+	mi := &file_atoll_v1_types_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1204,7 +1265,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Token) GetId() string {
@@ -1289,7 +1350,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1301,7 +1362,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[10]
+	mi := &file_atoll_v1_types_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1314,7 +1375,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Node) GetId() string {
@@ -1398,7 +1459,7 @@ type EpochStart struct {
 
 func (x *EpochStart) Reset() {
 	*x = EpochStart{}
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1471,7 @@ func (x *EpochStart) String() string {
 func (*EpochStart) ProtoMessage() {}
 
 func (x *EpochStart) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[11]
+	mi := &file_atoll_v1_types_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1484,7 @@ func (x *EpochStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EpochStart.ProtoReflect.Descriptor instead.
 func (*EpochStart) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EpochStart) GetEpoch() uint64 {
@@ -1451,7 +1512,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1524,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[12]
+	mi := &file_atoll_v1_types_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1537,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Promotion) GetTarget() string {
@@ -1512,7 +1573,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1524,7 +1585,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[13]
+	mi := &file_atoll_v1_types_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1537,7 +1598,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetNode() string {
@@ -1573,7 +1634,7 @@ type GroupNode struct {
 
 func (x *GroupNode) Reset() {
 	*x = GroupNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1646,7 @@ func (x *GroupNode) String() string {
 func (*GroupNode) ProtoMessage() {}
 
 func (x *GroupNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[14]
+	mi := &file_atoll_v1_types_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1659,7 @@ func (x *GroupNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupNode.ProtoReflect.Descriptor instead.
 func (*GroupNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GroupNode) GetMember() *Member {
@@ -1635,7 +1696,7 @@ type GroupTerm struct {
 
 func (x *GroupTerm) Reset() {
 	*x = GroupTerm{}
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1708,7 @@ func (x *GroupTerm) String() string {
 func (*GroupTerm) ProtoMessage() {}
 
 func (x *GroupTerm) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[15]
+	mi := &file_atoll_v1_types_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1721,7 @@ func (x *GroupTerm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupTerm.ProtoReflect.Descriptor instead.
 func (*GroupTerm) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *GroupTerm) GetEpoch() uint64 {
@@ -1709,7 +1770,7 @@ type GroupRecord struct {
 
 func (x *GroupRecord) Reset() {
 	*x = GroupRecord{}
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1782,7 @@ func (x *GroupRecord) String() string {
 func (*GroupRecord) ProtoMessage() {}
 
 func (x *GroupRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[16]
+	mi := &file_atoll_v1_types_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1795,7 @@ func (x *GroupRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRecord.ProtoReflect.Descriptor instead.
 func (*GroupRecord) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GroupRecord) GetRevision() uint64 {
@@ -1823,7 +1884,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1835,7 +1896,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[17]
+	mi := &file_atoll_v1_types_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1848,7 +1909,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Group) GetId() uint32 {
@@ -1961,7 +2022,7 @@ type MetadataNode struct {
 
 func (x *MetadataNode) Reset() {
 	*x = MetadataNode{}
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2034,7 @@ func (x *MetadataNode) String() string {
 func (*MetadataNode) ProtoMessage() {}
 
 func (x *MetadataNode) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[18]
+	mi := &file_atoll_v1_types_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2047,7 @@ func (x *MetadataNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetadataNode.ProtoReflect.Descriptor instead.
 func (*MetadataNode) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MetadataNode) GetId() string {
@@ -2043,7 +2104,7 @@ type ClusterInfo struct {
 
 func (x *ClusterInfo) Reset() {
 	*x = ClusterInfo{}
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2116,7 @@ func (x *ClusterInfo) String() string {
 func (*ClusterInfo) ProtoMessage() {}
 
 func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[19]
+	mi := &file_atoll_v1_types_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2129,7 @@ func (x *ClusterInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInfo.ProtoReflect.Descriptor instead.
 func (*ClusterInfo) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ClusterInfo) GetClusterId() string {
@@ -2170,7 +2231,7 @@ type BackupSchedule struct {
 
 func (x *BackupSchedule) Reset() {
 	*x = BackupSchedule{}
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2182,7 +2243,7 @@ func (x *BackupSchedule) String() string {
 func (*BackupSchedule) ProtoMessage() {}
 
 func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[20]
+	mi := &file_atoll_v1_types_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2195,7 +2256,7 @@ func (x *BackupSchedule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupSchedule.ProtoReflect.Descriptor instead.
 func (*BackupSchedule) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BackupSchedule) GetPlace() string {
@@ -2252,7 +2313,7 @@ type Position struct {
 
 func (x *Position) Reset() {
 	*x = Position{}
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2264,7 +2325,7 @@ func (x *Position) String() string {
 func (*Position) ProtoMessage() {}
 
 func (x *Position) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_types_proto_msgTypes[21]
+	mi := &file_atoll_v1_types_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2277,7 +2338,7 @@ func (x *Position) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Position.ProtoReflect.Descriptor instead.
 func (*Position) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_types_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_types_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Position) GetHistoryId() string {
@@ -2345,14 +2406,21 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
 	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
 	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
-	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\xe7\x01\n" +
+	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\x9d\x02\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
 	"\arequest\x18\x03 \x01(\v2\x15.atoll.v1.MoveRequestR\arequest\x12\"\n" +
 	"\x04move\x18\x04 \x01(\v2\x0e.atoll.v1.MoveR\x04move\x12)\n" +
 	"\x05stale\x18\x05 \x03(\v2\x13.atoll.v1.StaleCopyR\x05stale\x12'\n" +
-	"\x04past\x18\x06 \x03(\v2\x13.atoll.v1.PastOwnerR\x04past\"\x8f\x01\n" +
+	"\x04past\x18\x06 \x03(\v2\x13.atoll.v1.PastOwnerR\x04past\x124\n" +
+	"\n" +
+	"assignment\x18\a \x01(\v2\x14.atoll.v1.AssignmentR\n" +
+	"assignment\"-\n" +
+	"\n" +
+	"Assignment\x12\x1f\n" +
+	"\vbegin_empty\x18\x01 \x01(\bR\n" +
+	"beginEmpty\"\x8f\x01\n" +
 	"\x04Move\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12!\n" +
@@ -2372,12 +2440,14 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\frequested_ms\x18\n" +
 	" \x01(\x03R\vrequestedMs\x12\x1d\n" +
 	"\n" +
-	"changed_ms\x18\v \x01(\x03R\tchangedMs\"S\n" +
+	"changed_ms\x18\v \x01(\x03R\tchangedMs\"t\n" +
 	"\tStaleCopy\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04move\x18\x02 \x01(\x04R\x04move\x12\x1c\n" +
 	"\n" +
-	"drop_at_ms\x18\x03 \x01(\x03R\bdropAtMs\"Y\n" +
+	"drop_at_ms\x18\x03 \x01(\x03R\bdropAtMs\x12\x1f\n" +
+	"\vany_history\x18\x04 \x01(\bR\n" +
+	"anyHistory\"Y\n" +
 	"\tPastOwner\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12\x19\n" +
@@ -2548,7 +2618,7 @@ func file_atoll_v1_types_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_types_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_atoll_v1_types_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_atoll_v1_types_proto_goTypes = []any{
 	(NamespaceState)(0),    // 0: atoll.v1.NamespaceState
 	(Durability)(0),        // 1: atoll.v1.Durability
@@ -2561,23 +2631,24 @@ var file_atoll_v1_types_proto_goTypes = []any{
 	(*Label)(nil),          // 8: atoll.v1.Label
 	(*Namespace)(nil),      // 9: atoll.v1.Namespace
 	(*Placement)(nil),      // 10: atoll.v1.Placement
-	(*Move)(nil),           // 11: atoll.v1.Move
-	(*MoveRequest)(nil),    // 12: atoll.v1.MoveRequest
-	(*StaleCopy)(nil),      // 13: atoll.v1.StaleCopy
-	(*PastOwner)(nil),      // 14: atoll.v1.PastOwner
-	(*Token)(nil),          // 15: atoll.v1.Token
-	(*Node)(nil),           // 16: atoll.v1.Node
-	(*EpochStart)(nil),     // 17: atoll.v1.EpochStart
-	(*Promotion)(nil),      // 18: atoll.v1.Promotion
-	(*Member)(nil),         // 19: atoll.v1.Member
-	(*GroupNode)(nil),      // 20: atoll.v1.GroupNode
-	(*GroupTerm)(nil),      // 21: atoll.v1.GroupTerm
-	(*GroupRecord)(nil),    // 22: atoll.v1.GroupRecord
-	(*Group)(nil),          // 23: atoll.v1.Group
-	(*MetadataNode)(nil),   // 24: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),    // 25: atoll.v1.ClusterInfo
-	(*BackupSchedule)(nil), // 26: atoll.v1.BackupSchedule
-	(*Position)(nil),       // 27: atoll.v1.Position
+	(*Assignment)(nil),     // 11: atoll.v1.Assignment
+	(*Move)(nil),           // 12: atoll.v1.Move
+	(*MoveRequest)(nil),    // 13: atoll.v1.MoveRequest
+	(*StaleCopy)(nil),      // 14: atoll.v1.StaleCopy
+	(*PastOwner)(nil),      // 15: atoll.v1.PastOwner
+	(*Token)(nil),          // 16: atoll.v1.Token
+	(*Node)(nil),           // 17: atoll.v1.Node
+	(*EpochStart)(nil),     // 18: atoll.v1.EpochStart
+	(*Promotion)(nil),      // 19: atoll.v1.Promotion
+	(*Member)(nil),         // 20: atoll.v1.Member
+	(*GroupNode)(nil),      // 21: atoll.v1.GroupNode
+	(*GroupTerm)(nil),      // 22: atoll.v1.GroupTerm
+	(*GroupRecord)(nil),    // 23: atoll.v1.GroupRecord
+	(*Group)(nil),          // 24: atoll.v1.Group
+	(*MetadataNode)(nil),   // 25: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),    // 26: atoll.v1.ClusterInfo
+	(*BackupSchedule)(nil), // 27: atoll.v1.BackupSchedule
+	(*Position)(nil),       // 28: atoll.v1.Position
 }
 var file_atoll_v1_types_proto_depIdxs = []int32{
 	6,  // 0: atoll.v1.Limits.keys:type_name -> atoll.v1.Limit
@@ -2593,31 +2664,32 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	7,  // 10: atoll.v1.Namespace.limits:type_name -> atoll.v1.Limits
 	2,  // 11: atoll.v1.Namespace.eviction:type_name -> atoll.v1.EvictionPolicy
 	10, // 12: atoll.v1.Namespace.placement:type_name -> atoll.v1.Placement
-	12, // 13: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
-	11, // 14: atoll.v1.Placement.move:type_name -> atoll.v1.Move
-	13, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
-	14, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
-	4,  // 17: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	3,  // 18: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	19, // 19: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	19, // 20: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	19, // 21: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	21, // 22: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	19, // 23: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	5,  // 24: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	20, // 25: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	17, // 26: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	18, // 27: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	22, // 28: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	8,  // 29: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	24, // 30: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 31: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	26, // 32: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	33, // [33:33] is the sub-list for method output_type
-	33, // [33:33] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	13, // 13: atoll.v1.Placement.request:type_name -> atoll.v1.MoveRequest
+	12, // 14: atoll.v1.Placement.move:type_name -> atoll.v1.Move
+	14, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
+	15, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
+	11, // 17: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
+	4,  // 18: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	3,  // 19: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	20, // 20: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	20, // 21: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	20, // 22: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	22, // 23: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	20, // 24: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	5,  // 25: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	21, // 26: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	18, // 27: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	19, // 28: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	23, // 29: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	8,  // 30: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	25, // 31: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 32: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	27, // 33: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	34, // [34:34] is the sub-list for method output_type
+	34, // [34:34] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }
@@ -2631,7 +2703,7 @@ func file_atoll_v1_types_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_types_proto_rawDesc), len(file_atoll_v1_types_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

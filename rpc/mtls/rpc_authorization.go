@@ -28,7 +28,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		return []Role{Data, Meta}, false, true
 	case atollpb.Enrolment_Renew_FullMethodName,
 		atollpb.Metadata_Join_FullMethodName, atollpb.Metadata_Watch_FullMethodName,
-		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName,
+		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.Metadata_ChangeMove_FullMethodName,
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
 		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName:
