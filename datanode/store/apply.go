@@ -71,6 +71,8 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 		st.History = string(e.Note)
 	case replog.KindPurge:
 		s.forgetNamespace(e.Subject)
+		s.Namespace(e.Subject).copy.Store(nil)
+		s.copies.Delete(e.Subject)
 	}
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)

@@ -154,6 +154,8 @@ func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
 	}
 	n, _, ok := decodeNumber(rest)
 	switch {
+	case k.kind == sysCopy && set:
+		s.Namespace(ns).observeCopy(value)
 	case k.kind == sysPurged && set:
 		s.Namespace(ns).purged.Store(true)
 		s.queuePurge(ns)

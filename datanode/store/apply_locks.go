@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
@@ -21,8 +22,12 @@ type entryLocks struct {
 	// invisible holds the version numbers of the values that no reader can see. Such a value is either large and still
 	// being written, or already deleted and being cleaned up in the background. Its rows arrive in many entries, and
 	// are applied without locking its key.
-	invisible map[uint64]struct{}
+	invisible map[valueID]struct{}
 }
+
+// valueID identifies a value that is stored in several rows. A version alone doesn't, because a namespace that has
+// moved here keeps the versions that another group gave it.
+type valueID struct{ namespace, version uint64 }
 
 type namespaceLocks struct {
 	ns      *Namespace
@@ -63,6 +68,9 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			if id, _, ok := decodeNumber(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
 				in, space = c.forNamespace(s.Namespace(id)), 0
 				in.opts.Exclusive = true
+				if k.kind == sysCopy { // The garbage markers of a dropped copy disappear without a deletion of their own.
+					maps.DeleteFunc(c.invisible, func(v valueID, _ struct{}) bool { return v.namespace == id })
+				}
 			}
 			continue
 		}
@@ -74,14 +82,14 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			space, db = k.ks, in.ns.databaseOf(k.ks)
 		}
 		if k.kind == kindGarbage && len(k.rest) == 8 {
-			c.setInvisible(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
+			c.setInvisible(valueID{k.ns, binary.BigEndian.Uint64(k.rest)}, kind == pebble.InternalKeyKindSet)
 		}
 		// Transactions read Redis functions without a key lock, so changing a function locks the whole namespace.
 		if k.ks == functionsDB && k.kind == kindKey {
 			in.opts.Exclusive = true
 		}
 		name, version := k.userKey()
-		if _, invisible := c.invisible[version]; !invisible && name != nil && db >= 0 {
+		if _, invisible := c.invisible[valueID{k.ns, version}]; !invisible && name != nil && db >= 0 {
 			in.add(HashKey(db, name))
 		}
 	}
@@ -89,13 +97,13 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 
 // setInvisible records whether the value with the given version number is hidden from readers, in which case its rows
 // are applied without a lock.
-func (c *entryLocks) setInvisible(version uint64, invisible bool) {
+func (c *entryLocks) setInvisible(version valueID, invisible bool) {
 	if !invisible {
 		delete(c.invisible, version)
 		return
 	}
 	if c.invisible == nil || len(c.invisible) >= invisibleMax {
-		c.invisible = make(map[uint64]struct{})
+		c.invisible = make(map[valueID]struct{})
 	}
 	c.invisible[version] = struct{}{}
 }

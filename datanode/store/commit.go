@@ -140,6 +140,9 @@ func (s *Store) commit(tx *Tx) error {
 	if len(tx.entry.records) > MaxTxBytes {
 		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
 	}
+	if err := tx.checkCopy(); err != nil {
+		return err
+	}
 	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}

@@ -53,6 +53,7 @@ const (
 	sysDropped = 0x04
 	sysPurged  = 0x05 // Marks a namespace whose rows are permanently deleted.
 	sysImport  = 0x06 // Maps (namespace, import name) to the import's progress (namespace_import.go).
+	sysCopy    = 0x07 // Maps a namespace to the state of its rows in this group (namespace_copy.go).
 )
 
 // comparer returns the Pebble comparer, which orders keys bytewise. Its Split function selects the key prefix that the

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -51,6 +52,8 @@ type Namespace struct {
 	derived      atomic.Pointer[any] // The cached index of the namespace's Redis functions, or nil.
 	importing    atomic.Bool         // Data is being imported from another server, and other writes are rejected.
 	imports      map[string]Import   // Running imports, by name. Guarded by mu.
+
+	copy atomic.Pointer[placement.Copy] // Nil unless a move has touched the namespace. It changes under the exclusive gate.
 
 	lastFlushID atomic.Uint64 // The highest id of a FLUSHDB or FLUSHALL that this process has seen.
 

@@ -48,7 +48,7 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	defer in.Leave()
 	n := s.Namespace(id)
 	tx := new(Tx)
-	n.Begin(tx, TxOptions{Exclusive: true, Revision: revision, Frees: true, Patient: true})
+	n.Begin(tx, TxOptions{Exclusive: true, Revision: revision, Frees: true, Patient: true, anyCopy: true})
 	defer tx.End()
 	if n.purged.Load() {
 		return nil
@@ -57,7 +57,7 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	tx.entry.kind, tx.entry.subject = replog.KindPurge, id
 	prefix := namespacePrefix(id)
 	tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
-	for _, kind := range [...]byte{sysMapping, sysCounters, sysDropped, sysImport} {
+	for _, kind := range [...]byte{sysMapping, sysCounters, sysDropped, sysImport, sysCopy} {
 		p := systemRow(kind, id)
 		tx.ranges = append(tx.ranges, span{p, prefixEnd(p)})
 	}

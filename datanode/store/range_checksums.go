@@ -40,10 +40,10 @@ func nextRangeStart(key []byte) []byte {
 }
 
 // checksumSpans are the key ranges that replicas compare. The first two hold the store's metadata about databases,
-// deleted data and imports. The third holds the rows of all namespaces.
+// deleted data, imports and moves. The third holds the rows of all namespaces.
 var checksumSpans = [...]span{
 	{[]byte{0, sysMapping}, []byte{0, sysMapping + 1}},
-	{[]byte{0, sysDropped}, []byte{0, sysImport + 1}},
+	{[]byte{0, sysDropped}, []byte{0, sysCopy + 1}},
 	{[]byte{1}, []byte{0xff}},
 }
 

@@ -90,6 +90,7 @@ type Store struct {
 
 	namespaces sync.Map // Maps a namespace ID to its *Namespace.
 	importing  sync.Map // Ids of the namespaces that reject client writes during an import from another server.
+	copies     sync.Map // Ids of the namespaces that have a sysCopy row.
 
 	// The write path, in the order in which a write passes through it.
 	versions      atomic.Uint64 // The highest version number that was given to a value stored in several rows.

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 const (
@@ -89,6 +91,9 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(next) // Sweep has reset the due times of the namespace and the store, so set them again.
 		return 0, nil
 	}
+	if ks.ns.Copy().Writable() != nil { // observeCopy schedules a visit when that changes.
+		return 0, nil
+	}
 	if !ks.ns.gateFree() { // Waiting for an exclusive transaction would delay the sweep of all other namespaces.
 		ks.scheduleSweep(now)
 		return 0, nil
@@ -96,7 +101,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	ks.due.Store(math.MaxInt64)
 	done, next, err = s.sweepKeyspace(tx, ks, now)
 	switch {
-	case errors.Is(err, ErrPurged):
+	case errors.Is(err, ErrPurged), errors.Is(err, placement.ErrSealed), errors.Is(err, placement.ErrNotArrived):
 		return done, nil
 	case errors.Is(err, ErrNotPrimary), errors.Is(err, ErrQuiesced), errors.Is(err, ErrClosed), errors.Is(err, ErrDiskFull),
 		errors.Is(err, ErrReadOnly), errors.Is(err, ErrLost), errors.Is(err, ErrPrimaryUnconfirmed):

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -55,8 +56,14 @@ type TxOptions struct {
 	Waits func()
 	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account
+	// Admission, if not nil, is what the view that authorized the commands says about the namespace. Begin checks it
+	// against the namespace's Copy. Without it, the transaction may read any copy, and may write only to a copy that is
+	// complete and not sealed.
+	Admission *placement.Admission
 
-	freed chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
+	anyCopy bool          // The transaction belongs to a move or a purge, and may write whatever the state of the copy.
+	refused error         // Set if Begin fails because of Admission.
+	freed   chan struct{} // Set if Begin gives up on a lock. It is closed once that lock is free.
 }
 
 func (r *TxOptions) beforeWait() {
@@ -136,7 +143,8 @@ func (db DB) Index() int { return db.i }
 // Begin starts a transaction on the namespace and takes its locks. The caller must call Store.Enter before Begin, and
 // Leave after End, so that role changes, replication and Close can wait for the transaction.
 //
-// Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set.
+// Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set. It also does so
+// if this node must not serve the namespace under r.Admission. Tx.Refused tells the two cases apart.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
@@ -146,6 +154,13 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	if !n.lock(&tx.opts) {
 		tx.mem.release(tx.ns)
 		return false
+	}
+	if r.Admission != nil {
+		if tx.opts.refused = placement.Check(*r.Admission, n.Copy()); tx.opts.refused != nil {
+			n.unlock(&tx.opts)
+			tx.mem.release(tx.ns)
+			return false
+		}
 	}
 	tx.locked, tx.mem.peeking, tx.mem.committing = true, false, false
 	tx.mem.meter.Reset(r.Memory)
@@ -477,7 +492,8 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 // still waits until the data that it read is fsynced. After Commit, only End, Index and RestsOn may be called.
 //
 // After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
-// ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed or a *budget.Error, the writes have not taken effect.
+// ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed, placement.ErrSealed, placement.ErrNotArrived or a
+// *budget.Error, the writes have not taken effect.
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
 		if tx.opts.Write {

@@ -108,7 +108,7 @@ func (s *Store) notifyReplicaListeners(payload []byte) error {
 		// to members must be reported too.
 		case k.kind == kindMember && set:
 			name, version := k.userKey()
-			if _, invisible := s.replica.locks.invisible[version]; !invisible && name != nil {
+			if _, invisible := s.replica.locks.invisible[valueID{k.ns, version}]; !invisible && name != nil {
 				of(k.ns)(name, Written)
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -66,7 +67,9 @@ func (v *verifier) systemRows() error {
 			switch {
 			case k.kind == sysImport && known:
 				_, err = decodeImport(rest, value)
-			case k.kind > sysImport, !known, k.kind != sysPurged && !second:
+			case k.kind == sysCopy && known:
+				_, err = decodeCopy(value)
+			case k.kind > sysCopy, !known, k.kind != sysPurged && !second:
 				good = false
 			case k.kind == sysMapping && (!third || n >= Databases || v.store.Namespace(ns).findKeyspace(mapped) == nil):
 				good = false
@@ -190,7 +193,9 @@ type keyspaceAudit struct {
 	orphaned bool // The keyspace was dropped by FLUSHDB or belongs to no database, so its remaining rows don't count.
 	// staged is set while a restore is loading the keyspace. Rows arrive in key order, so a Redis key may still lack
 	// the rows of its members and its row in the expiry index.
-	staged   bool
+	staged bool
+	// incoming is set while a move is copying the namespace. Its counters and mappings are then ahead of its rows.
+	incoming bool
 	findings int
 
 	keys, bytes, expires, timed, garbage int64
@@ -210,6 +215,10 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	v.audited[ks] = true
 	if set := ks.detached.Load(); set != nil {
 		a.staged = set.flushID == 0
+	}
+	if ks.ns.Copy().Phase == placement.Incoming {
+		a.staged, a.incoming = true, true
+		return a
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
 		a.orphaned = true
@@ -462,6 +471,9 @@ func (a *keyspaceAudit) finish() {
 // counts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
 func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
+	if a.incoming {
+		return have, have
+	}
 	if !a.orphaned {
 		want = [...]int64{a.keys, a.bytes, a.expires, a.timed, a.garbage}
 	}

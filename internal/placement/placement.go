@@ -51,6 +51,18 @@ type Copy struct {
 	History string
 }
 
+// Writable returns nil if the group may change the rows without consulting a view, as it does when keys expire.
+// Otherwise it returns ErrSealed or ErrNotArrived.
+func (c Copy) Writable() error {
+	switch {
+	case c.SealedBy != 0:
+		return ErrSealed
+	case c.Phase != Complete:
+		return ErrNotArrived
+	}
+	return nil
+}
+
 // Admission is what the view that admitted a command says about the command's namespace.
 type Admission struct {
 	Group     uint32 // The group of the node that executes the command.
