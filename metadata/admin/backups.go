@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -26,7 +25,7 @@ func (a *api) registerBackups(h huma.API) {
 	const all, one = "/v1/backups", "/v1/backups/{backup}"
 	register(h, http.MethodGet, all, "list-backups", "List the backups of the data, with their schedule", a.listBackups)
 	register(h, http.MethodPatch, all, "schedule-backups", "Change the destination, schedule and retention of backups", a.scheduleBackups)
-	register(h, http.MethodPost, all, "run-backup", "Start a backup", a.runBackup)
+	register(h, http.MethodPost, all, "run-backup", "Start a backup in every group", a.runBackup)
 	register(h, http.MethodGet, one, "show-backup", "Show a backup", a.showBackup)
 	register(h, http.MethodPost, one+"/verify", "verify-backup", "Start verifying a backup; the list of backups shows the result", a.verifyBackup)
 }
@@ -84,37 +83,52 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 	}}, nil
 }
 
-func (a *api) listBackups(ctx context.Context, _ *struct{}) (*reply[adminapi.Backups], error) {
+// BackupGroupParams selects the groups that a request about backups concerns.
+type BackupGroupParams struct {
+	Group uint32 `query:"group" doc:"only this group; if absent, the request covers every group that has data, and fails if any of them fails"`
+}
+
+func (a *api) listBackups(ctx context.Context, in *BackupGroupParams) (*reply[adminapi.Backups], error) {
 	state := callerOf(ctx).state
 	out := adminapi.Backups{Revision: state.Revision(), Schedule: scheduleJSON(state.Cluster().GetBackups()), Backups: []adminapi.Backup{}, Log: []adminapi.BackupLog{}}
 	if out.Schedule == nil {
 		return &reply[adminapi.Backups]{out}, nil
 	}
-	node, got, err := a.askBackups(ctx, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
+	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_LIST, "")
 	if err != nil {
 		return nil, err
 	}
-	out.State = backupStateJSON(node, got)
-	for _, b := range got.Backups {
-		out.Backups = append(out.Backups, backupJSON(b))
-	}
-	for _, l := range got.Log {
-		out.Log = append(out.Log, adminapi.BackupLog{First: l.First, Last: l.Last, FromAt: timeOf(l.FromMs), ToAt: timeOf(l.ToMs)})
+	out.State = backupStateJSON(answers[0])
+	for _, got := range answers {
+		if len(answers) > 1 {
+			out.Groups = append(out.Groups, backupStateJSON(got))
+		}
+		for _, b := range got.Backups {
+			out.Backups = append(out.Backups, backupJSON(got.group, b))
+		}
+		for _, l := range got.Log {
+			out.Log = append(out.Log, adminapi.BackupLog{Group: got.group, First: l.First, Last: l.Last, FromAt: timeOf(l.FromMs), ToAt: timeOf(l.ToMs)})
+		}
 	}
 	return &reply[adminapi.Backups]{out}, nil
 }
 
-func (a *api) runBackup(ctx context.Context, _ *struct{}) (*reply[adminapi.BackupState], error) {
-	node, got, err := a.askBackups(ctx, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
+func (a *api) runBackup(ctx context.Context, in *BackupGroupParams) (*reply[adminapi.BackupState], error) {
+	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_RUN, "")
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.BackupState]{backupStateJSON(node, got)}, nil
+	return &reply[adminapi.BackupState]{backupStateJSON(answers[0])}, nil
 }
 
 // BackupInput names a backup.
 type BackupInput struct {
-	Backup string `path:"backup" doc:"the backup's name, or latest for the newest backup"`
+	Backup string `path:"backup" doc:"the backup's name, or latest for each group's newest backup; the response is that of the first group"`
+}
+
+type backupInput struct {
+	BackupInput
+	BackupGroupParams
 }
 
 // name returns the backup's name as data nodes expect it, where "" means the newest backup.
@@ -125,38 +139,20 @@ func (in BackupInput) name() string {
 	return in.Backup
 }
 
-func (a *api) showBackup(ctx context.Context, in *BackupInput) (*reply[adminapi.Backup], error) {
-	_, got, err := a.askBackups(ctx, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
+func (a *api) showBackup(ctx context.Context, in *backupInput) (*reply[adminapi.Backup], error) {
+	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_SHOW, in.name())
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.Backup]{backupJSON(got.Backups[0])}, nil
+	return &reply[adminapi.Backup]{backupJSON(answers[0].group, answers[0].Backups[0])}, nil
 }
 
-func (a *api) verifyBackup(ctx context.Context, in *BackupInput) (*reply[adminapi.BackupState], error) {
-	node, got, err := a.askBackups(ctx, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
+func (a *api) verifyBackup(ctx context.Context, in *backupInput) (*reply[adminapi.BackupState], error) {
+	answers, err := a.askBackups(ctx, in.Group, atollpb.BackupsOp_BACKUPS_OP_VERIFY, in.name())
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.BackupState]{backupStateJSON(node, got)}, nil
-}
-
-// askBackups sends a request to the data node that is in charge of backups, and returns that node's id and response.
-func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string) (node string, got *atollpb.BackupsResponse, err error) {
-	state := callerOf(ctx).state
-	if state.Cluster().GetBackups() == nil {
-		return "", nil, newProblem(adminapi.CodePrecondition, "no backup destination is configured: atoll backup schedule --to PLACE")
-	}
-	reports, err := a.Control.Reports(ctx)
-	if err != nil {
-		return "", nil, a.problem(err)
-	}
-	n := control.BackupNode(state, reports)
-	if n == nil {
-		return "", nil, newProblem(adminapi.CodeUnavailable, "no data node is live and serving, so none can manage the backups")
-	}
-	got, err = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name})
-	return n.Id, got, err
+	return &reply[adminapi.BackupState]{backupStateJSON(answers[0])}, nil
 }
 
 // askNode fills in the common fields of a backup request, and sends the request to a data node.
@@ -193,14 +189,14 @@ func scheduleJSON(s *atollpb.BackupSchedule) *adminapi.BackupSchedule {
 	}
 }
 
-func backupJSON(b *atollpb.StoredBackup) adminapi.Backup {
+func backupJSON(group uint32, b *atollpb.StoredBackup) adminapi.Backup {
 	return adminapi.Backup{
-		Name: b.Name, MadeAt: timeOf(b.MadeMs), Index: b.Index, KeyID: b.KeyId,
+		Group: group, Name: b.Name, MadeAt: timeOf(b.MadeMs), Index: b.Index, KeyID: b.KeyId,
 		Node: b.NodeId, ClusterID: b.ClusterId, Files: b.Files, Bytes: b.Bytes, NewBytes: b.NewBytes,
 	}
 }
 
-func backupStateJSON(node string, got *atollpb.BackupsResponse) adminapi.BackupState {
+func backupStateJSON(got backupAnswer) adminapi.BackupState {
 	s := got.GetState()
 	at := func(ms int64) time.Time {
 		if ms == 0 {
@@ -209,7 +205,7 @@ func backupStateJSON(node string, got *atollpb.BackupsResponse) adminapi.BackupS
 		return timeOf(ms)
 	}
 	return adminapi.BackupState{
-		Node: node, Running: s.GetRunning(), Files: s.GetFiles(), FilesDone: s.GetFilesDone(), Bytes: s.GetBytes(), LastAt: at(s.GetLastMs()), LogAt: at(s.GetLogMs()),
+		Group: got.group, Node: got.node, Running: s.GetRunning(), Files: s.GetFiles(), FilesDone: s.GetFilesDone(), Bytes: s.GetBytes(), LastAt: at(s.GetLastMs()), LogAt: at(s.GetLogMs()),
 		Error: s.GetError(), ErrorAt: at(s.GetErrorMs()), Verifying: s.GetVerifying(), VerifyFiles: s.GetVerifyFiles(), VerifyFilesDone: s.GetVerifyFilesDone(),
 		Verified: s.GetVerified(), VerifiedAt: at(s.GetVerifiedMs()), VerifyError: s.GetVerifyError(), Damaged: s.GetDamaged(),
 		AskedAt: at(got.GetAskedMs()), BytesDone: got.GetRun().GetDone(), BytesTotal: got.GetRun().GetTotal(),

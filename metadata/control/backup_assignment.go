@@ -3,8 +3,11 @@ package control
 import (
 	"context"
 	"slices"
+	"strconv"
+	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
@@ -15,7 +18,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The metadata leader periodically assigns the scheduled backups to one data node. The schedule is in the metadata, and
+// The metadata leader periodically assigns the scheduled backups to one data node of each group. The schedule is in the metadata, and
 // finished backups are in the backup storage, so no state is lost when the leader or the assigned node changes.
 const (
 	backupAssignEvery   = 5 * time.Second // Must be well below the time after which a data node lets its assignment expire.
@@ -24,9 +27,39 @@ const (
 	overdueFactor = 2
 )
 
-// BackupNode returns the data node that should make the backups, or nil if no node can. It prefers the node that makes
-// them already, which can continue its uploads; then an in-sync replica, which has fewer clients; then the primary;
-// then any other replica.
+// BackupGroups returns the IDs of the groups that are backed up, in ascending order. It leaves out the groups, other
+// than the first, that no node has joined yet, because they have no data.
+func BackupGroups(state *raftfsm.State) (ids []uint32) {
+	for g := range state.Groups() {
+		if g.Id == placement.FirstGroup || g.HistoryId != "" {
+			ids = append(ids, g.Id)
+		}
+	}
+	return ids
+}
+
+// ReportsByGroup splits reports by the ID of their node's group, and keeps their order. It drops the reports of nodes
+// that are in no group.
+func ReportsByGroup(state *raftfsm.State, reports []Report) map[uint32][]Report {
+	groupOf := map[string]uint32{}
+	for g := range state.Groups() {
+		groupOf[g.Primary] = g.Id
+		for _, id := range g.Replicas {
+			groupOf[id] = g.Id
+		}
+	}
+	byGroup := map[uint32][]Report{}
+	for _, r := range reports {
+		if id, ok := groupOf[r.NodeId]; ok {
+			byGroup[id] = append(byGroup[id], r)
+		}
+	}
+	return byGroup
+}
+
+// BackupNode returns the data node that should make a group's backups, given that group's reports, or nil if no node
+// can. It prefers the node that makes them already, which can continue its uploads; then an in-sync replica, which has
+// fewer clients; then the primary; then any other replica.
 func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	rank := func(r Report) int {
 		group := state.GroupOf(r.NodeId)
@@ -60,15 +93,26 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 		if _, ok := c.lead(); !ok || state.Cluster().GetBackups() == nil {
 			continue
 		}
-		node := BackupNode(state, c.localReports(&atollpb.ReportsRequest{}))
-		if node == nil {
-			continue
-		}
-		if err := c.assignBackups(ctx, node); err != nil && ctx.Err() == nil {
-			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
-				c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
+		var all sync.WaitGroup // A node that doesn't answer must not delay the other groups' assignments.
+		var mu sync.Mutex      // Guards failing.
+		for _, reports := range ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{})) {
+			node := BackupNode(state, reports)
+			if node == nil {
+				continue
 			}
+			all.Go(func() {
+				err := c.assignBackups(ctx, node)
+				if err == nil || ctx.Err() != nil {
+					return
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				if tell, times := failing.Failed(time.Now(), err.Error()); tell {
+					c.log.Warn("can't assign the backups to a data node; retrying", "node", node.Id, "err", err, "times", times)
+				}
+			})
 		}
+		all.Wait()
 	}
 }
 
@@ -85,7 +129,7 @@ func (c *Controller) assignBackups(ctx context.Context, node *atollpb.Node) erro
 	return err
 }
 
-// BackupState merges the backup state in the nodes' reports. It returns the id and the state of the node that makes the
+// BackupState merges the backup state in one group's reports. It returns the id and the state of the node that makes the
 // backups, with LastMs and LogMs set to the newest values that any node reported.
 func BackupState(reports []Report) (of string, s *atollpb.BackupState) {
 	s = &atollpb.BackupState{}
@@ -116,22 +160,53 @@ type backupReading struct {
 	damaged  int
 }
 
-// backups returns the collector of the backup metrics. Only the leader reports them, and only while a schedule exists.
+// backupReadings returns the backup metrics of each group. Only the leader reports them, and only while a schedule
+// exists.
+func (c *Controller) backupReadings() map[uint32]backupReading {
+	state := c.node.State()
+	plan := state.Cluster().GetBackups()
+	if _, ok := c.lead(); !ok || plan == nil {
+		return nil
+	}
+	readings, reports := map[uint32]backupReading{}, ReportsByGroup(state, c.localReports(&atollpb.ReportsRequest{}))
+	for _, id := range BackupGroups(state) {
+		_, s := BackupState(reports[id])
+		age, overdue := BackupAge(plan, s, time.Now())
+		readings[id] = backupReading{age, time.Since(time.UnixMilli(max(s.LogMs, plan.SetMs))), overdue, len(s.Damaged)}
+	}
+	return readings
+}
+
+// groupBackups returns the collector of each group's backup metrics.
+func groupBackups(controller func() *Controller) prometheus.Collector {
+	of := metric.Of[backupReading]
+	return metric.New([]string{"group"}, func(emit func(backupReading, ...string)) {
+		for id, r := range controller().backupReadings() {
+			emit(r, strconv.FormatUint(uint64(id), 10))
+		}
+	},
+		of("atoll_group_backup_age_seconds", "Time since the group's newest backup was made, or since the schedule was last changed if that is later. Reported by the metadata leader while a schedule exists.", func(r backupReading) float64 { return r.age.Seconds() }),
+		of("atoll_group_backup_log_age_seconds", "Time since the group's log was last archived in full, or since the schedule was last changed if that is later. Reported by the metadata leader.", func(r backupReading) float64 { return r.log.Seconds() }),
+	)
+}
+
+// backups returns the collector of the cluster's backup metrics. Each has the value of the group that is worst off, so
+// that one alert covers all groups.
 func backups(controller func() *Controller) prometheus.Collector {
 	of := metric.Of[backupReading]
 	return metric.New(nil, func(emit func(backupReading, ...string)) {
-		c := controller()
-		plan := c.node.State().Cluster().GetBackups()
-		if _, ok := c.lead(); !ok || plan == nil {
-			return
+		readings := controller().backupReadings()
+		var worst backupReading
+		for _, r := range readings {
+			worst = backupReading{max(worst.age, r.age), max(worst.log, r.log), worst.overdue || r.overdue, max(worst.damaged, r.damaged)}
 		}
-		_, s := BackupState(c.localReports(&atollpb.ReportsRequest{}))
-		age, overdue := BackupAge(plan, s, time.Now())
-		emit(backupReading{age, time.Since(time.UnixMilli(max(s.LogMs, plan.SetMs))), overdue, len(s.Damaged)})
+		if len(readings) > 0 {
+			emit(worst)
+		}
 	},
-		of("atoll_backup_age_seconds", "Time since the newest backup was made, or since the schedule was last changed if that is later. Reported by the metadata leader while a schedule exists.", func(r backupReading) float64 { return r.age.Seconds() }),
-		of("atoll_backup_overdue", "1 while the newest backup is older than twice the scheduled interval. Reported by the metadata leader.", func(r backupReading) float64 { return metric.Bool(r.overdue) }),
-		of("atoll_backup_log_age_seconds", "Time since the group's log was last archived in full to the backup destination, or since the schedule was last changed if that is later. Reported by the metadata leader.", func(r backupReading) float64 { return r.log.Seconds() }),
-		of("atoll_backup_damaged_objects", "Damaged objects found by the last backup verification, capped at 20. Reported by the metadata leader.", func(r backupReading) float64 { return float64(r.damaged) }),
+		of("atoll_backup_age_seconds", "Time since the newest backup was made, or since the schedule was last changed if that is later; the highest value of all groups. Reported by the metadata leader while a schedule exists.", func(r backupReading) float64 { return r.age.Seconds() }),
+		of("atoll_backup_overdue", "1 while any group's newest backup is older than twice the scheduled interval. Reported by the metadata leader.", func(r backupReading) float64 { return metric.Bool(r.overdue) }),
+		of("atoll_backup_log_age_seconds", "Time since the group's log was last archived in full to the backup destination, or since the schedule was last changed if that is later; the highest value of all groups. Reported by the metadata leader.", func(r backupReading) float64 { return r.log.Seconds() }),
+		of("atoll_backup_damaged_objects", "Damaged objects found by the last backup verification, capped at 20; the highest value of all groups. Reported by the metadata leader.", func(r backupReading) float64 { return float64(r.damaged) }),
 	)
 }

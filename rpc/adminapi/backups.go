@@ -3,6 +3,7 @@ package adminapi
 import (
 	"context"
 	"net/http"
+	"strconv"
 	"time"
 )
 
@@ -11,9 +12,10 @@ import (
 type Backups struct {
 	Revision uint64          `json:"revision"`
 	Schedule *BackupSchedule `json:"schedule,omitempty" doc:"the backup schedule; absent if none is configured"`
-	State    BackupState     `json:"state"`
-	Backups  []Backup        `json:"backups" doc:"the backups, newest first"`
-	Log      []BackupLog     `json:"log" doc:"the archived ranges of the group's log, oldest first; consecutive ranges are separated by a gap"`
+	State    BackupState     `json:"state" doc:"the state of the first group that is listed"`
+	Groups   []BackupState   `json:"groups,omitempty" doc:"the state of each group; absent if only one group is listed"`
+	Backups  []Backup        `json:"backups" doc:"the backups by group, newest first"`
+	Log      []BackupLog     `json:"log" doc:"the archived ranges of the log by group, oldest first; a group's consecutive ranges are separated by a gap"`
 }
 
 // BackupSchedule sets the destination, the interval and the retention of backups.
@@ -26,8 +28,9 @@ type BackupSchedule struct {
 	SetAt      time.Time `json:"set_at"`
 }
 
-// BackupState is the status reported by the data node that makes the backups.
+// BackupState is the status reported by the data node that makes a group's backups.
 type BackupState struct {
+	Group           uint32    `json:"group,omitempty"`
 	Node            string    `json:"node,omitempty" doc:"the node that makes the backups; absent if there is none yet"`
 	Running         bool      `json:"running" doc:"a backup is in progress, or has been requested and is about to start"`
 	Files           uint64    `json:"files,omitempty" doc:"number of files in the running backup"`
@@ -54,6 +57,7 @@ type BackupState struct {
 
 // Backup describes one stored backup.
 type Backup struct {
+	Group  uint32    `json:"group,omitempty" doc:"the group whose data the backup holds"`
 	Name   string    `json:"name"`
 	MadeAt time.Time `json:"made_at"`
 	Index  uint64    `json:"index" doc:"index of the last log entry in the backup; the archived log continues after it"`
@@ -68,6 +72,7 @@ type Backup struct {
 
 // BackupLog is a contiguous range of replication log entries in the backup storage.
 type BackupLog struct {
+	Group  uint32    `json:"group,omitempty"`
 	First  uint64    `json:"first" doc:"index of the first log entry in the range"`
 	Last   uint64    `json:"last"`
 	FromAt time.Time `json:"from_at"`
@@ -93,14 +98,14 @@ type ScheduledBackups struct {
 
 const backupsPath = "/v1/backups"
 
-// Backups returns the backup schedule and the stored backups.
+// Backups returns the backup schedule and the stored backups of all groups.
 func (c *Client) Backups(ctx context.Context) (Backups, error) {
-	return call[Backups](ctx, c, http.MethodGet, at(backupsPath), nil)
+	return c.GroupBackups(0).List(ctx)
 }
 
 // ShowBackup returns one backup.
 func (c *Client) ShowBackup(ctx context.Context, name string) (Backup, error) {
-	return call[Backup](ctx, c, http.MethodGet, at(backupsPath).id("backup", name), nil)
+	return c.GroupBackups(0).Show(ctx, name)
 }
 
 // ScheduleBackups changes the schedule.
@@ -108,12 +113,46 @@ func (c *Client) ScheduleBackups(ctx context.Context, in ScheduleBackups, opts .
 	return call[ScheduledBackups](ctx, c, http.MethodPatch, at(backupsPath), in, opts...)
 }
 
-// RunBackup starts a backup and returns without waiting for it.
+// RunBackup starts a backup in every group, and returns the first group's state without waiting.
 func (c *Client) RunBackup(ctx context.Context) (BackupState, error) {
-	return call[BackupState](ctx, c, http.MethodPost, at(backupsPath), nil)
+	return c.GroupBackups(0).Run(ctx)
 }
 
 // VerifyBackup starts to verify a backup by reading it back, and returns without waiting for the result.
 func (c *Client) VerifyBackup(ctx context.Context, name string) (BackupState, error) {
-	return call[BackupState](ctx, c, http.MethodPost, at(backupsPath).id("backup", name).then("/verify"), nil)
+	return c.GroupBackups(0).Verify(ctx, name)
+}
+
+// GroupBackups makes requests about the backups of one group. They succeed while other groups are down.
+type GroupBackups struct {
+	client *Client
+	query  string
+}
+
+// GroupBackups returns the backups of the group with this ID, or those of all groups if it is 0.
+func (c *Client) GroupBackups(group uint32) GroupBackups {
+	if group == 0 {
+		return GroupBackups{client: c}
+	}
+	return GroupBackups{c, "?group=" + strconv.FormatUint(uint64(group), 10)}
+}
+
+// List is like Client.Backups.
+func (g GroupBackups) List(ctx context.Context) (Backups, error) {
+	return call[Backups](ctx, g.client, http.MethodGet, at(backupsPath).then(g.query), nil)
+}
+
+// Show is like Client.ShowBackup.
+func (g GroupBackups) Show(ctx context.Context, name string) (Backup, error) {
+	return call[Backup](ctx, g.client, http.MethodGet, at(backupsPath).id("backup", name).then(g.query), nil)
+}
+
+// Run is like Client.RunBackup.
+func (g GroupBackups) Run(ctx context.Context) (BackupState, error) {
+	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).then(g.query), nil)
+}
+
+// Verify is like Client.VerifyBackup.
+func (g GroupBackups) Verify(ctx context.Context, name string) (BackupState, error) {
+	return call[BackupState](ctx, g.client, http.MethodPost, at(backupsPath).id("backup", name).then("/verify"+g.query), nil)
 }

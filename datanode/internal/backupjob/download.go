@@ -54,6 +54,7 @@ func (f FetchResult) Reached() time.Time {
 type Fetch struct {
 	Config Config
 	Place  string
+	Group  uint32    // The group whose backup is downloaded; 0 means the first.
 	Name   string    // Download the backup with this name, and replay no log.
 	At     time.Time // Download the newest backup before this time, and replay the archived log up to this time.
 
@@ -77,7 +78,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
-	repo, err := openRepo(f.Config, f.Place)
+	repo, err := openRepo(f.Config, f.Place, f.Group)
 	if err != nil {
 		return got, err
 	}
@@ -263,8 +264,8 @@ func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) err
 	return nil
 }
 
-// openRepo opens the backup repository at destination with the credentials and the encryption key of c.
-func openRepo(c Config, destination string) (*backup.Repo, error) {
+// openRepo opens a group's backup repository at destination with the credentials and the encryption key of c.
+func openRepo(c Config, destination string, group uint32) (*backup.Repo, error) {
 	key, err := backup.ParseKey(c.Key)
 	if err != nil {
 		return nil, err
@@ -273,5 +274,5 @@ func openRepo(c Config, destination string) (*backup.Repo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &backup.Repo{Storage: storage, Key: key, Rate: c.RateBytes, Pause: backup.Pause, Stall: backup.Stall, Now: time.Now}, nil
+	return &backup.Repo{Storage: backup.ForGroup(storage, group), Key: key, Rate: c.RateBytes, Pause: backup.Pause, Stall: backup.Stall, Now: time.Now}, nil
 }

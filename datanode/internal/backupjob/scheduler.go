@@ -37,7 +37,7 @@ type Config struct {
 	LogEvery             time.Duration // Interval between uploads of new log entries.
 }
 
-// Scheduler makes, verifies and prunes the cluster's backups while the metadata leader assigns that work to this node.
+// Scheduler makes, verifies and prunes its group's backups while the metadata leader assigns that work to this node.
 type Scheduler struct {
 	cfg          Config
 	node         Node
@@ -110,7 +110,7 @@ func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	if b.repo != nil && b.destination == s.Place {
 		return b.repo, nil
 	}
-	repo, err := openRepo(b.cfg, s.Place)
+	repo, err := openRepo(b.cfg, s.Place, b.node.Member.GroupID())
 	if err != nil {
 		return nil, err
 	}

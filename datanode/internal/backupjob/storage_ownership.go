@@ -26,7 +26,7 @@ const (
 // tryDestination handles a request about a backup destination that is not in the schedule yet. It tests access to the
 // destination, marks the destination as this cluster's, or removes that mark.
 func (b *Scheduler) tryDestination(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	repo, err := openRepo(b.cfg, r.Place)
+	repo, err := openRepo(b.cfg, r.Place, b.node.Member.GroupID())
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // backupStartMax is how long after a change of the schedule a node must have taken charge of the backups.
@@ -16,8 +17,19 @@ func (f *finder) checkBackups() {
 	if plan == nil {
 		return
 	}
-	const subject = "backups"
-	node, s := control.BackupState(slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.current(r.NodeId) }))
+	reports := control.ReportsByGroup(f.State, slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.current(r.NodeId) }))
+	groups := control.BackupGroups(f.State)
+	for _, id := range groups {
+		subject := "backups"
+		if len(groups) > 1 {
+			subject = fmt.Sprintf("backups of group %d", id)
+		}
+		f.checkGroupBackups(subject, plan, reports[id])
+	}
+}
+
+func (f *finder) checkGroupBackups(subject string, plan *atollpb.BackupSchedule, reports []control.Report) {
+	node, s := control.BackupState(reports)
 	if !s.Tends {
 		if f.Now.Sub(time.UnixMilli(plan.SetMs)) > backupStartMax {
 			f.add(notReported, subject, "no data node is in charge of them", "one takes over within seconds if it serves; otherwise see the metadata leader's log")

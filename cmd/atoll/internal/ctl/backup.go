@@ -2,7 +2,9 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,18 +19,34 @@ import (
 // metadata.
 func BackupCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("backup", "Schedule, inspect and restore backups of the cluster's data and metadata",
-		backupSchedule(p),
-		adminCommand(p, "list", "List the backups, and the time ranges that can be restored", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-			return a.listBackups(ctx)
-		}),
-		adminCommand(p, "show [NAME]", "Show a backup (default: the newest)", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-			b, err := a.client.ShowBackup(ctx, argOr(args, "latest"))
+		backupSchedule(p), backupList(p), backupShow(p), backupRun(p), backupVerify(p), backupKey(p))
+}
+
+func backupList(p *cli.Program) *cobra.Command {
+	var group uint32
+	return withBackupGroup(&group, adminCommand(p, "list", "List the backups, and the time ranges that can be restored", cobra.NoArgs, nil,
+		func(ctx context.Context, a *adminCall, _ []string) error { return a.listBackups(ctx, group) }))
+}
+
+func backupShow(p *cli.Program) *cobra.Command {
+	var group uint32
+	return withBackupGroup(&group, adminCommand(p, "show [NAME]", "Show a backup (default: the newest of each group)", cobra.MaximumNArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			groups, err := a.backupGroups(ctx, group, args)
 			if err != nil {
 				return err
 			}
-			return a.print(b, backupDetails(b))
-		}),
-		backupRun(p), backupVerify(p), backupKey(p))
+			list, err := eachBackupGroup(groups, func(group uint32) (adminapi.Backup, error) {
+				return a.showBackup(ctx, group, argOr(args, "latest"))
+			})
+			return errors.Join(a.printBackups(list, len(groups) > 1), err)
+		}))
+}
+
+func (a *adminCall) showBackup(ctx context.Context, group uint32, name string) (adminapi.Backup, error) {
+	return callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) {
+		return a.client.GroupBackups(group).Show(ctx, name)
+	})
 }
 
 func backupSchedule(p *cli.Program) *cobra.Command {
@@ -67,8 +85,8 @@ node: backup-access-key, backup-secret-key and backup-key.
 Every live data node tests the destination first. It is rejected if a node can't write to it, if the nodes don't see
 the same directory or have different backup keys, or if it belongs to another cluster.
 
-One data node makes the backups, a replica if there is one. Between backups it archives the log, so that any point in
-time since the oldest backup can be restored.`
+One data node of each group makes that group's backups, a replica if there is one. Between backups it archives the
+log, so that any point in time since the oldest backup can be restored.`
 	f := c.Flags()
 	f.StringVar(&in.Place, "to", "", "backup destination (PLACE)")
 	config.AddDuration(f, &every, "every", 0, "interval between backups, 1m to 366d (initially 6h)")
@@ -90,31 +108,59 @@ func scheduleTable(s *adminapi.BackupSchedule) *cli.Table {
 	return t
 }
 
-func (a *adminCall) listBackups(ctx context.Context) error {
-	all, err := a.client.Backups(ctx)
+func (a *adminCall) listBackups(ctx context.Context, group uint32) error {
+	all, err := a.client.GroupBackups(group).List(ctx)
 	if err != nil {
 		return err
 	}
 	if all.Schedule == nil {
 		fmt.Fprintln(a.Stderr, "atoll: no backups are made: atoll backup schedule --to PLACE")
 	}
-	a.warnBackupError(all.State)
-	if s := all.State; len(s.Damaged) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
+	states, several := all.Groups, len(all.Groups) > 0
+	if !several {
+		states = []adminapi.BackupState{all.State}
 	}
-	t := &cli.Table{Header: []string{"NAME", "MADE", "INDEX", "KEY"}}
+	for _, s := range states {
+		a.warnBackupError(s)
+		if len(s.Damaged) > 0 {
+			fmt.Fprintf(a.Stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
+		}
+		if several && !slices.ContainsFunc(all.Backups, func(b adminapi.Backup) bool { return b.Group == s.Group }) {
+			fmt.Fprintf(a.Stderr, "atoll: group %d has no backup yet\n", s.Group)
+		}
+	}
+	t := newBackupTable(several, "NAME", "MADE", "INDEX", "KEY")
 	for _, b := range all.Backups {
-		t.Add(b.Name, b.MadeAt, b.Index, b.KeyID)
+		t.add(b.Group, b.Name, b.MadeAt, b.Index, b.KeyID)
 	}
-	if err := a.print(all, t); err != nil || a.StructuredOutput() || len(all.Log) == 0 {
+	if err := a.print(all, t.Table); err != nil || a.StructuredOutput() || len(all.Log) == 0 {
 		return err
 	}
 	fmt.Fprintln(a.Stdout)
-	t = &cli.Table{Header: []string{"LOG FROM", "TO", "ENTRIES"}}
+	t = newBackupTable(several, "LOG FROM", "TO", "ENTRIES")
 	for _, l := range all.Log {
-		t.Add(l.FromAt, l.ToAt, l.Last-l.First+1)
+		t.add(l.Group, l.FromAt, l.ToAt, l.Last-l.First+1)
 	}
-	return a.print(nil, t)
+	return a.print(nil, t.Table)
+}
+
+// printBackups prints the details of each backup. The JSON output is a list if several groups were asked.
+func (a *adminCall) printBackups(list []adminapi.Backup, several bool) error {
+	switch {
+	case len(list) == 0:
+		return nil
+	case !several:
+		return a.print(list[0], backupDetails(list[0]))
+	case a.StructuredOutput():
+		return a.print(list, nil)
+	}
+	var tables []*cli.Table
+	for _, b := range list {
+		t := backupDetails(b)
+		t.Add("group", b.Group)
+		tables = append(tables, t)
+	}
+	return a.printTables(tables...)
 }
 
 func (a *adminCall) warnBackupError(s adminapi.BackupState) {

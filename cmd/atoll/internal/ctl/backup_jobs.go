@@ -23,27 +23,38 @@ const (
 	backupRequestsMax = 5                      // how many times a lost request is sent
 )
 
+// errBackupDamaged is the result of a verification that has found damaged objects.
+var errBackupDamaged = errors.New("the backup is damaged: make another one")
+
 // backupJob is a backup or a verification that a data node runs in the background. The node keeps the request only in
 // memory, so the request is lost in a restart or a failover.
 type backupJob struct {
+	group    adminapi.GroupBackups
 	start    func(context.Context) (adminapi.BackupState, error)
 	busy     func(now adminapi.BackupState) bool
 	done     func(began, now adminapi.BackupState) (bool, error)
 	progress func(now adminapi.BackupState) cli.Progress
 }
 
-// await starts a job, and polls until the node that accepted it has finished. It starts the job again if the request
-// was lost.
-func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Backups, err error) {
+// startJob starts a job, and returns a function that waits for it. The jobs of all groups are started before the command
+// waits for the first, so that they run concurrently.
+func (a *adminCall) startJob(ctx context.Context, job backupJob) (wait func() (adminapi.Backups, error)) {
 	began, err := callWithTimeout(ctx, a, job.start)
-	if err != nil {
-		return all, err
+	return func() (adminapi.Backups, error) {
+		if err != nil {
+			return adminapi.Backups{}, err
+		}
+		return a.await(ctx, job, began)
 	}
+}
+
+// await polls until the node that accepted a job has finished it. It starts the job again if the request was lost.
+func (a *adminCall) await(ctx context.Context, job backupJob, began adminapi.BackupState) (all adminapi.Backups, err error) {
 	var shown atomic.Pointer[cli.Progress]
 	shown.Store(new(job.progress(began)))
 	defer a.ShowProgress(ctx, func() cli.Progress { return *shown.Load() })()
 	for heard, asks := time.Now(), 1; ; {
-		if all, err = callWithTimeout(ctx, a, a.client.Backups); err == nil {
+		if all, err = callWithTimeout(ctx, a, job.group.List); err == nil {
 			now := all.State
 			shown.Store(new(job.progress(now)))
 			if all.Schedule == nil {
@@ -81,11 +92,11 @@ func filesProgress(verb string, filesDone, files, bytesDone, bytes uint64) cli.P
 	return cli.Progress{Text: fmt.Sprintf("%s: %d of %d files", verb, filesDone, files), Done: int64(bytesDone), Total: int64(bytes)}
 }
 
-// runBackup waits for a backup that begins after the call, and returns its name.
-func (a *adminCall) runBackup(ctx context.Context) (string, error) {
-	all, err := a.await(ctx, backupJob{
-		start: a.client.RunBackup,
-		busy:  func(s adminapi.BackupState) bool { return s.Running },
+// runJob returns the job that makes a backup which begins after the request.
+func runJob(group adminapi.GroupBackups) backupJob {
+	return backupJob{
+		group: group, start: group.Run,
+		busy: func(s adminapi.BackupState) bool { return s.Running },
 		done: func(began, s adminapi.BackupState) (bool, error) {
 			made := s.LastAt.After(began.LastAt) && !s.LastAt.Before(began.AskedAt)
 			if !s.Running && !made && s.Error != "" {
@@ -96,38 +107,48 @@ func (a *adminCall) runBackup(ctx context.Context) (string, error) {
 		progress: func(s adminapi.BackupState) cli.Progress {
 			return filesProgress("backing up", s.FilesDone, s.Files, s.BytesDone, s.BytesTotal)
 		},
+	}
+}
+
+// runBackups makes a backup in each group, and returns those that were made.
+func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi.Backup, error) {
+	waits := map[uint32]func() (adminapi.Backups, error){}
+	for _, group := range groups {
+		waits[group] = a.startJob(ctx, runJob(a.client.GroupBackups(group)))
+	}
+	return eachBackupGroup(groups, func(group uint32) (adminapi.Backup, error) {
+		all, err := waits[group]()
+		if err != nil {
+			return adminapi.Backup{}, err
+		}
+		a.warnBackupError(all.State) // Archiving the log or deleting old backups may have failed.
+		i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
+		if i < 0 {
+			return adminapi.Backup{}, fmt.Errorf("the backup of %s was made, but is no longer at the destination", config.FormatTime(all.State.LastAt))
+		}
+		return a.showBackup(ctx, group, all.Backups[i].Name)
 	})
-	if err != nil {
-		return "", err
-	}
-	a.warnBackupError(all.State) // Archiving the log or deleting old backups may have failed.
-	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
-	if i < 0 {
-		return "", fmt.Errorf("the backup of %s was made, but is no longer at the destination", config.FormatTime(all.State.LastAt))
-	}
-	return all.Backups[i].Name, nil
 }
 
 func backupRun(p *cli.Program) *cobra.Command {
-	c := untimedAdminCommand(p, "run", "Make a backup now, and wait for it", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		name, err := a.runBackup(ctx)
+	var group uint32
+	c := untimedAdminCommand(p, "run", "Make a backup of each group now, and wait for them", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		groups, err := a.backupGroups(ctx, group, nil)
 		if err != nil {
 			return err
 		}
-		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, name) })
-		if err != nil {
-			return err
-		}
-		return a.print(b, backupDetails(b))
+		made, err := a.runBackups(ctx, groups)
+		return errors.Join(a.printBackups(made, len(groups) > 1), err)
 	})
-	c.Long = c.Short + ".\nInterrupting the command doesn't cancel the backup."
-	return c
+	c.Long = c.Short + ".\nThe command fails if any group fails. Interrupting it doesn't cancel the backups."
+	return withBackupGroup(&group, c)
 }
 
-// verifyBackup requests the verification of a backup and waits for it to end. The returned state has the result.
-func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.BackupState, error) {
-	all, err := a.await(ctx, backupJob{
-		start: func(ctx context.Context) (adminapi.BackupState, error) { return a.client.VerifyBackup(ctx, name) },
+// verifyJob returns the job that verifies a backup. Its final state has the result.
+func verifyJob(group adminapi.GroupBackups, name string) backupJob {
+	return backupJob{
+		group: group,
+		start: func(ctx context.Context) (adminapi.BackupState, error) { return group.Verify(ctx, name) },
 		busy:  func(s adminapi.BackupState) bool { return s.Verifying != "" },
 		done: func(began, s adminapi.BackupState) (bool, error) {
 			if s.Verified != name || s.Verifying == name || !s.VerifiedAt.After(cmp.Or(began.AskedAt, began.VerifiedAt)) {
@@ -141,34 +162,57 @@ func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.Bac
 		progress: func(s adminapi.BackupState) cli.Progress {
 			return filesProgress("verifying", s.VerifyFilesDone, s.VerifyFiles, s.VerifyBytesDone, s.VerifyBytesTotal)
 		},
+	}
+}
+
+// verifyBackups verifies the named backup in each group, and prints the results.
+func (a *adminCall) verifyBackups(ctx context.Context, groups []uint32, name string) error {
+	backups, waits := map[uint32]adminapi.Backup{}, map[uint32]func() (adminapi.Backups, error){}
+	started, notStarted := eachBackupGroup(groups, func(group uint32) (uint32, error) {
+		b, err := a.showBackup(ctx, group, name)
+		if err == nil {
+			backups[b.Group], waits[b.Group] = b, a.startJob(ctx, verifyJob(a.client.GroupBackups(b.Group), b.Name))
+		}
+		return b.Group, err
 	})
-	return all.State, err
+	t := newBackupTable(len(groups) > 1, "NAME", "FILES", "BYTES", "DAMAGED")
+	states, failed := eachBackupGroup(started, func(group uint32) (adminapi.BackupState, error) {
+		all, err := waits[group]()
+		if b := backups[group]; err == nil {
+			t.add(group, b.Name, b.Files, cli.ByteSize(b.Bytes), len(all.State.Damaged))
+		}
+		return all.State, err
+	})
+	err := errors.Join(notStarted, failed)
+	switch {
+	case len(states) == 0:
+	case t.several:
+		err = errors.Join(err, a.print(states, t.Table))
+	default:
+		err = errors.Join(err, a.print(states[0], t.Table))
+	}
+	for _, s := range states {
+		for _, d := range s.Damaged {
+			fmt.Fprintf(a.Stderr, "atoll: %s\n", d)
+		}
+		if len(s.Damaged) > 0 && t.several {
+			err = errors.Join(err, fmt.Errorf("group %d: %w", s.Group, errBackupDamaged))
+		} else if len(s.Damaged) > 0 {
+			err = errors.Join(err, errBackupDamaged)
+		}
+	}
+	return err
 }
 
 func backupVerify(p *cli.Program) *cobra.Command {
-	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup (default: the newest) and verify its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) {
-			return a.client.ShowBackup(ctx, argOr(args, "latest"))
-		})
+	var group uint32
+	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup (default: the newest of each group) and verify its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		groups, err := a.backupGroups(ctx, group, args)
 		if err != nil {
 			return err
 		}
-		state, err := a.verifyBackup(ctx, b.Name)
-		if err != nil {
-			return err
-		}
-		t := cli.Row([]string{"NAME", "FILES", "BYTES", "DAMAGED"}, b.Name, b.Files, cli.ByteSize(b.Bytes), len(state.Damaged))
-		if err := a.print(state, t); err != nil {
-			return err
-		}
-		for _, d := range state.Damaged {
-			fmt.Fprintf(a.Stderr, "atoll: %s\n", d)
-		}
-		if len(state.Damaged) > 0 {
-			return errors.New("the backup is damaged: make another one")
-		}
-		return nil
+		return a.verifyBackups(ctx, groups, argOr(args, "latest"))
 	})
 	c.Long = c.Short + ".\nThe data node that makes the backups does the reading. Interrupting the command doesn't cancel the verification."
-	return c
+	return withBackupGroup(&group, c)
 }
