@@ -69,6 +69,9 @@ func (e *Executor) admit(
 		s.scratch.parts[0].plan = plan
 		wait = s.subscribeBarrier(&plan[0])
 	}
+	if wait == nil && s.ns.clusterMode {
+		wait = e.delayRedirect(s, handle, plan)
+	}
 	if wait != nil {
 		handle.Release()
 		s.flushBeforeWait()

@@ -69,7 +69,7 @@ func (c *candidate) planned() planned {
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
 	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
-		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: writeRefusal}
+		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), handle: handle, primary: primary, writeRefusal: writeRefusal}
 		p := c.planned()
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {

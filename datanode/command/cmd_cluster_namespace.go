@@ -35,10 +35,6 @@ func clusterSpecs() []family.Spec {
 	const conn = family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession
 	const remote = family.FlagAdmin | family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagNetwork | family.FlagNoMulti
 	const replicates = family.FlagAdmin | family.FlagNoScript | family.FlagStale | family.FlagSession
-	noCluster := func(name string, more family.Flags) family.Spec {
-		return family.Spec{Name: name, Arity: 1, Flags: family.FlagFast | more, Scope: family.ScopeTenant, Group: "cluster",
-			Since: "3.0.0", Summary: "Refused: Redis Cluster is not supported.", Run: onSession(func(c *Ctx) { c.Fail(errNoCluster) })}
-	}
 	return []family.Spec{
 		{Name: "namespace", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "1.0.0",
 			Summary: "Subcommands for namespaces.", Subs: []family.Spec{
@@ -58,24 +54,6 @@ func clusterSpecs() []family.Spec {
 			Summary: "Confirms that this node is a replica of a registered primary.", Run: onSession(replicaOf)},
 		{Name: "slaveof", Arity: 3, Flags: replicates, Scope: family.ScopeAdmin, Group: "server", Since: "1.0.0",
 			Summary: "Old name of REPLICAOF.", Run: onSession(replicaOf)},
-		{Name: "cluster", Arity: -2, Scope: family.ScopeTenant, Group: "cluster",
-			Since: "3.0.0", Summary: "Refused: Redis Cluster is not supported.", Run: onSession(clusterCommand)},
-		noCluster("readonly", family.FlagLoading|family.FlagStale),
-		noCluster("readwrite", family.FlagLoading|family.FlagStale),
-		noCluster("asking", 0),
-	}
-}
-
-// clusterCommand answers like a Redis server with cluster support disabled, which has one error for known subcommands
-// and another for unknown subcommands.
-func clusterCommand(c *Ctx) {
-	switch strings.ToLower(printable(c.Args[1], nameBytesMax)) {
-	case "addslots", "addslotsrange", "bumpepoch", "count-failure-reports", "countkeysinslot", "delslots", "delslotsrange", "failover",
-		"flushslots", "forget", "getkeysinslot", "help", "info", "keyslot", "links", "meet", "myid", "nodes", "replicate", "replicas",
-		"reset", "saveconfig", "set-config-epoch", "setslot", "shards", "slaves", "slots":
-		c.Fail(errNoCluster)
-	default:
-		c.Out.Error(unknownSubcommand(c.Args[1], "CLUSTER"))
 	}
 }
 

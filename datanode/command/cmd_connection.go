@@ -141,7 +141,7 @@ func hello(c *Ctx) {
 	if o.proto != 0 {
 		c.Session.setProto(o.proto)
 	}
-	mode, role := "standalone", "master"
+	mode, role := c.Session.redisMode(), "master"
 	switch {
 	case sentinel:
 		mode, role = "sentinel", ""
@@ -209,9 +209,12 @@ func (s *Session) selectDB(i int) {
 	s.info.db = i
 }
 
-// checkDatabases applies to namespaces that are configured to ignore SELECT. It refuses commands that would move keys
-// into another database, where no client could reach them.
+// checkDatabases applies to namespaces that ignore SELECT or are in cluster mode. It refuses commands that would move
+// keys into another database, where no client could reach them.
 func checkDatabases(c *candidate) string {
+	if c.session.ns.clusterMode {
+		return c.checkOneDatabase()
+	}
 	if !c.session.ns.ignoreSelect {
 		return ""
 	}
@@ -231,7 +234,11 @@ func (s *Session) selected(arg []byte) (db int, refusal Error) {
 	if s.ns.ignoreSelect {
 		return 0, ""
 	}
-	return family.ParseDB(arg)
+	db, refusal = family.ParseDB(arg)
+	if s.ns.clusterMode && (db != 0 || refusal == family.ErrDBIndex) {
+		return 0, "ERR SELECT is not allowed in cluster mode"
+	}
+	return db, refusal
 }
 
 func selectDB(c *Ctx) {

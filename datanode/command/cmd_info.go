@@ -58,6 +58,10 @@ func info(c *Ctx) {
 		return
 	}
 	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), admin: c.Session.auth.grant.Admin()}
+	if c.Session.outsideShard(c.handle) {
+		infoOutsideShard(w)
+		return
+	}
 	w.reply(infoSections())
 }
 
@@ -94,7 +98,7 @@ func infoServer(w *infoWriter) {
 	w.line("redis_version", redisVersion)
 	w.line("atoll_version", w.ex.version)
 	w.line("atoll_format_version", w.Session.ns.format)
-	w.line("redis_mode", "standalone")
+	w.line("redis_mode", w.Session.redisMode())
 	w.line("os", runtime.GOOS+" "+runtime.GOARCH)
 	w.line("arch_bits", strconv.IntSize)
 	w.line("multiplexing_api", "go")
@@ -305,10 +309,10 @@ func infoNamespace(w *infoWriter) {
 	}
 }
 
-// infoCluster writes the only field that Redis has without Redis Cluster. For admins it adds fields about the Atoll
+// infoCluster writes the only field that Redis has in this section. For admins it adds fields about the Atoll
 // cluster.
 func infoCluster(w *infoWriter) {
-	w.line("cluster_enabled", 0)
+	w.line("cluster_enabled", bit(w.Session.ns.clusterMode))
 	if !w.admin {
 		return
 	}

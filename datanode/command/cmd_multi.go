@@ -177,6 +177,8 @@ func checkTransaction(c *candidate) string {
 func (s *Session) refuse(p *planned) {
 	exec := p.cmd != nil && p.cmd.Name == "exec"
 	switch {
+	case exec && isRoutingError(p.refusal):
+		s.discardMulti()
 	case exec:
 		s.discardMulti()
 		s.Out.Error(execAborted + strings.TrimPrefix(p.refusal, "ERR "))
@@ -286,7 +288,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
 	data, writeRefusal := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
 	for i := range t.cmds {
-		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), writeRefusal: writeRefusal}
+		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), handle: handle, primary: handle.Primary(), writeRefusal: writeRefusal}
 		if t.primaryReplies != nil && t.primaryReplies[i] != nil {
 			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue

@@ -28,7 +28,7 @@ func roleSpecs() []family.Spec {
 // and a primary whose lease has expired may already have a successor.
 func (c *Ctx) isPrimary() bool {
 	st := c.handle.Store()
-	if !c.handle.Primary() || st.Role() != store.Primary {
+	if !c.handle.Primary() || st.Role() != store.Primary || c.Session.outsideShard(c.handle) {
 		return false
 	}
 	if !lacksLease(st) {
@@ -48,7 +48,7 @@ func role(c *Ctx) {
 	}
 	f := c.replicationFacts()
 	if !c.isPrimary() {
-		host, port := primaryAddress(c.handle)
+		host, port := c.primaryAddress()
 		offset := int64(-1) // Redis reports -1 while a replica is disconnected.
 		if f.link() == linkUp {
 			offset = int64(f.AppliedIndex)
@@ -78,6 +78,9 @@ func role(c *Ctx) {
 // replicationFacts returns the node's status, with the replicas sorted by address. Log indexes would reveal other
 // tenants' write activity, so they are 0 unless the caller is an admin.
 func (c *Ctx) replicationFacts() Facts {
+	if c.Session.outsideShard(c.handle) { // The node appears as a replica of the shard that isn't connected.
+		return Facts{}
+	}
 	f := c.ex.node.Facts()
 	// Omit the replicas whose address this node's view doesn't have.
 	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" })
@@ -106,11 +109,14 @@ func (f *Facts) link() string {
 
 // primaryAddress returns the client address of the group's primary. It is empty if the view names this node, or no
 // node, as the primary.
-func primaryAddress(handle StoreHandle) (host string, port int64) {
-	if handle.Primary() {
+func (c *Ctx) primaryAddress() (host string, port int64) {
+	group := c.handle.Group()
+	if c.Session.outsideShard(c.handle) {
+		group = c.Session.group()
+	} else if c.handle.Primary() {
 		return "", 0
 	}
-	host, text := splitAddress(handle.View().Node(handle.Group().GetPrimary()).GetRespAddr())
+	host, text := splitAddress(c.handle.View().Node(group.GetPrimary()).GetRespAddr())
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
 }
@@ -155,7 +161,7 @@ func infoReplication(w *infoWriter) {
 
 // infoReplica writes the fields of INFO replication that are specific to a replica.
 func infoReplica(w *infoWriter, f *Facts) {
-	host, port := primaryAddress(w.handle)
+	host, port := w.primaryAddress()
 	status, silence := "up", f.LagSeconds
 	if f.link() != linkUp {
 		status, silence = "down", -1
@@ -172,7 +178,7 @@ func infoReplica(w *infoWriter, f *Facts) {
 		w.line("master_link_down_since_seconds", f.LagSeconds)
 	}
 	w.line("slave_priority", 100)
-	w.line("slave_read_only", bit(!w.ex.limits.ForwardWrites))
+	w.line("slave_read_only", bit(!w.ex.limits.ForwardWrites || w.Session.ns.clusterMode))
 	w.line("replica_announced", 1)
 	w.line("connected_slaves", 0)
 }

@@ -16,7 +16,9 @@ import (
 
 // Redis Sentinel is a separate process that knows which server is the primary and performs failovers. Many clients ask
 // a Sentinel before they connect. In Atoll, every node answers these queries from its view, and treats any master name
-// as the name of its group. The commands configure nothing, because the metadata service chooses the primary.
+// as the name of one group. For a client with a token, that is the group that owns its namespace. For other clients it
+// is the node's own group, because looking up the name would reveal which namespaces exist. The commands configure
+// nothing, because the metadata service chooses the primary.
 //
 // Most clients have a separate password for Sentinel, which is empty by default. So the commands need no token unless
 // Limits.SentinelToken is set. They reveal only the addresses that clients use anyway. All other fields of the replies
@@ -209,12 +211,45 @@ type instance struct {
 	entry          *atollpb.RosterEntry // The node's entry in the primary's list of connected nodes, or nil.
 }
 
-func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.handle.View()) }
+// instances returns the nodes of the group that Sentinel describes to the session. It first publishes the events for
+// any changes, from the same facts. So a client that was told that a replica is up always gets the +sdown event,
+// however soon the replica fails.
+func (c *Ctx) instances() *instances {
+	v, group := c.handle.View(), c.handle.Group()
+	if grant := c.Session.Grant(); grant.TokenID != "" {
+		group = v.GroupOf(grant.NamespaceID)
+	}
+	f := c.ex.announceChanges(v)
+	return c.ex.instancesIn(v, group, &f)
+}
+
+// hasMember reports whether the node is the group's primary or one of its replicas.
+func hasMember(group *atollpb.Group, node string) bool {
+	return group.GetPrimary() == node || slices.Contains(group.GetReplicas(), node)
+}
+
+// instancesInView returns the state of the nodes of a group that this node doesn't belong to. Only the view describes
+// them. It is trusted however old it is, so that clients can connect while the metadata service is down.
+func instancesInView(v *tenant.View, group *atollpb.Group, self string) *instances {
+	g := &instances{self: self}
+	g.primary = g.instance(v.Node(group.GetPrimary()))
+	for _, id := range group.GetReplicas() {
+		if i := g.instance(v.Node(id)); i != nil {
+			if !slices.Contains(group.GetInSync(), id) {
+				i.silent = -1
+			}
+			g.replicas = append(g.replicas, i)
+		}
+	}
+	return g
+}
 
 // instancesIn returns the state of a group's nodes as this node knows it. It uses the roster, a list of the serving
 // nodes that the primary maintains and sends to its replicas.
-func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances {
-	f := e.node.Facts()
+func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group, f *Facts) *instances {
+	if !hasMember(group, f.NodeID) {
+		return instancesInView(v, group, f.NodeID)
+	}
 	g := &instances{self: f.NodeID, roster: f.Roster}
 	leads := group.GetPrimary() == f.NodeID
 	linked := leads || f.SourceUp && f.LagSeconds < downAfter

@@ -61,12 +61,16 @@ func settings(c *Ctx) [][2]string {
 	if c.ex.limits.ForwardWrites {
 		readOnly = "no"
 	}
+	clusterEnabled := "no"
+	if c.Session.ns.clusterMode {
+		clusterEnabled = "yes"
+	}
 	_, port, _ := net.SplitHostPort(c.ex.node.Facts().RESPAddr)
 	maxmemory, policy := c.Session.maxmemory()
 	list := [][2]string{
 		{"appendfsync", "everysec"},
 		{"appendonly", "yes"},
-		{"cluster-enabled", "no"},
+		{"cluster-enabled", clusterEnabled},
 		{"databases", strconv.Itoa(databases)},
 		{"io-threads", strconv.Itoa(c.ex.limits.Threads)},
 		{"hz", "10"},

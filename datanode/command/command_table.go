@@ -28,6 +28,7 @@ func All() []family.Spec {
 		functionSpecs(),
 		writableSpecs(),
 		clusterSpecs(),
+		clusterModeSpecs(),
 		importSpecs(),
 		family.Specs(),
 	))

@@ -18,6 +18,7 @@ type candidate struct {
 	session          *Session
 	args             [][]byte
 	store            *store.Store // The store that the batch will use.
+	handle           StoreHandle  // The batch's handle. Only route uses it.
 	primary          bool
 	writeRefusal     Error    // The result of storeWriteRefusal; empty if the store accepts writes.
 	cmd              *command // Set by checkKnown.
@@ -148,6 +149,11 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
+	if c.session.ns.clusterMode {
+		if refusal := c.route(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
+			return refusal
+		}
+	}
 	if c.ex.sentinel.announcer.role.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
 		return c.checkCutOff()
 	}

@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Sentinel events.
@@ -14,6 +16,8 @@ import (
 // primary. Atoll accepts any name, so it publishes each event once for every name that clients have asked for. It
 // remembers the names per namespace, or per host for clients without a token. Per connection would not be enough:
 // go-redis, for example, asks on one connection and subscribes on another.
+//
+// A namespace's subscribers get the events of the group that owns it. To them, a move looks like a failover.
 
 const (
 	// requestedNamesMax is how many of the most recent names are remembered per namespace or host. requestedNameBytesMax is the
@@ -107,27 +111,34 @@ func (c *Ctx) hub() *hub {
 	switch s := c.Session; {
 	case s.pubsub.subs != nil:
 		return s.pubsub.subs.hub
-	case s.ns.state != nil:
+	case c.sharesNamespaceEvents():
 		return &s.ns.state.hub
 	}
 	return &c.ex.anonymousHostOf(c.Session).hub
 }
 
+// sharesNamespaceEvents reports whether the session gets the Sentinel events of its namespace's owner. A local client
+// without a token is in the default namespace, but is told this node's group, which may not be the owner.
+func (c *Ctx) sharesNamespaceEvents() bool {
+	s := c.Session
+	return s.ns.state != nil && (!s.auth.grant.Open() || c.handle == nil || tenant.GroupID(c.handle.Group()) == placement.FirstGroup)
+}
+
 // noteMasterName records the name under which a client has asked for the primary.
 func (c *Ctx) noteMasterName(name []byte) {
 	c.Session.askedSentinel.Store(true)
-	if st := c.Session.ns.state; st != nil {
-		st.masterNames.note(name)
+	if c.sharesNamespaceEvents() {
+		c.Session.ns.state.masterNames.note(name)
 		return
 	}
 	c.ex.anonymousHostOf(c.Session).masterNames.note(name)
 }
 
-// announcerState holds the topology that was last announced to Sentinel clients.
+// announcerState holds the topologies that were last announced to Sentinel clients.
 type announcerState struct {
-	mu        sync.Mutex // Guards announced and revision, and keeps the events in order.
-	announced topology
-	revision  uint64 // The revision of the view that announced comes from.
+	mu        sync.Mutex          // Guards announced and view, and keeps the events in order.
+	announced map[uint32]topology // By group.
+	view      *tenant.View        // The view that announced comes from.
 	role      roleState
 }
 
@@ -138,27 +149,58 @@ type topology struct {
 	down     []string // The replicas that are down.
 }
 
-// observeGroup returns the current state of the group's nodes, and publishes Sentinel events for any changes. Replies
-// to the SENTINEL command are built from this state too. So a client that was told that a replica is up always gets the
-// +sdown event, however soon the replica fails.
-func (e *Executor) observeGroup(v *tenant.View) *instances {
-	e.sentinel.announcer.mu.Lock()
-	defer e.sentinel.announcer.mu.Unlock()
-	group := v.GroupOf(0)
-	g := e.instancesIn(v, group)
-	if v.Revision() < e.sentinel.announcer.revision { // Another caller has already published a newer view.
-		return g
-	}
-	e.sentinel.announcer.revision = v.Revision()
-	now := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
-	for _, i := range g.replicas {
-		now.replicas = append(now.replicas, i.address())
+func (p *topology) equal(other *topology) bool {
+	return p.primary == other.primary && slices.Equal(p.replicas, other.replicas) && slices.Equal(p.down, other.down)
+}
+
+// differsFrom reports whether there is a change to announce, which needs a primary before and after it.
+func (p *topology) differsFrom(old *topology) bool {
+	return p.primary != "" && old.primary != "" && !p.equal(old)
+}
+
+func (e *Executor) topologyOf(v *tenant.View, group *atollpb.Group, f *Facts) topology {
+	p := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
+	for _, i := range e.instancesIn(v, group, f).replicas {
+		p.replicas = append(p.replicas, i.address())
 		if i.down() {
-			now.down = append(now.down, i.address())
+			p.down = append(p.down, i.address())
 		}
 	}
-	e.publishChanges(v, now)
-	return g
+	return p
+}
+
+// announceChanges publishes Sentinel events for all changes of groups and owners since its last call. It returns the
+// facts that it has used.
+func (e *Executor) announceChanges(v *tenant.View) Facts {
+	a := &e.sentinel.announcer
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	f, old, oldView := e.node.Facts(), a.announced, a.view
+	if oldView != nil && v.Revision() < oldView.Revision() { // Another caller has already published a newer view.
+		return f
+	}
+	now, own, changed := make(map[uint32]topology, len(old)), uint32(0), false
+	for group := range v.Groups() {
+		id, member := group.GetId(), hasMember(group, f.NodeID)
+		if member {
+			own = id
+		}
+		was := old[id]
+		now[id] = was
+		if !member && v == oldView { // Only a view changes what this node knows of another group.
+			continue
+		}
+		if p := e.topologyOf(v, group, &f); p.primary != "" {
+			now[id], changed = p, changed || !p.equal(&was)
+		}
+	}
+	a.announced, a.view = now, v
+	mayHaveMoved := v != oldView && max(len(old), len(now)) > 1
+	if oldView != nil && (changed || mayHaveMoved) {
+		e.announceToNamespaces(oldView, v, old, now)
+		e.announceToHosts(old[own], now[own])
+	}
+	return f
 }
 
 // sentinelEvent is a pub/sub message that a Redis Sentinel would publish.
@@ -202,24 +244,31 @@ func eventAddress(address string) string {
 // once a second.
 func (e *Executor) TellPlaces(v *tenant.View) {
 	if v != nil {
-		e.observeGroup(v)
+		e.announceChanges(v)
 		e.disconnectClients()
 	}
 }
 
-func (e *Executor) publishChanges(v *tenant.View, now topology) {
-	old := e.sentinel.announcer.announced
-	if now.primary == "" {
-		return
-	}
-	e.sentinel.announcer.announced = now
-	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
-		return
-	}
+// announceToNamespaces tells each namespace's subscribers how its owner in v differs from its owner in oldView.
+func (e *Executor) announceToNamespaces(oldView, v *tenant.View, old, now map[uint32]topology) {
 	for st := range e.namespaceStates {
-		if st.hub.live.Load() > 0 {
-			e.announceTopology(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
+		if st.hub.live.Load() == 0 {
+			continue
 		}
+		before, after := oldView.Namespace(st.id), v.Namespace(st.id)
+		if before == nil || after == nil {
+			continue
+		}
+		if was, is := old[before.Owner()], now[after.Owner()]; is.differsFrom(&was) {
+			e.announceTopology(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &was, &is)
+		}
+	}
+}
+
+// announceToHosts tells the subscribers without a token how this node's group has changed.
+func (e *Executor) announceToHosts(old, now topology) {
+	if !now.differsFrom(&old) {
+		return
 	}
 	e.sentinel.anonymous.mu.Lock()
 	defer e.sentinel.anonymous.mu.Unlock()

@@ -38,6 +38,7 @@ type Session struct {
 	pubsub        pubsubState
 	tracking      trackingState
 	replconf      replconfOptions
+	replicaReads  bool        // In cluster mode, the client has sent READONLY.
 	askedSentinel atomic.Bool // The client has asked the Sentinel interface for the primary.
 	noTouch       atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.
 

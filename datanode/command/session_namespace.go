@@ -21,6 +21,7 @@ type boundNamespace struct {
 	notify       keyevent.Classes        // The keyspace events to publish; 0 for none.
 	wantsEvent   func(event string) bool // Reports whether an event is in notify.
 	ignoreSelect bool
+	clusterMode  bool   // The session sees a Redis Cluster (cmd_cluster_routing.go).
 	format       uint64 // The cluster's format version.
 	countedIn    uint64 // The namespace that last counted this connection.
 }
@@ -102,7 +103,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	s.auth.grant, s.auth.view = g, v
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
-	s.ns.format = v.Format()
+	s.ns.format, s.ns.clusterMode = v.Format(), s.usesClusterMode(ns)
 	e.publishGrant(s, g, ns.Name)
 	e.moveTracking(s, tracked)
 }
@@ -148,6 +149,6 @@ func (s *Session) deauthenticate(now time.Time) {
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.writes.awaited = logPosition{}
+	s.writes.awaited, s.ns.clusterMode, s.replicaReads = logPosition{}, false, false
 	s.discardMulti()
 }

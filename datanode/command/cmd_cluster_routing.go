@@ -1,0 +1,239 @@
+package command
+
+import (
+	"bytes"
+	"context"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/tenant"
+)
+
+// Cluster mode: redirecting commands.
+//
+// Normally any node executes any command: a replica forwards writes to its primary, and a node outside the namespace's
+// owner hands the session off. A client that is configured for Redis Cluster finds the right node by itself, and
+// expects MOVED from the others. So a namespace in cluster mode appears as one shard that has all slots and consists of
+// the owner's nodes. A node's part in that shard decides what it executes:
+//
+//   - The primary executes everything.
+//   - A replica executes reads without keys, and reads with keys after READONLY. It forwards nothing.
+//   - A node of another group executes only commands about the connection and the topology. Redis Cluster has no such
+//     nodes, so its MOVED for a command without keys, which names slot 0, is an extension.
+//
+// One shard could serve keys of any slots together. CROSSSLOT is enforced anyway, so that an application that works
+// here also works with several shards.
+//
+// The decision uses the batch's view. A command that a change of the primary or a move interrupts is planned again
+// with the next view, and then gets MOVED.
+
+const (
+	slotCount = 16384
+	noSlot    = -1 // The slot of a command without keys.
+
+	movedPrefix    = "MOVED "
+	errCrossSlot   = Error("CROSSSLOT Keys in request don't hash to the same slot")
+	errClusterDown = Error("CLUSTERDOWN The cluster is down")
+)
+
+// staysOnNode reports whether the session's commands are answered on this node even if another group owns its
+// namespace. Such a session is never handed off.
+func (s *Session) staysOnNode() bool { return s.ns.clusterMode || s.Peer.Sentinel }
+
+// usesClusterMode reports whether the session sees ns as a Redis Cluster. Admins work with individual nodes, and
+// forwarded and internal sessions have no client that could follow a redirection.
+func (s *Session) usesClusterMode(ns *tenant.Namespace) bool {
+	return ns.ClusterMode && !s.auth.grant.Admin() && !s.Peer.Sentinel && s.registry != nil
+}
+
+// outsideShard reports whether the session is in cluster mode, and the handle's group doesn't own its namespace.
+func (s *Session) outsideShard(handle StoreHandle) bool {
+	return s.ns.clusterMode && handle.View().GroupOf(s.auth.grant.NamespaceID) != handle.Group()
+}
+
+// route is the precheck of a session in cluster mode. It refuses a command whose keys are in several slots, and
+// redirects a command that this node must not execute.
+func (c *candidate) route() string {
+	s := c.session
+	if s.multi.running || c.cmd.Flags&family.FlagInMulti != 0 && c.cmd.Name != "exec" && c.cmd.Name != "watch" {
+		return "" // EXEC has been routed for the commands that it runs.
+	}
+	if c.cmd.Name == "exec" {
+		return c.routeTransaction()
+	}
+	slot, ok := c.slot(noSlot)
+	switch {
+	case !ok:
+		return string(errCrossSlot)
+	case c.runsHere(slot):
+		return ""
+	case slot == noSlot && c.cmd.Flags&family.FlagWrite != 0 && !s.outsideShard(c.handle):
+		return string(errReadOnly)
+	}
+	return c.redirect(slot)
+}
+
+// routeTransaction routes EXEC by the keys of all queued commands.
+func (c *candidate) routeTransaction() string {
+	t := &c.session.multi
+	if !t.open || t.aborted {
+		return ""
+	}
+	// Keys are watched on the primary, so a node that has lost that role can't tell whether they have changed.
+	slot, here := noSlot, t.watched.Len() == 0 && c.session.primary.watches == 0 || c.primary && !c.session.outsideShard(c.handle)
+	q := *c
+	for i := range t.cmds {
+		q.args = t.cmds[i].Args
+		if q.cmd = c.ex.lookupCommand(c.session, q.args); q.cmd == nil {
+			continue
+		}
+		var ok bool
+		if slot, ok = q.slot(slot); !ok {
+			return string(errCrossSlot)
+		}
+		here = here && q.runsHere(slot)
+	}
+	if here {
+		return ""
+	}
+	return c.redirect(slot)
+}
+
+// slot returns the slot of the command's keys or shard channels, or earlier if it has none. ok is false if they are in
+// several slots, or in another slot than earlier, which may be noSlot.
+func (c *candidate) slot(earlier int) (slot int, ok bool) {
+	sc := &c.session.scratch
+	sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
+	for _, at := range sc.positions {
+		if slot = keySlot(c.args[at]); earlier != noSlot && slot != earlier {
+			return 0, false
+		}
+		earlier = slot
+	}
+	return earlier, true
+}
+
+// runsHere reports whether this node may execute the command, whose keys are in slot.
+func (c *candidate) runsHere(slot int) bool {
+	flags := c.cmd.Flags
+	switch {
+	case c.session.outsideShard(c.handle):
+		return c.cmd.needsNoShard()
+	case c.primary:
+		return true
+	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.Blocks(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
+		return false
+	}
+	return slot == noSlot || c.session.replicaReads || !c.cmd.usesStore()
+}
+
+// needsNoShard reports whether a node outside the namespace's owner can answer the command. These are the commands
+// that a cluster client sends to a seed node before it knows the shard, and those that end a connection's state.
+func (c *command) needsNoShard() bool {
+	container, _, _ := strings.Cut(c.full, "|")
+	switch container {
+	case "acl", "command", "config", "info", "namespace", "role", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
+		return true
+	}
+	return c.Group == "connection" || c.Group == "cluster" || c.Group == "sentinel"
+}
+
+// redirect returns the error that sends a client to the primary of its namespace's owner.
+func (c *candidate) redirect(slot int) string {
+	v := c.handle.View()
+	host, port := splitAddress(v.Node(v.GroupOf(c.session.auth.grant.NamespaceID).GetPrimary()).GetRespAddr())
+	if host == "" {
+		return string(errClusterDown)
+	}
+	if c.session.batcher.planning && c.session.mayBecomePrimary(c.ex, c.handle) {
+		c.forward = true // This keeps the command out of a cross-connection batch, so that delayRedirect can wait.
+		return ""
+	}
+	// As in Redis, an IPv6 address has no brackets.
+	return movedPrefix + strconv.Itoa(max(slot, 0)) + " " + host + ":" + port
+}
+
+// isRoutingError reports whether a refusal comes from route. As in Redis, EXEC replies with it unchanged.
+func isRoutingError(refusal string) bool {
+	return strings.HasPrefix(refusal, movedPrefix) || refusal == string(errCrossSlot) || refusal == string(errClusterDown)
+}
+
+// redirectDelay is how long a node that is about to become a namespace's primary holds a command before it redirects.
+const redirectDelay = 250 * time.Millisecond
+
+// delayRedirect returns a function that waits for the next view, if the plan redirects a command although this node is
+// about to become the namespace's primary. Otherwise it returns nil.
+//
+// Nodes learn of a switchover or a move at slightly different times. If the old primary learns first, the two nodes
+// send clients to each other, and a client uses up its few redirections within a millisecond.
+func (e *Executor) delayRedirect(s *Session, handle StoreHandle, plan []planned) func(context.Context) {
+	moved := false
+	for i := range plan {
+		moved = moved || strings.HasPrefix(plan[i].refusal, movedPrefix)
+	}
+	if !moved || !s.mayBecomePrimary(e, handle) {
+		return nil
+	}
+	now := e.env.Clock()
+	if s.retry.since.IsZero() {
+		s.retry.since = now
+	}
+	left := s.retry.since.Add(e.limits.TimeoutScale.Of(redirectDelay)).Sub(now)
+	if left <= 0 || s.conn.closed.Load() || s.conn.hurried.Load() {
+		return nil
+	}
+	changed := e.node.Changed()
+	if handle.Newest() != handle.View() {
+		return func(context.Context) {}
+	}
+	return func(ctx context.Context) {
+		if s.block.onWait != nil {
+			defer s.block.onWait()()
+		}
+		s.conn.waitFor(ctx, left, changed, nil)
+	}
+}
+
+// mayBecomePrimary reports whether a move or a switchover in progress would make this node the namespace's primary.
+func (s *Session) mayBecomePrimary(e *Executor, handle StoreHandle) bool {
+	if s.outsideShard(handle) {
+		move := handle.View().Namespace(s.auth.grant.NamespaceID).Placement.GetMove()
+		return handle.Primary() && move.GetTarget() == tenant.GroupID(handle.Group())
+	}
+	p := handle.Group().GetPromotion()
+	return p != nil && p.GetTarget() == e.node.Facts().NodeID
+}
+
+// checkOneDatabase refuses, in cluster mode, the commands that involve a second database. As in Redis, they are queued
+// in a transaction and fail when it runs.
+func (c *candidate) checkOneDatabase() string {
+	switch t := &c.session.multi; {
+	case t.open && !t.running:
+	case c.cmd.Name == "move", c.cmd.Name == "swapdb":
+		return "ERR " + strings.ToUpper(c.cmd.Name) + " is not allowed in cluster mode"
+	case c.cmd.Other != nil:
+		if db, ok := c.cmd.Other(c.args); ok && db != 0 {
+			return "ERR Copying to another database is not allowed in cluster mode"
+		}
+	}
+	return ""
+}
+
+// keySlot returns a key's hash slot as the Redis Cluster specification defines it: the CRC-16/XMODEM of the key, or of
+// its hash tag, which is the text between the first { and the next } unless that is empty.
+func keySlot(key []byte) int {
+	if open := bytes.IndexByte(key, '{'); open >= 0 {
+		if n := bytes.IndexByte(key[open+1:], '}'); n > 0 {
+			key = key[open+1 : open+1+n]
+		}
+	}
+	var crc uint16
+	for _, b := range key { // One byte of the division by x^16 + x^12 + x^5 + 1, without a table.
+		x := crc>>8 ^ uint16(b)
+		x ^= x >> 4
+		crc = crc<<8 ^ x<<12 ^ x<<5 ^ x
+	}
+	return int(crc % slotCount)
+}
