@@ -58,6 +58,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
 	t.putCluster(cluster)
 	t.extendGraces(c.GraceUntilMs)
+	t.cancelAllMoves("the metadata was restored from a backup")
 	t.forgetRecords()
 	return t.done(), nil
 }

@@ -33,6 +33,7 @@ func (c *DeleteNamespace) apply(t *txn) (Result, *Error) {
 	if namespace.Id == t.Cluster().DefaultNamespaceId {
 		return Result{}, refuse(CodeForbidden, "", "the default namespace can't be deleted")
 	}
+	namespace = t.cancelMove(namespace, "the namespace was deleted")
 	if c.PurgeAtMs <= t.timeMs {
 		t.bury(namespace)
 	} else {

@@ -140,6 +140,12 @@ func commandTable() []entry {
 		{40, []uint64{2}, func() Command { return new(RestoreNamespace) }},
 		{41, []uint64{2}, func() Command { return new(RecordWrittenBack) }},
 		{42, []uint64{2}, func() Command { return new(ScheduleBackups) }},
+		{47, []uint64{3}, func() Command { return new(RequestMoves) }},
+		{48, []uint64{3}, func() Command { return new(CancelMoves) }},
+		{49, []uint64{3}, func() Command { return new(OpenMove) }},
+		{50, []uint64{3}, func() Command { return new(AbortMove) }},
+		{51, []uint64{3}, func() Command { return new(ChangeMove) }},
+		{52, []uint64{3}, func() Command { return new(AssignNamespace) }},
 	}
 }
 

@@ -29,6 +29,7 @@ const (
 	indexDeleted   = "deleted"   // Deleted namespaces whose rows are being erased.
 	indexGrace     = "grace"     // Deleted namespaces that can still be undeleted, by id.
 	indexDue       = "due"       // Deleted namespaces that can still be undeleted, by purge time.
+	indexMove      = "move"      // Namespaces with a requested move, by its state and revision.
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
@@ -109,6 +110,7 @@ func newDB() (*memdb.MemDB, error) {
 			indexName:    func(n ns) ([]byte, bool) { return []byte(n.Name), isActive(n) },
 			indexDeleted: func(n ns) ([]byte, bool) { return idKey(n.Id), isTombstone(n) },
 			indexGrace:   func(n ns) ([]byte, bool) { return idKey(n.Id), inGrace(n) },
+			indexMove:    moveKey,
 			indexDue: func(n ns) ([]byte, bool) {
 				return append(idKey(uint64(n.PurgeAtMs)), idKey(n.Id)...), inGrace(n)
 			},

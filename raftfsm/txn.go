@@ -130,7 +130,11 @@ func (t *txn) removeNode(n *atollpb.Node) {
 	t.delta.RemovedNodes = append(t.delta.RemovedNodes, n.Id)
 }
 
+// putGroup stores a group. Every new epoch passes through here, so this is where it aborts the group's open moves.
 func (t *txn) putGroup(g *atollpb.Group) {
+	if g.Epoch != t.Group(g.Id).GetEpoch() {
+		defer t.abortMovesOf(g.Id)
+	}
 	g.ModifiedRevision = t.index
 	t.note("group", number(uint64(g.Id)), t.Group(g.Id), g)
 	t.insert(tableGroups, g)

@@ -982,6 +982,7 @@ type MoveRequest struct {
 	Error          string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                                            // why the last attempt was aborted
 	RequestedMs    int64                  `protobuf:"varint,10,opt,name=requested_ms,json=requestedMs,proto3" json:"requested_ms,omitempty"`           // Unix milliseconds, as is the next
 	ChangedMs      int64                  `protobuf:"varint,11,opt,name=changed_ms,json=changedMs,proto3" json:"changed_ms,omitempty"`                 // of the last change of state
+	PauseMs        int64                  `protobuf:"varint,12,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`                       // of a move that is done: from the seal until the switch was requested
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1089,6 +1090,13 @@ func (x *MoveRequest) GetRequestedMs() int64 {
 func (x *MoveRequest) GetChangedMs() int64 {
 	if x != nil {
 		return x.ChangedMs
+	}
+	return 0
+}
+
+func (x *MoveRequest) GetPauseMs() int64 {
+	if x != nil {
+		return x.PauseMs
 	}
 	return 0
 }
@@ -2426,7 +2434,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12!\n" +
 	"\fsource_epoch\x18\x03 \x01(\x04R\vsourceEpoch\x12!\n" +
 	"\ftarget_epoch\x18\x04 \x01(\x04R\vtargetEpoch\x12\x19\n" +
-	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\"\xd0\x02\n" +
+	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\"\xeb\x02\n" +
 	"\vMoveRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
@@ -2440,7 +2448,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\frequested_ms\x18\n" +
 	" \x01(\x03R\vrequestedMs\x12\x1d\n" +
 	"\n" +
-	"changed_ms\x18\v \x01(\x03R\tchangedMs\"t\n" +
+	"changed_ms\x18\v \x01(\x03R\tchangedMs\x12\x19\n" +
+	"\bpause_ms\x18\f \x01(\x03R\apauseMs\"t\n" +
 	"\tStaleCopy\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x12\n" +
 	"\x04move\x18\x02 \x01(\x04R\x04move\x12\x1c\n" +

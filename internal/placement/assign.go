@@ -1,0 +1,84 @@
+package placement
+
+import (
+	"errors"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Covers reports whether a listing of a stale copy, which may be nil, permits its group to drop c. history is that of
+// the view with the listing. A listing covers nothing that a later move has written or sealed. It covers a copy from
+// another metadata history only if an assignment made it, because a restored record may be older than that copy.
+func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
+	known := c.History == history || c == Copy{} || s.GetAnyHistory()
+	return s != nil && known && max(c.Move, c.SealedBy) <= s.Move
+}
+
+// Stray reports whether a primary's copy disagrees with its view in a way that no move resolves: the group owns the
+// namespace and can't serve it, or holds rows that it neither needs nor may drop.
+func Stray(a Admission, c Copy) bool {
+	switch err := Check(a, c); {
+	case errors.Is(err, ErrOtherGroup):
+		return c != Copy{} && c.Phase != Dropped && a.Placement.GetMove().GetTarget() != a.Group &&
+			!Covers(StaleIn(a.Placement, a.Group), a.History, c)
+	case errors.Is(err, ErrSealed):
+		return c.History != a.History
+	default:
+		return err != nil
+	}
+}
+
+// Whole reports whether a copy is known to have had all of the namespace's rows. The zero Copy doesn't count, because
+// it also stands for a group that has never seen the namespace.
+func Whole(c Copy) bool { return c.Phase == Complete && c != Copy{} }
+
+// Newer reports whether the whole copy a is more recent than b. A copy is as recent as the last move that wrote or
+// sealed it, and a move's target may have been served after its source was sealed.
+func Newer(a, b Copy) bool {
+	if x, y := max(a.Move, a.SealedBy), max(b.Move, b.SealedBy); x != y {
+		return x > y
+	}
+	return a.Move > b.Move
+}
+
+// Assign makes a group the owner without a move, and cancels any move. The group's primary then adopts the copy that it
+// has. The caller must know that no group serves the namespace, or is about to.
+func Assign(p *atollpb.Placement, group uint32, beginEmpty bool, at Moment) *atollpb.Placement {
+	next := clone(End(p, Cancelled, "the namespace was assigned to a group", at))
+	place(next, group, at.Revision, at)
+	next.Assignment = &atollpb.Assignment{BeginEmpty: beginEmpty}
+	unlist(next, group)
+	return next
+}
+
+// Discard lists the copies in the given groups as stale, whichever metadata history they belong to. It skips the owner
+// and the target of the open move.
+func Discard(p *atollpb.Placement, groups []uint32, dropAtMs int64, at Moment) *atollpb.Placement {
+	next := clone(p)
+	for _, g := range groups {
+		if g != Owner(p) && g != p.GetMove().GetTarget() {
+			list(next, &atollpb.StaleCopy{Group: g, Move: at.Revision, DropAtMs: dropAtMs, AnyHistory: true})
+		}
+	}
+	return next
+}
+
+// Adopt returns the Copy that a primary must commit to carry out an assignment to its group. If wipe is set, it must
+// delete the namespace's rows first. ok is false if there is nothing to do, or if the group has no whole copy and the
+// operator hasn't accepted an empty namespace.
+func Adopt(a Admission, c Copy) (next Copy, wipe, ok bool) {
+	p := a.Placement
+	// A copy that is newer than the assignment shows that the metadata was restored from before a later move.
+	if p.GetAssignment() == nil || Owner(p) != a.Group || max(c.Move, c.SealedBy) >= p.PlacedBy {
+		return c, false, false
+	}
+	if !Whole(c) && !p.Assignment.BeginEmpty {
+		return c, false, false
+	}
+	return Copy{Move: p.PlacedBy, History: a.History}, c.Phase != Complete, true
+}
+
+// CopyOf returns the Copy in a node's report.
+func CopyOf(r *atollpb.CopyReport) Copy {
+	return Copy{Phase: Phase(r.Phase), Move: r.Move, SealedBy: r.SealedBy, History: r.History}
+}

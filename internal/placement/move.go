@@ -1,0 +1,223 @@
+package placement
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// This file has the transitions of a Placement. Each takes a record that may be nil, leaves it unchanged, and returns
+// the next one. A transition that has been made already returns its argument, so that callers can retry.
+
+const (
+	// AttemptsMax is the number of aborted attempts after which a requested move fails.
+	AttemptsMax = 8
+	// PastMax is the number of past owners that a Placement remembers.
+	PastMax = 16
+)
+
+// The states of a request.
+const (
+	Queued    = atollpb.MoveState_MOVE_STATE_QUEUED
+	Running   = atollpb.MoveState_MOVE_STATE_RUNNING
+	Done      = atollpb.MoveState_MOVE_STATE_DONE
+	Failed    = atollpb.MoveState_MOVE_STATE_FAILED
+	Cancelled = atollpb.MoveState_MOVE_STATE_CANCELLED
+)
+
+// ErrNotReady marks the refusals of CheckGroups that may end without an operator's action.
+var ErrNotReady = errors.New("not ready")
+
+// Moment identifies the metadata change that makes a transition.
+type Moment struct {
+	Revision uint64
+	TimeMs   int64 // Unix milliseconds
+}
+
+// Caller is a primary that asks for a transition.
+type Caller struct {
+	Group uint32
+	Epoch uint64
+}
+
+// Moving reports whether a move of the namespace is queued or running.
+func Moving(p *atollpb.Placement) bool {
+	state := p.GetRequest().GetState()
+	return state == Queued || state == Running
+}
+
+// CheckGroups returns an error if a namespace can't move from source to target at present. force accepts a target with
+// fewer in-sync members than the source's min_insync.
+func CheckGroups(source, target *atollpb.Group, force bool) error {
+	if target.Draining {
+		return fmt.Errorf("group %d is draining", target.Id)
+	}
+	for _, g := range []*atollpb.Group{source, target} {
+		if g.Record == nil {
+			return fmt.Errorf("group %d is %w: no primary has registered in it", g.Id, ErrNotReady)
+		}
+	}
+	if has, needs := len(target.Record.InSync), int(source.Record.MinInsync); has < needs && !force {
+		return fmt.Errorf("group %d is %w: its in-sync set has size %d, and group %d has min_insync %d (add nodes, or force the move)",
+			target.Id, ErrNotReady, has, source.Id, needs)
+	}
+	return nil
+}
+
+// Request queues a move. It takes the target, rate, force flag and reason from r.
+func Request(p *atollpb.Placement, r *atollpb.MoveRequest, at Moment) (*atollpb.Placement, error) {
+	switch {
+	case Moving(p):
+		return nil, fmt.Errorf("it is already moving from group %d to group %d: wait for that move, or cancel it", Owner(p), p.Request.Target)
+	case r.Target == Owner(p):
+		return nil, fmt.Errorf("it is already in group %d", r.Target)
+	}
+	next := clone(p)
+	next.Request = &atollpb.MoveRequest{
+		Revision: at.Revision, Source: Owner(p), Target: r.Target, State: Queued, BytesPerSecond: r.BytesPerSecond,
+		Force: r.Force, Reason: r.Reason, RequestedMs: at.TimeMs, ChangedMs: at.TimeMs,
+	}
+	return next, nil
+}
+
+// Open starts the next attempt of a queued move, between the groups' present epochs. A stale copy in the target is no
+// longer listed afterwards, because the move replaces those rows.
+func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*atollpb.Placement, error) {
+	if p.GetRequest().GetState() != Queued {
+		return nil, errors.New("no move is queued")
+	}
+	next := clone(p)
+	next.Move = &atollpb.Move{Id: at.Revision, Target: p.Request.Target, SourceEpoch: sourceEpoch, TargetEpoch: targetEpoch, BegunMs: at.TimeMs}
+	next.Request.Attempts++
+	setState(next, Running, at)
+	unlist(next, next.Move.Target)
+	return next, nil
+}
+
+// Switch makes the target of a move the owner, at the request of the target's primary. The source may drop its copy at
+// dropAtMs.
+func Switch(p *atollpb.Placement, move uint64, by Caller, dropAtMs int64, at Moment) (*atollpb.Placement, error) {
+	m := p.GetMove()
+	switch {
+	case move != 0 && p.GetPlacedBy() == move:
+		return p, nil
+	case m == nil || m.Id != move:
+		return nil, fmt.Errorf("move %d is not open", move)
+	case by != Caller{m.Target, m.TargetEpoch}:
+		return nil, fmt.Errorf("only the primary of group %d in epoch %d may switch move %d", m.Target, m.TargetEpoch, move)
+	}
+	next := clone(p)
+	list(next, &atollpb.StaleCopy{Group: Owner(p), Move: m.Id, DropAtMs: dropAtMs})
+	place(next, m.Target, m.Id, at)
+	next.Move, next.Request.Error = nil, ""
+	setState(next, Done, at)
+	return next, nil
+}
+
+// Abort ends one attempt, and leaves the namespace with its owner. The move is queued again unless it has had
+// AttemptsMax attempts. Abort fails if the attempt is the one that brought the namespace to its owner.
+func Abort(p *atollpb.Placement, move uint64, reason string, at Moment) (*atollpb.Placement, error) {
+	switch {
+	case move != 0 && p.GetPlacedBy() == move:
+		return nil, fmt.Errorf("move %d has been switched", move)
+	case p.GetMove() == nil || p.Move.Id != move:
+		return p, nil
+	case p.Request.Attempts >= AttemptsMax:
+		return End(p, Failed, reason, at), nil
+	}
+	return End(p, Queued, reason, at), nil
+}
+
+// NewEpoch aborts the open move if the group is its source or target. It must be part of the change that begins the
+// epoch: the deposed primary may still seal its copy, or call it complete, while its successor has other rows.
+func NewEpoch(p *atollpb.Placement, group uint32, at Moment) *atollpb.Placement {
+	if p.GetMove() == nil || group != Owner(p) && group != p.Move.Target {
+		return p
+	}
+	next, _ := Abort(p, p.Move.Id, fmt.Sprintf("group %d began a new epoch", group), at) // an open move can always be aborted
+	return next
+}
+
+// End aborts the open attempt, if any, and gives a queued or running move the state Queued, Failed or Cancelled.
+func End(p *atollpb.Placement, state atollpb.MoveState, reason string, at Moment) *atollpb.Placement {
+	if !Moving(p) {
+		return p
+	}
+	next := clone(p)
+	if m := p.Move; m != nil {
+		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: at.TimeMs})
+	}
+	next.Move, next.Request.Error = nil, reason
+	setState(next, state, at)
+	return next
+}
+
+// Cancel withdraws a move that is queued, running or has failed.
+func Cancel(p *atollpb.Placement, at Moment) (*atollpb.Placement, error) {
+	switch p.GetRequest().GetState() {
+	case Queued, Running:
+		return End(p, Cancelled, "", at), nil
+	case Failed:
+		next := clone(p)
+		setState(next, Cancelled, at)
+		return next, nil
+	case Cancelled:
+		return p, nil
+	default:
+		return nil, fmt.Errorf("it is in group %d, and is not moving", Owner(p))
+	}
+}
+
+// Unlist removes a group's stale copy from the record, if the copy is listed under this move. A late report of an
+// earlier drop therefore can't hide a newer stale copy.
+func Unlist(p *atollpb.Placement, group uint32, move uint64) *atollpb.Placement {
+	if s := StaleIn(p, group); s == nil || s.Move != move {
+		return p
+	}
+	next := clone(p)
+	unlist(next, group)
+	return next
+}
+
+// StaleIn returns the stale copy that p lists for a group, or nil.
+func StaleIn(p *atollpb.Placement, group uint32) *atollpb.StaleCopy {
+	for _, s := range p.GetStale() {
+		if s.Group == group {
+			return s
+		}
+	}
+	return nil
+}
+
+func clone(p *atollpb.Placement) *atollpb.Placement {
+	if p == nil {
+		return &atollpb.Placement{}
+	}
+	return proto.CloneOf(p)
+}
+
+func setState(p *atollpb.Placement, state atollpb.MoveState, at Moment) {
+	p.Request.State, p.Request.ChangedMs = state, at.TimeMs
+}
+
+// place changes the owner, and remembers the previous one.
+func place(p *atollpb.Placement, owner uint32, placedBy uint64, at Moment) {
+	p.Past = append(p.Past, &atollpb.PastOwner{Group: Owner(p), PlacedBy: p.PlacedBy, UntilMs: at.TimeMs})
+	p.Past = p.Past[max(len(p.Past)-PastMax, 0):]
+	p.Owner, p.PlacedBy, p.Assignment = owner, placedBy, nil
+}
+
+func list(p *atollpb.Placement, s *atollpb.StaleCopy) {
+	unlist(p, s.Group)
+	p.Stale = append(p.Stale, s)
+	slices.SortFunc(p.Stale, func(a, b *atollpb.StaleCopy) int { return cmp.Compare(a.Group, b.Group) })
+}
+
+func unlist(p *atollpb.Placement, group uint32) {
+	p.Stale = slices.DeleteFunc(p.Stale, func(s *atollpb.StaleCopy) bool { return s.Group == group })
+}

@@ -1,0 +1,245 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The bounds of the move controller. Config.TimeoutScale multiplies moveStallMax and moveBlockedMax.
+const (
+	movesPerGroupMax = 2  // running moves from or to one group
+	movesRunningMax  = 16 // running moves in the cluster
+
+	moveTick       = 250 * time.Millisecond
+	moveBackoffMin = 500 * time.Millisecond // before the second attempt; it doubles with each further one
+	moveBackoffMax = 30 * time.Second
+	moveStallMax   = time.Minute     // an attempt without progress for this long is aborted
+	moveBlockedMax = 2 * time.Minute // a queued move whose groups aren't ready for this long fails
+)
+
+// runMoves opens queued moves, and aborts the attempts that can't finish, while this node is the Raft leader. The
+// primaries do the rest.
+func (c *Controller) runMoves(ctx context.Context) {
+	var scheduler *moveScheduler
+	for ctx.Err() == nil {
+		changed, leader := c.node.Feed().Changed(), c.node.LeaderChanged()
+		var again <-chan time.Time
+		if term, ok := c.lead(); !ok {
+			again = time.After(tick)
+		} else {
+			if scheduler == nil || scheduler.term != term {
+				scheduler = &moveScheduler{term: term, stallMax: c.config.TimeoutScale.Of(moveStallMax), blockedMax: c.config.TimeoutScale.Of(moveBlockedMax)}
+			}
+			reports := func(ids []uint64) []Report { return c.localReports(&atollpb.ReportsRequest{NamespaceIds: ids}) }
+			for _, command := range scheduler.step(c.node.State(), reports, time.Now()) {
+				if abort, ok := command.(*raftfsm.AbortMove); c.propose(ctx, term, command) && ok {
+					c.log.Warn("move aborted", "namespace_id", abort.NamespaceID, "final", abort.Final, "reason", abort.Reason)
+				}
+			}
+			again = time.After(tick)
+			if len(scheduler.timers) > 0 {
+				again = time.After(moveTick)
+			}
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-leader:
+		case <-again:
+		}
+	}
+}
+
+// moveScheduler decides the move controller's commands. It holds only timers, which a new leader starts afresh.
+type moveScheduler struct {
+	term                 uint64
+	stallMax, blockedMax time.Duration
+	timers, previous     map[moveStage]moveTimer // of this step and the one before, so that unused timers are dropped
+}
+
+// moveStage identifies an attempt, or the wait after it.
+type moveStage struct {
+	raftfsm.MoveRef
+	running bool
+}
+
+type moveTimer struct {
+	since    time.Time // when the stage was first seen, or its attempt last advanced
+	progress uint64    // the highest sum of the phases and byte counts that the primaries have reported
+	blocked  time.Time // since when a queued move can't be opened; zero: it can
+}
+
+// step returns the commands to propose. reports returns the nodes' reports with the usage of the given namespaces.
+func (s *moveScheduler) step(state *raftfsm.State, reports func(ids []uint64) []Report, now time.Time) (commands []raftfsm.Command) {
+	s.previous, s.timers = s.timers, map[moveStage]moveTimer{}
+	var running []*atollpb.Namespace
+	var latest []Report
+	busy, examined := map[uint32]int{}, 0
+	for n := range state.Moving() {
+		request := n.Placement.Request
+		if request.State == placement.Running {
+			if latest == nil {
+				latest = reports(nil)
+			}
+			if why := s.stuck(state, latest, n, now); why != "" {
+				commands = append(commands, &raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(n), Reason: raftfsm.MoveReason(why)})
+			}
+		} else {
+			if len(running) >= movesRunningMax || examined == raftfsm.MovesMax {
+				break
+			}
+			if max(busy[request.Source], busy[request.Target]) >= movesPerGroupMax {
+				continue
+			}
+			examined++
+			command := s.next(state, reports, n, running, now)
+			if command != nil {
+				commands = append(commands, command)
+			}
+			if _, opens := command.(*raftfsm.OpenMove); !opens {
+				continue
+			}
+		}
+		running = append(running, n)
+		busy[request.Source]++
+		busy[request.Target]++
+	}
+	return commands
+}
+
+func (s *moveScheduler) timer(stage moveStage, now time.Time) moveTimer {
+	if t, ok := s.previous[stage]; ok {
+		return t
+	}
+	return moveTimer{since: now}
+}
+
+// stuck returns the reason to abort a running attempt, or "". A dead primary without replicas gets no successor, so no
+// new epoch would abort its move.
+func (s *moveScheduler) stuck(state *raftfsm.State, reports []Report, n *atollpb.Namespace, now time.Time) string {
+	var progress uint64
+	for _, id := range []uint32{placement.Owner(n.Placement), n.Placement.Move.Target} {
+		primary := primaryReport(state.Group(id), reports)
+		if !primary.Live {
+			return fmt.Sprintf("the primary of group %d has stopped reporting", id)
+		}
+		for _, p := range primary.GetMoves() {
+			if p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.Id {
+				progress += uint64(p.Phase) + p.BytesCopied
+			}
+		}
+	}
+	stage := moveStage{raftfsm.MoveRefOf(n), true}
+	t := s.timer(stage, now)
+	if progress > t.progress {
+		t.since, t.progress = now, progress
+	}
+	s.timers[stage] = t
+	if now.Sub(t.since) > s.stallMax {
+		return fmt.Sprintf("the copy has made no progress for %v", s.stallMax)
+	}
+	return ""
+}
+
+// next returns the command that opens or fails a queued move, or nil if the move has to wait.
+func (s *moveScheduler) next(state *raftfsm.State, reports func([]uint64) []Report, n *atollpb.Namespace, running []*atollpb.Namespace, now time.Time) raftfsm.Command {
+	stage, request := moveStage{raftfsm.MoveRefOf(n), false}, n.Placement.Request
+	t := s.timer(stage, now)
+	defer func() { s.timers[stage] = t }()
+	if request.Attempts > 0 && now.Sub(t.since) < min(moveBackoffMin<<(request.Attempts-1), moveBackoffMax) {
+		return nil
+	}
+	arriving := []uint64{n.Id}
+	for _, other := range running {
+		if other.Placement.Request.Target == request.Target {
+			arriving = append(arriving, other.Id)
+		}
+	}
+	err := CheckMove(state, reports(arriving), n, request, arriving)
+	if err == nil {
+		t.blocked = time.Time{}
+		return &raftfsm.OpenMove{MoveRef: stage.MoveRef}
+	}
+	if t.blocked.IsZero() {
+		t.blocked = now
+	}
+	if errors.Is(err, placement.ErrNotReady) && now.Sub(t.blocked) <= s.blockedMax {
+		return nil
+	}
+	return &raftfsm.AbortMove{MoveRef: stage.MoveRef, Final: true, Reason: raftfsm.MoveReason(err.Error())}
+}
+
+// CheckMove returns an error if the groups or their nodes' reports rule out a move at present. The target needs room
+// for the namespaces in arriving, whose usage must be in the reports. The error wraps placement.ErrNotReady if it may
+// go away by itself.
+func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *atollpb.MoveRequest, arriving []uint64) error {
+	source, target := state.GroupWith(n), state.Group(r.Target)
+	if source == nil || target == nil {
+		return fmt.Errorf("group %d or group %d was not found", placement.Owner(n.Placement), r.Target)
+	}
+	if err := placement.CheckGroups(source, target, r.Force); err != nil {
+		return err
+	}
+	for _, g := range []*atollpb.Group{source, target} {
+		if p := primaryReport(g, reports); !p.Live || p.State < atollpb.NodeState_NODE_STATE_SERVING {
+			return fmt.Errorf("group %d is %w: its primary, node %q, is not serving", g.Id, placement.ErrNotReady, g.Primary)
+		}
+	}
+	// The attempt would replace the target's stale copy, which may be the only one left.
+	if strayCopy(primaryReport(source, reports), n.Id) != nil {
+		return fmt.Errorf("group %d is %w: it doesn't have the namespace's data (see atoll status)", source.Id, placement.ErrNotReady)
+	}
+	if c := strayCopy(primaryReport(target, reports), n.Id); c != nil && placement.Whole(placement.CopyOf(c)) {
+		return fmt.Errorf("group %d is %w: it has a copy that the metadata doesn't list, which atoll ns assign keeps or discards", target.Id, placement.ErrNotReady)
+	}
+	var size uint64
+	for _, id := range arriving {
+		size += NamespaceBytes(state, reports, state.Namespace(id))
+	}
+	for _, node := range append([]string{target.Primary}, target.Replicas...) {
+		report := find(reports, node)
+		if report.GetHealth().GetDiskFull() || report.State == atollpb.NodeState_NODE_STATE_READ_ONLY {
+			return fmt.Errorf("group %d is full: node %q refuses writes", target.Id, node)
+		}
+		// The rows are in the target's log as well as in its tables for a while.
+		if disk := report.GetDisk(); disk.GetCapacityBytes() > 0 && disk.FreeBytes < 2*size {
+			return fmt.Errorf("group %d is full: node %q has %d bytes free, and needs %d, twice the size of what is moving there", target.Id, node, disk.FreeBytes, 2*size)
+		}
+	}
+	return nil
+}
+
+// NamespaceBytes returns a namespace's size as its owner's primary reports it, or 0.
+func NamespaceBytes(state *raftfsm.State, reports []Report, n *atollpb.Namespace) uint64 {
+	for _, use := range primaryReport(state.GroupWith(n), reports).GetNamespaceUses() {
+		if use.NamespaceId == n.GetId() {
+			return use.Bytes
+		}
+	}
+	return 0
+}
+
+// primaryReport returns the report of a group's primary. It is not live if the group has no registered primary.
+func primaryReport(g *atollpb.Group, reports []Report) Report {
+	for _, r := range reports {
+		if r.NodeId == g.GetPrimary() {
+			return r
+		}
+	}
+	return Report{NodeReport: &atollpb.NodeReport{}}
+}
+
+func strayCopy(r Report, namespaceID uint64) *atollpb.CopyReport {
+	for _, c := range r.GetStrayCopies() {
+		if c.NamespaceId == namespaceID {
+			return c
+		}
+	}
+	return nil
+}

@@ -1,0 +1,244 @@
+package raftfsm
+
+import (
+	"cmp"
+	"iter"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The limits of the commands about moves.
+const (
+	MovesMax           = 1024 // namespaces in one command
+	MoveReasonBytesMax = 256
+	// MoveRateMin is the lowest bound on a move's rate, in bytes per second. A slower copy would look stalled.
+	MoveRateMin = 64 << 10
+)
+
+// MoveReason makes any text acceptable as the reason in a command, so that an abort isn't refused for its wording.
+func MoveReason(text string) string {
+	text = strings.ToValidUTF8(text[:min(len(text), MoveReasonBytesMax)], "")
+	return strings.Map(func(r rune) rune {
+		if validateText("reason", string(r), MoveReasonBytesMax) != nil {
+			return ' '
+		}
+		return r
+	}, text)
+}
+
+// MovesIn iterates over the namespaces whose latest move has the given state, oldest request first.
+func (r reader) MovesIn(state atollpb.MoveState) iter.Seq[*atollpb.Namespace] {
+	return all[*atollpb.Namespace](r, tableNamespaces, indexMove, []byte{byte(state)})
+}
+
+// Moving iterates over the namespaces with a running move, and then over those with a queued one.
+func (r reader) Moving() iter.Seq[*atollpb.Namespace] {
+	return func(yield func(*atollpb.Namespace) bool) {
+		for _, state := range []atollpb.MoveState{placement.Running, placement.Queued} {
+			for n := range r.MovesIn(state) {
+				if !yield(n) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// moveKey is a namespace's key in indexMove.
+func moveKey(n *atollpb.Namespace) ([]byte, bool) {
+	r := n.GetPlacement().GetRequest()
+	if r == nil {
+		return nil, false
+	}
+	return slices.Concat([]byte{byte(r.State)}, idKey(r.Revision), idKey(n.Id)), true
+}
+
+func (t *txn) moment() placement.Moment { return placement.Moment{Revision: t.index, TimeMs: t.timeMs} }
+
+// putPlacement stores a namespace's next placement, unless it equals the present one.
+func (t *txn) putPlacement(n *atollpb.Namespace, next *atollpb.Placement) {
+	if !proto.Equal(n.Placement, next) {
+		n = clone(n)
+		n.Placement = next
+		t.putNamespace(n)
+	}
+}
+
+// abortMovesOf aborts the open moves from and to a group that begins a new epoch.
+func (t *txn) abortMovesOf(group uint32) {
+	for _, n := range slices.Collect(t.MovesIn(placement.Running)) {
+		t.putPlacement(n, placement.NewEpoch(n.Placement, group, t.moment()))
+	}
+}
+
+// cancelMove cancels a namespace's queued or running move, and returns the namespace's new record.
+func (t *txn) cancelMove(n *atollpb.Namespace, reason string) *atollpb.Namespace {
+	t.putPlacement(n, placement.End(n.Placement, placement.Cancelled, reason, t.moment()))
+	return t.Namespace(n.Id)
+}
+
+// cancelAllMoves cancels every queued or running move.
+func (t *txn) cancelAllMoves(reason string) {
+	for _, n := range slices.Collect(t.Moving()) {
+		t.cancelMove(n, reason)
+	}
+}
+
+// MoveOrder names a namespace and the group to which it should move.
+type MoveOrder struct {
+	NamespaceID uint64
+	Target      uint32
+	Reason      string // why the move was planned; may be empty
+}
+
+// RequestMoves queues moves, which the metadata leader then runs a few at a time. If one of them is refused, none is
+// queued. The proposer checks what only the data nodes know: disk space, and restores in progress.
+type RequestMoves struct {
+	Moves          []MoveOrder // at most MovesMax
+	BytesPerSecond uint64      // the bound on each copy's rate; 0: the source node's default
+	Force          bool        // accept targets with fewer in-sync members than the source's min_insync
+}
+
+func (c *RequestMoves) fields(f *fields) {
+	list(f, &c.Moves, func(m *MoveOrder) {
+		f.u64(&m.NamespaceID)
+		enum(f, &m.Target)
+		f.str(&m.Reason)
+	})
+	f.u64(&c.BytesPerSecond)
+	f.boolean(&c.Force)
+}
+
+func (c *RequestMoves) apply(t *txn) (Result, *Error) {
+	if len(c.Moves) > MovesMax {
+		return Result{}, refuse(CodeInvalid, "moves", "moves has %d elements: it takes at most %d", len(c.Moves), MovesMax)
+	}
+	if c.BytesPerSecond != 0 && c.BytesPerSecond < MoveRateMin {
+		return Result{}, refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it takes at least %d, or 0 for the default", c.BytesPerSecond, MoveRateMin)
+	}
+	for _, m := range c.Moves {
+		if err := c.request(t, m); err != nil {
+			return Result{}, err
+		}
+	}
+	result := t.done()
+	if len(c.Moves) == 1 {
+		result.NamespaceID = c.Moves[0].NamespaceID
+	}
+	return result, nil
+}
+
+func (c *RequestMoves) request(t *txn, m MoveOrder) *Error {
+	n, refusal := t.activeNamespace(m.NamespaceID, 0)
+	if refusal = cmp.Or(refusal, validateText("reason", m.Reason, MoveReasonBytesMax)); refusal != nil {
+		return refusal
+	}
+	if n.Id == t.Cluster().DefaultNamespaceId {
+		return refuse(CodeForbidden, "namespace", "the default namespace can't be moved: it stays in group %d", placement.FirstGroup)
+	}
+	request := &atollpb.MoveRequest{Target: m.Target, BytesPerSecond: c.BytesPerSecond, Force: c.Force, Reason: m.Reason}
+	next, err := placement.Request(n.Placement, request, t.moment())
+	if err != nil {
+		return cannotMove(n, err)
+	}
+	if refusal := t.checkMove(n, request); refusal != nil {
+		return refusal
+	}
+	t.putPlacement(n, next)
+	return nil
+}
+
+// checkMove checks the groups of a move, both when it is requested and when an attempt is opened.
+func (t *txn) checkMove(n *atollpb.Namespace, r *atollpb.MoveRequest) *Error {
+	source, target := t.GroupWith(n), t.Group(r.Target)
+	if source == nil {
+		return refuse(CodePrecondition, "namespace", "namespace %q is in group %d, which was not found", n.Name, placement.Owner(n.Placement))
+	}
+	if target == nil {
+		return refuse(CodeNotFound, "to", "group %d was not found: namespace %q stays in group %d", r.Target, n.Name, source.Id)
+	}
+	if err := placement.CheckGroups(source, target, r.Force); err != nil {
+		return refuse(CodePrecondition, "to", "namespace %q stays in group %d: %v", n.Name, source.Id, err)
+	}
+	return nil
+}
+
+func cannotMove(n *atollpb.Namespace, err error) *Error {
+	return refuse(CodePrecondition, "namespace", "namespace %q: %v", n.Name, err)
+}
+
+// CancelMoves withdraws queued, running or failed moves. It is refused if one of the namespaces has no such move, which
+// includes a move that has just been switched.
+type CancelMoves struct {
+	NamespaceIDs []uint64 // at most MovesMax
+}
+
+func (c *CancelMoves) fields(f *fields) { list(f, &c.NamespaceIDs, f.u64) }
+
+func (c *CancelMoves) apply(t *txn) (Result, *Error) {
+	if len(c.NamespaceIDs) > MovesMax {
+		return Result{}, refuse(CodeInvalid, "namespaces", "namespaces has %d elements: it takes at most %d", len(c.NamespaceIDs), MovesMax)
+	}
+	for _, id := range c.NamespaceIDs {
+		n, refusal := t.activeNamespace(id, 0)
+		if refusal != nil {
+			return Result{}, refusal
+		}
+		next, err := placement.Cancel(n.Placement, t.moment())
+		if err != nil {
+			return Result{}, cannotMove(n, err)
+		}
+		t.putPlacement(n, next)
+	}
+	return t.done(), nil
+}
+
+// AssignNamespace names the group whose copy of a namespace counts, after the metadata and the groups' data have come
+// to disagree. The proposer must have checked with the data nodes that no other group serves the namespace.
+type AssignNamespace struct {
+	ID               uint64
+	ExpectedRevision uint64 // compare-and-set on the namespace's revision; 0 skips the check
+	// Group becomes the owner. It is 0 if the owner serves the namespace, and only other copies are to be discarded.
+	Group      uint32
+	BeginEmpty bool     // accept that Group has no complete copy
+	Discard    []uint32 // the groups whose copies are listed as stale
+	DropAtMs   int64    // when those may be dropped, in Unix milliseconds
+}
+
+func (c *AssignNamespace) fields(f *fields) {
+	f.u64(&c.ID)
+	f.u64(&c.ExpectedRevision)
+	enum(f, &c.Group)
+	f.boolean(&c.BeginEmpty)
+	list(f, &c.Discard, func(g *uint32) { enum(f, g) })
+	f.i64(&c.DropAtMs)
+}
+
+func (c *AssignNamespace) apply(t *txn) (Result, *Error) {
+	n, refusal := t.activeNamespace(c.ID, c.ExpectedRevision)
+	if refusal != nil {
+		return Result{}, refusal
+	}
+	next := n.Placement
+	switch {
+	case c.Group == 0:
+	case t.Group(c.Group) == nil:
+		return Result{}, refuse(CodeNotFound, "to", "group %d was not found", c.Group)
+	case n.Id == t.Cluster().DefaultNamespaceId && c.Group != placement.FirstGroup:
+		return Result{}, refuse(CodeForbidden, "to", "the default namespace stays in group %d", placement.FirstGroup)
+	default:
+		next = placement.Assign(next, c.Group, c.BeginEmpty, t.moment())
+	}
+	if known := slices.DeleteFunc(slices.Clone(c.Discard), func(g uint32) bool { return t.Group(g) == nil }); len(known) > 0 {
+		next = placement.Discard(next, known, c.DropAtMs, t.moment())
+	}
+	t.putPlacement(n, next)
+	result := t.done()
+	result.NamespaceID = n.Id
+	return result, nil
+}

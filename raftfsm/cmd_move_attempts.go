@@ -1,0 +1,173 @@
+package raftfsm
+
+import (
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// MoveRef names one attempt of a requested move, so that the controller's command has no effect once the move has gone
+// on.
+type MoveRef struct {
+	NamespaceID uint64
+	Request     uint64 // MoveRequest.revision
+	Attempts    uint32 // MoveRequest.attempts
+}
+
+// MoveRefOf returns the reference to the present state of a namespace's move.
+func MoveRefOf(n *atollpb.Namespace) MoveRef {
+	r := n.GetPlacement().GetRequest()
+	return MoveRef{n.Id, r.GetRevision(), r.GetAttempts()}
+}
+
+func (r *MoveRef) fields(f *fields) {
+	f.u64(&r.NamespaceID)
+	f.u64(&r.Request)
+	enum(f, &r.Attempts)
+}
+
+// namespace returns the namespace, if its move is still queued or running with the same number of attempts.
+func (r *MoveRef) namespace(t *txn) (*atollpb.Namespace, *Error) {
+	n := t.Namespace(r.NamespaceID)
+	if n == nil || !placement.Moving(n.Placement) || MoveRefOf(n) != *r {
+		return nil, refuse(CodeConflict, "move", "the move of namespace %d has changed", r.NamespaceID)
+	}
+	return n, nil
+}
+
+// OpenMove starts the next attempt of a queued move. The attempt's id is the command's revision.
+type OpenMove struct{ MoveRef }
+
+func (c *OpenMove) apply(t *txn) (Result, *Error) {
+	n, refusal := c.namespace(t)
+	if refusal != nil {
+		return Result{}, refusal
+	}
+	request := n.Placement.Request
+	if refusal := t.checkMove(n, request); refusal != nil {
+		return Result{}, refusal
+	}
+	next, err := placement.Open(n.Placement, t.GroupWith(n).Epoch, t.Group(request.Target).Epoch, t.moment())
+	if err != nil {
+		return Result{}, cannotMove(n, err)
+	}
+	t.putPlacement(n, next)
+	return t.done(), nil
+}
+
+// AbortMove is the controller's command to abort a running attempt or, if Final is set, to fail the move for good.
+type AbortMove struct {
+	MoveRef
+	Final  bool
+	Reason string
+}
+
+func (c *AbortMove) fields(f *fields) {
+	c.MoveRef.fields(f)
+	f.boolean(&c.Final)
+	f.str(&c.Reason)
+}
+
+func (c *AbortMove) action() string {
+	if c.Final {
+		return "fail-move"
+	}
+	return "abort-move"
+}
+
+func (c *AbortMove) apply(t *txn) (Result, *Error) {
+	n, refusal := c.namespace(t)
+	if refusal == nil {
+		refusal = validateText("reason", c.Reason, MoveReasonBytesMax)
+	}
+	if refusal != nil {
+		return Result{}, refusal
+	}
+	if c.Final {
+		t.putPlacement(n, placement.End(n.Placement, placement.Failed, c.Reason, t.moment()))
+		return t.done(), nil
+	}
+	next, err := placement.Abort(n.Placement, n.Placement.Move.GetId(), c.Reason, t.moment())
+	if err != nil {
+		return Result{}, cannotMove(n, err)
+	}
+	t.putPlacement(n, next)
+	return t.done(), nil
+}
+
+// ChangeMove is a primary's command to switch or abort a move, or to record that its group has dropped a stale copy.
+// Repeating it has no effect.
+type ChangeMove struct {
+	NodeID            string
+	GroupID           uint32
+	Epoch             uint64
+	MetadataHistoryID string
+	NamespaceID       uint64
+	MoveID            uint64
+	Change            atollpb.MoveChange
+	Reason            string // of an abort
+	PauseMs           int64  // of a switch: the time since the seal
+	DropAtMs          int64  // of a switch: when the source may drop its copy, in Unix milliseconds
+}
+
+func (c *ChangeMove) fields(f *fields) {
+	f.str(&c.NodeID)
+	enum(f, &c.GroupID)
+	f.u64(&c.Epoch)
+	f.str(&c.MetadataHistoryID)
+	f.u64(&c.NamespaceID)
+	f.u64(&c.MoveID)
+	enum(f, &c.Change)
+	f.str(&c.Reason)
+	f.i64(&c.PauseMs)
+	f.i64(&c.DropAtMs)
+}
+
+func (c *ChangeMove) action() string {
+	switch c.Change {
+	case atollpb.MoveChange_MOVE_CHANGE_SWITCH:
+		return "switch-move"
+	case atollpb.MoveChange_MOVE_CHANGE_ABORT:
+		return "abort-move"
+	default:
+		return "drop-stale-copy"
+	}
+}
+
+func (c *ChangeMove) apply(t *txn) (Result, *Error) {
+	n, group := t.Namespace(c.NamespaceID), t.Group(c.GroupID)
+	switch {
+	case c.MetadataHistoryID != t.Cluster().GetMetadataHistoryId():
+		return Result{}, refuse(CodePrecondition, "metadata_history_id", "move %d belongs to another metadata history", c.MoveID)
+	case group == nil || group.Primary != c.NodeID || group.Epoch != c.Epoch:
+		return Result{}, refuse(CodePrecondition, "epoch", "node %q is not the primary of group %d in epoch %d", c.NodeID, c.GroupID, c.Epoch)
+	case n == nil:
+		return Result{}, refuse(CodeNotFound, "namespace", "namespace %d was not found", c.NamespaceID)
+	}
+	if refusal := validateText("reason", c.Reason, MoveReasonBytesMax); refusal != nil {
+		return Result{}, refusal
+	}
+	p := n.Placement
+	var next *atollpb.Placement
+	var err error
+	switch c.Change {
+	case atollpb.MoveChange_MOVE_CHANGE_SWITCH:
+		next, err = placement.Switch(p, c.MoveID, placement.Caller{Group: c.GroupID, Epoch: c.Epoch}, c.DropAtMs, t.moment())
+		if err == nil && next != p {
+			next.Request.PauseMs = c.PauseMs
+		}
+	case atollpb.MoveChange_MOVE_CHANGE_ABORT:
+		if m := p.GetMove(); m.GetId() == c.MoveID && c.GroupID != m.GetTarget() && c.GroupID != placement.Owner(p) {
+			return Result{}, refuse(CodePrecondition, "group", "group %d has no part in move %d", c.GroupID, c.MoveID)
+		}
+		next, err = placement.Abort(p, c.MoveID, c.Reason, t.moment())
+	case atollpb.MoveChange_MOVE_CHANGE_DROPPED:
+		next = placement.Unlist(p, c.GroupID, c.MoveID)
+	default:
+		return Result{}, refuse(CodeInvalid, "change", "change %d is unknown", c.Change)
+	}
+	if err != nil {
+		return Result{}, cannotMove(n, err)
+	}
+	t.putPlacement(n, next)
+	return t.done(), nil
+}
