@@ -43,7 +43,7 @@ func (n *Node) buildServer() error {
 	limits.BulkBytes, limits.Threads, limits.BudgetBytes = serverLimits.Reader.BulkBytes, serverLimits.Threads, n.cfg.RunsBytes
 	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
 	ex := command.NewExecutor(command.Config{
-		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
+		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log,
 	})
 	n.relay = relay.New(relay.Config{

@@ -23,7 +23,8 @@ type storeHandle struct {
 }
 
 // Acquire implements command.Node. It ensures that no command sees data with a view that is older than the data
-// requires (guarantee P1). The namespace argument is ignored, because all namespaces are in this node's group.
+// requires (guarantee P1). The namespace argument is ignored: each transaction checks that the store serves its
+// namespace.
 //
 // Acquire registers as a reader of the store before it compares the revisions. A replica waits for all registered
 // readers before applying an entry that needs a newer view, so the comparison stays true until Release.

@@ -40,9 +40,9 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		s.conn.closing = true
 		return nil, len(cmds)
 	}
-	if s.auth.grant.NamespaceID != namespace {
-		// A client without a token was just admitted to the default namespace, so it needs a store handle for that
-		// namespace.
+	// A client without a token that was just admitted to the default namespace needs a store handle for that namespace.
+	// A move may have closed the session, or may send it to another node.
+	if s.auth.grant.NamespaceID != namespace || s.conn.closing || s.place.foreign && e.leaveBefore(s, cmds[0].Args) {
 		handle.Release()
 		return nil, 0
 	}

@@ -135,6 +135,8 @@ func (c *command) usesStore() bool {
 func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.TxOptions {
 	sc.hashes = sc.hashes[:0]
 	r := store.TxOptions{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	sc.admission = parts[0].session.place.admission // A copy, because AUTH in a transaction changes the session's.
+	r.Admission = &sc.admission
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB

@@ -3,12 +3,14 @@ package command
 import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
 // scratch holds the working state of a batch. It is reused from batch to batch, so that a command allocates nothing.
 type scratch struct {
 	tx        store.Tx
+	admission placement.Admission // The placement under which tx was admitted.
 	ctx       Ctx
 	candidate candidate
 	parts     [1]batchPart // The session's commands, if the batch serves a single session.

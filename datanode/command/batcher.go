@@ -240,7 +240,8 @@ func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
 	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch || s.room.active ||
 		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
-		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
+		!s.auth.grant.Valid() || s.place.foreign || s.conn.closing || s.handoff.requeue > 0 ||
+		s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
 		return false
 	}
 	n := len(b.groups)

@@ -66,6 +66,10 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		case state == stateServed:
 			e.answerServed(ctx, s, w)
 			return 1
+		case state == stateEnded && w.refusal == errMoved:
+			s.retry.args = w.args
+			e.stopWaiting(s)
+			return 0
 		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites):
 			s.retry.args, s.retry.pending = w.args, s.isForwarded
 			e.stopWaiting(s)

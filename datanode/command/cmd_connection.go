@@ -54,8 +54,8 @@ func auth(c *Ctx) {
 	}
 }
 
-// authenticate gives the session the namespace and role of the token whose secret is given. If that fails, it replies
-// with an error and returns false.
+// authenticate gives the session the namespace and role of the token whose secret is given. It returns false if it has
+// replied with an error, or if another node must execute the command.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.Session.auth.failed.Store(true) // Cleared at the end, on success.
 	v := c.handle.View()
@@ -84,6 +84,9 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	if c.Session.multi.running && g.NamespaceID != c.Session.auth.grant.NamespaceID {
 		c.Fail(errOtherNamespace)
+		return false
+	}
+	if !c.authenticateHere(v, g) {
 		return false
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, v.Namespace(g.NamespaceID).ConnectionsMax()) {

@@ -32,6 +32,7 @@ var errChanged = errors.New("a watched key has changed")
 type transaction struct {
 	open    bool // MULTI has been called.
 	aborted bool // A command was refused since MULTI, so EXEC will fail.
+	moved   bool // The transaction is aborted because its namespace has moved.
 	running bool // EXEC is executing the commands.
 	cmds    []redcon.Command
 	flags   family.Flags // Union of the queued commands' flags.
@@ -143,6 +144,7 @@ func unwatch(c *Ctx) {
 func (s *Session) unwatch() {
 	s.resetPrimarySession()
 	s.multi.watched.Release()
+	s.place.watchLost = false
 	s.activity.watchedKeys.Store(0)
 }
 
@@ -248,12 +250,15 @@ func exec(c *Ctx) {
 		}
 		s.discardMulti()
 	}()
-	if s.multi.aborted {
+	switch {
+	case s.multi.aborted && !s.multi.moved:
 		c.Fail(errExecAbort)
 		return
-	}
-	if s.primary.watches > 0 { // The keys were watched on a former primary, so changes to them may have been missed.
+	case s.primary.watches > 0 || s.place.watchLost: // The keys were watched on another node, so changes to them may have been missed.
 		c.Out.NullArray()
+		return
+	case s.multi.moved:
+		c.Fail(errExecMoved)
 		return
 	}
 	s.multi.running, s.multi.before = true, s.settings()

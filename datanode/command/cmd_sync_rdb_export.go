@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // In Redis, SYNC and PSYNC start replication: the primary sends all its data as an RDB file, followed by a stream of
@@ -130,6 +131,8 @@ func (c *Ctx) export(partial bool) {
 		return
 	}
 	defer end()
+	s.place.exporting.Store(true)
+	defer s.place.exporting.Store(false)
 	tx := new(store.Tx)
 	if err := c.beginSnapshot(tx, namespace); err != nil {
 		c.Fail(err)
@@ -163,7 +166,19 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 		return err
 	}
 	defer handle.Release()
-	return handle.Store().Namespace(namespace).Still(tx)
+	ns := handle.Store().Namespace(namespace)
+	before := ns.Copy()
+	if err := placement.Check(c.Session.place.admission, before); err != nil {
+		return err
+	}
+	if err := ns.Still(tx); err != nil {
+		return err
+	}
+	if ns.Copy() != before { // A snapshot takes no lock, so a move may have changed the rows in between.
+		tx.End()
+		return placement.ErrSealed
+	}
+	return nil
 }
 
 // exporter writes a snapshot of a namespace as an RDB file.

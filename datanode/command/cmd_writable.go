@@ -51,7 +51,8 @@ func writable(c *Ctx) {
 }
 
 // checkWritable returns the error that a write would get on the primary. For a tenant it checks only the tenant's
-// namespace. For a health check, which has no token or a token of the default namespace, it checks all namespaces.
+// namespace. For a health check, which has no token or a token of the default namespace, it checks all of the
+// group's namespaces.
 func checkWritable(handle StoreHandle, namespace uint64) error {
 	s, v := handle.Store(), handle.View()
 	if err := s.Writable(); err != nil || s.Takes(store.Replicated) {
@@ -64,7 +65,7 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 		return nil
 	}
 	for ns := range v.Namespaces() {
-		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
+		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED && ns.Owner() == handle.Group().GetId() {
 			return errTooFewInSync
 		}
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 var (
@@ -76,6 +77,8 @@ var failures = []struct {
 	{store.ErrReadOnly, errDamaged},
 	{store.ErrDamage, errDamage},
 	{store.ErrUnreadable, errUnreadable},
+	{placement.ErrSealed, errSealed},
+	{placement.ErrNotArrived, errNotArrived},
 	{ErrNotForwarded, errNoPrimary},
 	{ErrSaving, errSaving},
 }

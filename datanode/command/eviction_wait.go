@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 )
 
 // This file has the path of a write that finds its cache full. eviction.go gives the overview.
@@ -182,6 +183,8 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	case errors.Is(err, errNotEvicting) && !s.room.declined:
 		s.room.declined = true
 	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
+	case errors.Is(err, placement.ErrSealed) || errors.Is(err, placement.ErrNotArrived):
+		s.holdForMove(err)
 	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, errNotEvicting) || ctx.Err() != nil:
 		s.room.refusal = errOOM
 	default:

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/guess"
 )
@@ -20,6 +21,7 @@ import (
 // Executor runs the commands of every session of a node.
 type Executor struct {
 	node              Node
+	groupID           func() uint32
 	table             *Table
 	sessions          *Registry
 	env               *Env
@@ -103,6 +105,7 @@ type Limits struct {
 // Config holds the dependencies and settings of an Executor.
 type Config struct {
 	Node     Node
+	GroupID  func() uint32 // Returns the ID of this node's group. If nil, that is the first group.
 	Sessions *Registry
 	Specs    []family.Spec // All(), except in tests.
 	Env      *Env
@@ -138,6 +141,9 @@ func NewExecutor(c Config) *Executor {
 	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
 	e.eviction.pool, e.eviction.wake = evict.NewPool(int64(l.EvictionBytes)), make(chan struct{}, 1)
 	e.eviction.opened = make(chan struct{}, 1)
+	if e.groupID = c.GroupID; e.groupID == nil {
+		e.groupID = func() uint32 { return placement.FirstGroup }
+	}
 	if e.yield = c.Yield; e.yield == nil {
 		e.yield = runtime.Gosched
 	}
@@ -168,6 +174,9 @@ type stats struct {
 	marks      []*namespaceState // The namespaces with activity since the last usage report.
 
 	authFailures atomic.Uint64
+
+	heldForMove  atomic.Uint64 // Times that a session began to wait for a move.
+	closedByMove atomic.Uint64 // Connections that were closed because they couldn't follow their namespace.
 
 	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
 	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.

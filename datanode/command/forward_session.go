@@ -83,7 +83,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		}
 	}
 	var took time.Duration
-	if exec && (s.multi.watched.Len() > 0 || s.primary.lost) { // The watches were made on a former primary, or were lost.
+	if exec && (s.multi.watched.Len() > 0 || s.primary.lost || s.place.watchLost) { // The watches were made on a former primary, or were lost.
 		s.Out.NullArray()
 		s.discardMulti()
 	} else {
@@ -173,7 +173,7 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	if s.isExec(p) && s.primary.watches > 0 {
 		return false
 	}
-	return e.scheduleRetry(s, g)
+	return s.holdIfMoving(r.Refused) || e.scheduleRetry(s, g)
 }
 
 // repeatable reports whether a call that got no reply is safe to repeat: it has certainly changed nothing, and it would

@@ -197,6 +197,9 @@ func (f *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 		if !s.retry.pending {
 			return r, true
 		}
+		if s.retry.holding != "" {
+			return s.moveRefusal(), false
+		}
 		if s.conn.hurried.Load() || !e.awaitPromotion(ctx, s) {
 			return ForwardReply{Refused: refusedPrimaryChange, Args: s.retry.args}, false
 		}

@@ -19,6 +19,8 @@ const (
 	refusedPrimaryChange = "the group's primary is being moved"
 	refusedNotPrimary    = "the node is not the primary"
 	refusedBatchFull     = "the replies of the batch are large"
+	refusedMoving        = "the namespace is being moved to another group"
+	refusedNotArrived    = "the namespace's data has not arrived on the primary"
 	refusedAbandoned     = "the replica has stopped waiting"
 )
 
@@ -77,7 +79,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	if f.answered > 0 {
 		e.outage.end()
 	}
-	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || e.scheduleRetry(s, f.group)) {
+	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || len(f.refused) > 0 && s.holdIfMoving(f.refused[0].Refused) || e.scheduleRetry(s, f.group)) {
 		s.retry.pending = f.answered == 0 // If some commands were answered, the rest start a new batch without waiting.
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {

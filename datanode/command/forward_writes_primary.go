@@ -103,6 +103,8 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 		e.makeRoom(ctx, s)
 	}
 	switch {
+	case s.retry.holding != "":
+		return s.moveRefusal(), true
 	case s.retry.pending && e.awaitPromotion(ctx, s):
 		s.retry = retryState{}
 		return reply, false
@@ -130,7 +132,9 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 	case !handle.Primary() || v.Revision() < from.MinRevision:
 		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
-	e.applyGrant(s, v, g)
+	if e.applyGrant(s, v, g); s.place.foreign {
+		return s.moveRefusal(), false
+	}
 	if e.pauses.active.Load() && e.pauses.sessionPaused(s, e.env.NowMS()) {
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}

@@ -12,9 +12,9 @@ import (
 
 // Node is the executor's interface to the data node that it runs in.
 type Node interface {
-	// Acquire returns a handle on the current store and view of the namespace's group. The caller must release the
-	// handle exactly once. Until the node has a view and data, Acquire returns ErrLoading, wrapped with the reason.
-	// Namespace 0 selects this node's own group, for unauthenticated sessions and node-wide operations.
+	// Acquire returns a handle on the current store and view of this node, whichever group owns the namespace. The
+	// caller must release the handle exactly once. Until the node has a view and data, Acquire returns ErrLoading,
+	// wrapped with the reason. The namespace is 0 for unauthenticated sessions and node-wide operations.
 	Acquire(namespace uint64) (StoreHandle, error)
 	// WaitApplied waits until this node has applied the log entry at index. The caller must hold no StoreHandle.
 	WaitApplied(ctx context.Context, index uint64) error

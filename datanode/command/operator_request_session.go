@@ -41,6 +41,8 @@ func (i *internalSession) enter(namespace uint64) (refused string) {
 		return string(errReadOnly)
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"
+	case ns.Owner() != i.ex.groupID():
+		return otherGroupError(v, namespace)
 	case i.s.DB < 0 || i.s.DB >= databases:
 		return refusedMalformed
 	}

@@ -149,6 +149,11 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
+	if s := c.session; s.place.foreign || s.retry.gaveUp != "" {
+		if refusal := c.checkOwner(); refusal != "" {
+			return refusal
+		}
+	}
 	if c.session.ns.clusterMode {
 		if refusal := c.route(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
 			return refusal

@@ -44,6 +44,10 @@ type retryState struct {
 	// scriptFlags are the flags that a restarted script turned out to need. The cached Script records them too, but may
 	// be evicted before the next attempt.
 	scriptFlags family.Flags
+	// held is true if the command has had to wait for a move. holding is set while such a wait is pending, and is the
+	// error reply in case of a timeout. gaveUp is that reply once the timeout has passed.
+	held            bool
+	holding, gaveUp Error
 }
 
 // primaryTerm identifies a group's primary and its epoch in a view.

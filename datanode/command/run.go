@@ -41,8 +41,8 @@ import (
 //
 // The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
 // before they start. execute_without_batch.go has commands without a transaction, forward_*.go has writes on a
-// replica, blocking*.go has commands such as BLPOP, primary_change_*.go has batches that a failover interrupts, and
-// eviction_wait.go has writes to a full cache.
+// replica, blocking*.go has commands such as BLPOP, primary_change_*.go has batches that a failover interrupts,
+// eviction_wait.go has writes to a full cache, and placement.go has namespaces that move or are in another group.
 
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error.
@@ -63,6 +63,10 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 		if cmds = cmds[n:]; len(cmds) == 0 {
 			break
 		}
+		if s.handoff.wanted.Valid() {
+			e.prepareHandoff(s, cmds)
+			break
+		}
 		if s.Out.Len() > e.limits.RunBytes/16 {
 			if err := flush(); err != nil {
 				return err
@@ -77,6 +81,12 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 // returns 0 if the commands must be planned again, usually after it has waited for something.
 func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
 	switch {
+	case s.retry.pending && s.retry.holding != "":
+		e.awaitMove(ctx, s)
+		return 0
+	case s.handoff.requeue > 0:
+		e.requeue(s, &cmds[0])
+		return 1
 	case s.retry.pending:
 		e.awaitRetry(ctx, s)
 		return 0
@@ -107,7 +117,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	}
 
 	e.resolveUnconfirmed(ctx, s)
-	if n == 0 || s.retry.pending || s.room.wanted && handled { // In the last case, EXEC has found the cache full.
+	if n == 0 || s.retry.pending || s.handoff.wanted.Valid() || s.room.wanted && handled { // In the last case, EXEC has found the cache full.
 		return 0
 	}
 	if s.Out.Overflowed() {
@@ -149,7 +159,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 			tracker = e.prepareCache(sc, s, &locks)
 		}
 		if !sc.ctx.NS.Begin(&sc.tx, locks) {
-			sc.yieldToScript(parts)
+			sc.abandon(parts)
 			return
 		}
 		sc.tx.Track(tracker)

@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -49,6 +50,10 @@ type Session struct {
 	primary     primarySessionState // On a replica, the client's session on the primary.
 	forwarded   forwardedState      // On the primary, for the client of a replica.
 	isForwarded bool                // The session belongs to a ForwardedSession.
+
+	// Groups.
+	place   placeState
+	handoff handoffState
 
 	// Execution.
 	isInternal   bool     // The session belongs to an internalSession.
@@ -128,7 +133,8 @@ type clientInfoState struct {
 	name            string
 	libName, libVer string
 	grant           tenant.Grant
-	namespace       string    // The namespace's name.
+	namespace       string // The namespace's name.
+	admission       placement.Admission
 	anonymousSince  time.Time // Since when the session has been unauthenticated.
 	db, proto       int
 	noEvict         bool

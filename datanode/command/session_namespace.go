@@ -91,7 +91,8 @@ func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 // session leaves its old namespace first.
 func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *trackingMode
-	if s.auth.grant.NamespaceID != g.NamespaceID {
+	entered := s.auth.grant.NamespaceID != g.NamespaceID
+	if entered {
 		e.leaveHub(s)
 		tracked = s.endTracking()
 		s.unwatch()
@@ -104,6 +105,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	ns := v.Namespace(g.NamespaceID)
 	s.ns.configure(ns)
 	s.ns.format, s.ns.clusterMode = v.Format(), s.usesClusterMode(ns)
+	e.applyPlacement(s, v, ns, entered)
 	e.publishGrant(s, g, ns.Name)
 	e.moveTracking(s, tracked)
 }
@@ -118,7 +120,7 @@ func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	}
 	s.info.mu.Lock()
 	entered := s.info.grant.NamespaceID != g.NamespaceID
-	s.info.grant, s.info.namespace = g, namespace
+	s.info.grant, s.info.namespace, s.info.admission = g, namespace, s.place.admission
 	s.info.mu.Unlock()
 	if monitors {
 		e.sessions.monitors.mu.Unlock()
@@ -149,6 +151,6 @@ func (s *Session) deauthenticate(now time.Time) {
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.writes.awaited, s.ns.clusterMode, s.replicaReads = logPosition{}, false, false
+	s.writes.awaited, s.ns.clusterMode, s.replicaReads, s.place.foreign = logPosition{}, false, false, false
 	s.discardMulti()
 }

@@ -31,6 +31,12 @@ func NewRegistry() *Registry { return &Registry{sessions: make(map[int64]*Sessio
 // Open registers a session for a new connection. closer closes the connection, and outputBytes limits the session's
 // reply buffer.
 func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *Session {
+	return r.OpenWithID(0, p, outputBytes, now, closer)
+}
+
+// OpenWithID is like Open, for a client that already has an ID from another node. The session gets a new ID if id is 0
+// or in use.
+func (r *Registry) OpenWithID(id int64, p Peer, outputBytes int, now time.Time, closer func()) *Session {
 	s := &Session{registry: r, Peer: p, Out: family.NewReply(outputBytes)}
 	s.output.bytesMax, s.conn.closer, s.activity.created = outputBytes, closer, now
 	s.info.proto, s.info.anonymousSince = 2, now
@@ -41,8 +47,9 @@ func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *
 	// Clients need IDs that are unique and increasing. A counter would reveal to a tenant how many other clients
 	// connect, so the ID is the time in microseconds, which also keeps increasing across restarts. JavaScript numbers
 	// hold such IDs exactly until the year 2255.
-	r.lastID = max(r.lastID+1, now.UnixMicro())
-	s.ID = r.lastID
+	for s.ID = id; s.ID <= 0 || r.sessions[s.ID] != nil; s.ID = r.lastID {
+		r.lastID = max(r.lastID+1, now.UnixMicro())
+	}
 	r.sessions[s.ID] = s
 	return s
 }
@@ -55,7 +62,9 @@ func (r *Registry) Remove(s *Session) {
 	s.discardMulti()
 	r.monitors.remove(s)
 	r.mu.Lock()
-	delete(r.sessions, s.ID)
+	if r.sessions[s.ID] == s { // A session that was handed off may have come back under its ID.
+		delete(r.sessions, s.ID)
+	}
 	r.mu.Unlock()
 	if p := s.Pushes(); p != nil {
 		p.Close() // Another session may have created the queue at the last moment.

@@ -200,6 +200,9 @@ func (s *Server) sweep(ctx context.Context) {
 	for all := true; ; {
 		changed := s.Views.Changed()
 		view, touched, ok := s.Views.Touched(seen)
+		if view != nil {
+			s.Executor.FollowMoves(view, touched, all || !ok)
+		}
 		if seen = view; all || !ok {
 			s.sweepAll(view, time.Now())
 			s.Executor.EndStale()

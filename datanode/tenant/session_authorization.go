@@ -1,6 +1,10 @@
 package tenant
 
-import "github.com/atolldb/atoll/rpc/atollpb"
+import (
+	"bytes"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
 
 // Grant is a session's authorization: a namespace, a role, and the token that the session authenticated with. A grant
 // is only valid for the view that it came from. View.Renew checks it against a newer view. The zero Grant allows
@@ -44,4 +48,14 @@ func (g *Grant) MayWrite() bool {
 // DataRole reports whether the role may open a RESP session. The viewer and operator roles are only for the admin API.
 func (g *Grant) DataRole() bool {
 	return g.Role != atollpb.Role_ROLE_VIEWER && g.Role != atollpb.Role_ROLE_OPERATOR
+}
+
+// Hash returns the hash of the token's secret, which identifies the grant to another node together with TokenID.
+func (g *Grant) Hash() []byte { return g.hash[:] }
+
+// ResumeGrant returns the grant of a session that another node has authenticated. ok is false if the token is no longer
+// valid at nowMS, or has another secret than the one with the given hash.
+func (v *View) ResumeGrant(tokenID string, hash []byte, nowMS int64) (g Grant, ok bool) {
+	g, ok = v.TokenGrant(tokenID, nowMS)
+	return g, ok && bytes.Equal(g.hash[:], hash)
 }

@@ -45,7 +45,7 @@ func NewClient(c Config) *Client { return &Client{cfg: c, tenures: make(map[uint
 // Forward sends a session's writes to the primary on one stream, to be executed in order. It calls reply for each
 // result. command.ErrNotForwarded means that nothing was executed. After any other error the outcome is unknown.
 func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
-	to, err := c.primaryOf(session.NamespaceID)
+	to, err := c.currentPrimary()
 	if err != nil {
 		return err
 	}
@@ -75,15 +75,6 @@ func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, cal
 		reply(command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: cmp.Or(r.GetEpoch(), to.epoch), Refused: r.GetRefused(), Outcome: r.GetOutcome()})
 	}
 	return <-sent
-}
-
-// groupOf returns the group that owns a namespace. For namespace 0, which is a session that hasn't authenticated, it
-// returns this node's group.
-func (c *Client) groupOf(v *tenant.View, namespace uint64) *atollpb.Group {
-	if namespace == 0 {
-		return v.Group(c.cfg.GroupID)
-	}
-	return v.GroupOf(namespace)
 }
 
 // sendCalls sends the commands and leaves the stream open. The primary takes the end of the stream to mean that the

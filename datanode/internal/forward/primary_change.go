@@ -32,13 +32,13 @@ type target struct {
 	alive *liveness
 }
 
-// primaryOf returns the primary of the group that owns a namespace. It fails with command.ErrNotForwarded if the
+// currentPrimary returns the primary of this node's group. It fails with command.ErrNotForwarded if the
 // primary has gone silent: a command sent there would have an unknown outcome, while an unsent command can be retried
 // on the next primary.
-func (c *Client) primaryOf(namespace uint64) (target, error) {
+func (c *Client) currentPrimary() (target, error) {
 	c.mu.Lock()
 	v := c.cfg.Views.Current() // Read the view under the lock, so that Run can't miss a later view that replaces this primary.
-	g := c.groupOf(v, namespace)
+	g := v.Group(c.cfg.GroupID)
 	t := c.tenures[g.GetId()]
 	if t == nil || t.primary != g.GetPrimary() {
 		t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
@@ -72,7 +72,7 @@ func (t *tenure) endAfter(d time.Duration) {
 func (c *Client) Run(ctx context.Context) {
 	for range c.cfg.Views.Updates(ctx) {
 		c.mu.Lock()
-		v := c.cfg.Views.Current() // Read the view under the lock, so that it is no older than any that primaryOf has used.
+		v := c.cfg.Views.Current() // Read the view under the lock, so that it is no older than any that currentPrimary has used.
 		for id, t := range c.tenures {
 			if v.Group(id).GetPrimary() != t.primary {
 				t.endAfter(c.cfg.TimeoutScale.Of(lateReply))

@@ -57,7 +57,7 @@ func (s *session) open(ctx context.Context) error {
 func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryCallOptions) (command.ForwardReply, error) {
 	var opening context.Context
 	if s.stream == nil {
-		to, err := s.client.primaryOf(s.from.NamespaceID)
+		to, err := s.client.currentPrimary()
 		if err != nil {
 			return command.ForwardReply{}, err
 		}

@@ -1,0 +1,229 @@
+package command
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/tidwall/redcon"
+)
+
+// This file decides when a session leaves for another group's node, and converts its state to and from the form in
+// which it travels. Package resp moves the connection, and package handoff talks to the other node.
+
+// proxiesMax is the number of nodes that may copy a client's bytes on their way to the node that serves the session.
+const proxiesMax = 2
+
+const (
+	errHandoffAdmin = Error("ERR this connection was handed off to another node than the one that the client connected to: use a new connection for an admin token")
+	errHandoffBound = Error("ERR the token's namespace is in another group, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
+	errExecMoved    = Error(execAborted + "TRYAGAIN the namespace has moved to another group, nothing was executed")
+)
+
+// Handoff describes a session that must continue on the primary of another group.
+type Handoff struct {
+	// Grant names the namespace whose owner takes the session. It is the session's grant or, if the first command is
+	// AUTH or HELLO, the grant that this command asks for.
+	Grant    tenant.Grant
+	Revision uint64 // The revision of the view that names the owner.
+	Session  *atollpb.HandoffSession
+	// Commands have not been executed. Their arguments may point into the connection's buffer.
+	Commands []redcon.Command
+}
+
+// handoffState is a session's part in handoffs.
+type handoffState struct {
+	allowed  bool         // The network layer can hand this session off.
+	proxies  uint32       // The number of nodes through which the client's bytes arrive.
+	wanted   tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
+	revision uint64       // The revision of the view in which that namespace is in another group.
+	ready    *Handoff
+	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
+}
+
+// AllowHandoff tells the executor that the caller of Execute checks TakeHandoff after each call. Without it, the
+// commands of another group's namespace are refused.
+func (s *Session) AllowHandoff() { s.handoff.allowed = true }
+
+// TakeHandoff returns nil unless the last call of Execute has stopped because the session must continue on another
+// node. The caller must then pass it on and call Executor.Detach, or else call RefuseHandoff.
+func (s *Session) TakeHandoff() *Handoff {
+	h := s.handoff.ready
+	if h != nil {
+		s.handoff.ready = nil
+	}
+	return h
+}
+
+// leavesFor reports whether a session with grant g belongs on another group's node.
+func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
+	ns := v.Namespace(g.NamespaceID)
+	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.Open() && !g.Admin()
+}
+
+// leaveBefore reports whether a session whose namespace is in another group must leave this node before the command
+// args, and prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
+func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
+	switch {
+	case s.isForwarded:
+		s.holdForMove(nil)
+	case !e.leavesFor(s, s.auth.view, &s.auth.grant), is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
+		return false
+	default:
+		s.handoff.wanted, s.handoff.revision = s.auth.grant, s.auth.view.Revision()
+	}
+	return true
+}
+
+// authenticateHere reports whether this node completes an authentication that yields g. If not, it has either replied
+// with an error or arranged for the owner's node to execute the command.
+func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
+	switch s := c.Session; {
+	case g.Admin() && s.handoff.proxies > 0:
+		c.Fail(errHandoffAdmin)
+	case s.multi.running || !c.ex.leavesFor(s, v, &g):
+		return true
+	case s.boundToNode():
+		c.Fail(errHandoffBound)
+	default:
+		s.handoff.wanted, s.handoff.revision = g, v.Revision()
+	}
+	return false
+}
+
+// prepareHandoff records the session's state and its unexecuted commands for TakeHandoff. If the session can't travel,
+// its connection is closed instead.
+func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
+	grant := s.handoff.wanted
+	s.handoff.wanted = tenant.Grant{}
+	if w := s.block.waiter.Load(); w != nil {
+		cmds[0].Args = w.args
+	}
+	if s.handoff.proxies >= proxiesMax || s.boundToNode() || s.replconf.functions {
+		e.stats.closedByMove.Add(1)
+		s.conn.closing = true
+		return
+	}
+	state := s.travelState()
+	if !s.retry.blockedSince.IsZero() {
+		state.BlockedNs = int64(e.env.Clock().Sub(s.retry.blockedSince))
+	}
+	if state.Multi == atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED {
+		state.Queued = uint32(len(s.multi.cmds))
+		cmds = slices.Concat(s.multi.cmds, cmds)
+	}
+	s.handoff.ready = &Handoff{Grant: grant, Revision: s.handoff.revision, Session: state, Commands: cmds}
+}
+
+// travelState returns the state that the next node needs. The rights of an admin, or of a local client without a token,
+// apply only to this node, and stay behind.
+func (s *Session) travelState() *atollpb.HandoffSession {
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	state := &atollpb.HandoffSession{
+		Proxies: s.handoff.proxies + 1, RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, ClientId: s.ID,
+		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
+		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect,
+		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
+	}
+	if g := &s.auth.grant; g.TokenID != "" && !g.Admin() {
+		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.Hash())
+	} else if g.Valid() {
+		state.Db = 0 // The AUTH that follows enters another namespace, which selects database 0.
+	}
+	switch t := &s.multi; {
+	case !t.open:
+	case t.moved:
+		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
+	case t.aborted:
+		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_ABORTED
+	case s.retry.held: // EXEC was sent before the move ended, so it is held and passed on like any other command.
+		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
+	default:
+		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
+	}
+	return state
+}
+
+// RefuseHandoff answers the unexecuted commands of a failed handoff with an error, and ends the connection. If it
+// stayed open, the commands after a failed AUTH or MULTI could run in another context than the client intends.
+func (s *Session) RefuseHandoff(h *Handoff, text string) {
+	if !s.Silenced() {
+		for range h.Commands[h.Session.GetQueued():] {
+			s.Out.Error(text)
+		}
+	}
+	s.conn.closing = true
+}
+
+// Detach ends a session on this node after another node has taken it. Its connection's buffers still count for the
+// namespace of h.Grant.
+func (e *Executor) Detach(s *Session, h *Handoff) {
+	e.sessions.Remove(s)
+	s.deauthenticate(e.env.Clock())
+	s.auth.grant = h.Grant
+	s.info.mu.Lock()
+	s.info.grant = h.Grant
+	s.info.mu.Unlock()
+}
+
+// Resume gives a new session the state that another node has handed off. v must be at least as new as that node's
+// view. The error is ErrRevoked if the session's token is no longer valid.
+func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
+	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) || state.GetProxies() == 0 {
+		return errors.New("the session's state is malformed")
+	}
+	if state.GetTokenId() != "" {
+		g, ok := v.ResumeGrant(state.GetTokenId(), state.GetTokenHash(), e.env.NowMS())
+		if !ok || g.Admin() {
+			return ErrRevoked
+		}
+		if e.viewIsStale() {
+			return errViewStale
+		}
+		e.applyGrant(s, v, g)
+		s.ns.countConnection()
+		e.inheritWrites(s)
+	}
+	s.setProto(int(state.GetProtocol()))
+	s.selectDB(int(state.GetDb()))
+	s.noTouch.Store(state.GetNoTouch())
+	s.info.mu.Lock()
+	s.info.name, s.info.libName, s.info.libVer, s.info.redirect = state.GetName(), state.GetLibName(), state.GetLibVersion(), state.GetCapaRedirect()
+	s.info.mu.Unlock()
+	s.output.mode, s.handoff.proxies, s.place.watchLost = replyMode(state.GetReplyMode()), state.GetProxies(), state.GetWatchLost()
+	if blocked := time.Duration(state.GetBlockedNs()); blocked > 0 {
+		s.retry.blockedSince = e.env.Clock().Add(-blocked)
+	}
+	if multi := state.GetMulti(); multi != atollpb.HandoffMulti_HANDOFF_MULTI_UNSPECIFIED && s.auth.grant.Valid() {
+		s.beginMulti()
+		s.multi.moved = multi == atollpb.HandoffMulti_HANDOFF_MULTI_LOST
+		s.multi.aborted = multi != atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
+		s.handoff.requeue = state.GetQueued()
+	}
+	return nil
+}
+
+// inheritWrites makes WAIT cover the writes that a session made before its namespace moved here. They are part of the
+// log that this node has applied.
+func (e *Executor) inheritWrites(s *Session) {
+	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
+		s.writes.last = appliedPosition(handle)
+		handle.Release()
+	}
+}
+
+// requeue puts a command back into a transaction that has come from another node. The client already has its reply.
+func (e *Executor) requeue(s *Session, c *redcon.Command) {
+	s.handoff.requeue--
+	start := s.Out.Len()
+	if cmd := e.lookupCommand(s, c.Args); cmd != nil {
+		s.queue(cmd, c)
+	} else {
+		s.multi.aborted = true
+	}
+	s.Out.Truncate(start)
+	s.Out.Forget()
+}

@@ -1,0 +1,248 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// Namespaces of other groups, and namespaces that move.
+//
+// Every node authenticates every tenant, but its store has only the namespaces of its own group. A node could answer
+// the other tenants with an error, and fail all commands during a move. Clients would then have to know the groups, and
+// every move would be an outage. So a session follows its namespace:
+//
+//   - If the view names another group as the owner, the session is handed off before its next command (handoff.go).
+//     Sessions of admins, sessions without a token and cluster-mode sessions stay. Their commands that need the owner
+//     are refused by a precheck.
+//   - If the view names this group, the store decides under the namespace's gate whether its copy may be used. If it
+//     refuses, the batch has done nothing. Its commands are held without locks or a store handle, and are planned again
+//     after each new view and at short intervals.
+//
+// What must hold:
+//
+//   - Every transaction carries the placement from the view that admitted it, so a command that passes all checks in
+//     this package still can't run on a copy that the group doesn't serve.
+//   - A held command has certainly not been executed, and the commands behind it wait too. After Limits.HoldTimeout it
+//     gets an error. Further commands then fail at once, until the namespace's placement changes.
+//   - On a primary, commands that a replica has forwarded are refused and never held. The replica holds them.
+//   - State that describes the former copy doesn't survive a move, even if the namespace has come back since: positions
+//     in the log are forgotten, watched keys count as changed, and connections that would miss messages are closed.
+
+const (
+	errSealed     = Error("TRYAGAIN the namespace is being moved to another group, nothing was executed")
+	errNotArrived = Error("LOADING the namespace's data has not arrived on this node, nothing was executed")
+	// errMoved ends the wait of a blocked command, which is then planned again. No client sees it.
+	errMoved = Error("UNBLOCKED the namespace has moved")
+)
+
+const (
+	// holdPollMax is the longest interval between two attempts at a held command. A new view ends the interval at once,
+	// but the arrival of the data on a replica doesn't.
+	holdPollMax = 100 * time.Millisecond
+	// A refusal that comes more than holdGap after the last wait begins a new hold, with a new timeout.
+	holdGap = time.Second
+)
+
+// placeState is what a session knows about the group that serves its namespace.
+type placeState struct {
+	admission placement.Admission // From the view in which the session's grant was last checked.
+	foreign   bool                // Another group owns the namespace.
+	watchLost bool                // The session watched keys before a move, so its next EXEC must not run.
+	exporting atomic.Bool
+	// holdBegan is when the session's commands were first held for a move, and holdEnded is when the last wait ended.
+	holdBegan, holdEnded time.Time
+}
+
+// movedSince reports whether a namespace has changed its group, or its copy, since an earlier admission.
+func movedSince(a *placement.Admission, ns *tenant.Namespace) bool {
+	return ns.Owner() != placement.Owner(a.Placement) || ns.Placement.GetPlacedBy() != a.Placement.GetPlacedBy()
+}
+
+// applyPlacement records where the session's namespace is in view v. entered is true if the session was in another
+// namespace before.
+func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespace, entered bool) {
+	p := &s.place
+	if !entered && movedSince(&p.admission, ns) {
+		s.writes = sessionWrites{}
+		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
+		s.conn.closing = s.conn.closing || s.boundToNode()
+	}
+	if ns.Placement != p.admission.Placement {
+		p.holdEnded = time.Time{}
+	}
+	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
+	p.foreign = ns.Owner() != p.admission.Group
+}
+
+// boundToNode reports whether the session receives messages or a stream from this node, and so can't follow its
+// namespace without missing some. Any goroutine may call it.
+func (s *Session) boundToNode() bool {
+	return !s.Peer.Sentinel && (s.Watches() || s.tracking.mode() != nil || s.place.exporting.Load())
+}
+
+// checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.
+func (c *candidate) checkOwner() string {
+	s := c.session
+	needsOwner := c.cmd.usesStore() || c.cmd.Flags&(family.FlagBlocking|family.FlagStreams) != 0
+	switch {
+	case s.retry.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
+		return string(s.retry.gaveUp)
+	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
+		return otherGroupError(s.auth.view, s.auth.grant.NamespaceID)
+	}
+	return ""
+}
+
+// needsChannels reports whether the command uses the namespace's channels. Every node announces Sentinel's events itself.
+func (c *candidate) needsChannels() bool {
+	switch c.cmd.Name {
+	case "subscribe", "psubscribe":
+		return !areSentinelEvents(c.args[1:]) && !c.allowedWithoutToken()
+	case "unsubscribe", "punsubscribe", "sunsubscribe":
+		return false
+	}
+	return c.cmd.Flags&family.FlagPubSub != 0
+}
+
+// otherGroupError returns the error reply that directs a client to the group that owns its namespace.
+func otherGroupError(v *tenant.View, namespace uint64) string {
+	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).Owner())
+	if addr := v.Node(v.GroupOf(namespace).GetPrimary()).GetRespAddr(); addr != "" {
+		return text + ": connect to " + addr
+	}
+	return text + ": that group has no primary"
+}
+
+// abandon gives up a batch whose transaction could not begin, because of a move or a long-running script. None of its
+// commands was called.
+func (sc *scratch) abandon(parts []batchPart) {
+	err := sc.tx.Refused()
+	if err == nil {
+		sc.yieldToScript(parts)
+		return
+	}
+	for i := range parts {
+		parts[i].session.holdForMove(err)
+	}
+	sc.ctx = Ctx{}
+}
+
+// holdForMove schedules another attempt at the session's command, which was refused because of a move.
+func (s *Session) holdForMove(err error) {
+	t := &s.retry
+	t.pending, t.held, t.holding = true, true, errSealed
+	if errors.Is(err, placement.ErrNotArrived) {
+		t.holding = errNotArrived
+	}
+	if w := s.block.waiter.Load(); w != nil {
+		t.args = w.args
+	}
+}
+
+// moveRefusal returns the primary's answer to a forwarded command that was refused because of a move.
+func (s *Session) moveRefusal() ForwardReply {
+	if s.retry.holding == errNotArrived {
+		return ForwardReply{Refused: refusedNotArrived, Args: s.retry.args}
+	}
+	return ForwardReply{Refused: refusedMoving, Args: s.retry.args}
+}
+
+// holdIfMoving schedules another attempt at a command that the primary has refused because of a move. It returns false
+// for any other reason.
+func (s *Session) holdIfMoving(refused string) bool {
+	switch refused {
+	case refusedMoving:
+		s.holdForMove(placement.ErrSealed)
+	case refusedNotArrived:
+		s.holdForMove(placement.ErrNotArrived)
+	default:
+		return false
+	}
+	return true
+}
+
+// awaitMove waits for a new view or a short time, after which a held command is planned again. After HoldTimeout it
+// makes that attempt fail instead. The caller must hold no lock.
+func (e *Executor) awaitMove(ctx context.Context, s *Session) {
+	t, p, now := &s.retry, &s.place, e.env.Clock()
+	refusal := t.holding
+	t.pending, t.holding = false, ""
+	e.stopWaiting(s)
+	if now.Sub(p.holdEnded) > holdGap {
+		p.holdBegan = now
+		e.stats.heldForMove.Add(1)
+	}
+	defer func() { p.holdEnded = e.env.Clock() }()
+	left := e.limits.HoldTimeout - now.Sub(p.holdBegan)
+	if left <= 0 || s.conn.hurried.Load() || ctx.Err() != nil {
+		t.gaveUp = refusal
+		s.conn.dropIfGone(ctx)
+		return
+	}
+	s.flushBeforeWait()
+	s.push.release()
+	defer e.countAsWaiting(s)()
+	if s.block.onWait != nil && !t.blockedSince.IsZero() { // A blocked client that has gone must not take an element.
+		defer s.block.onWait()()
+	}
+	changed := e.node.Changed()
+	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
+		newer := handle.View() != s.auth.view
+		if handle.Release(); newer {
+			return
+		}
+	}
+	t.backoff.Min, t.backoff.Max = retryBackoffMin, holdPollMax
+	s.conn.waitFor(ctx, min(left, t.backoff.Next()), changed, nil)
+	s.conn.dropIfGone(ctx)
+}
+
+// FollowMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.
+// Blocked commands are planned again, and connections that receive messages are closed. It checks only the given
+// namespaces, or every namespace if all is true.
+func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
+	if all {
+		for st := range e.namespaceStates {
+			e.followMove(v, st)
+		}
+		return
+	}
+	for _, id := range namespaces {
+		if st, ok := e.stats.namespaces.Load(id); ok {
+			e.followMove(v, st.(*namespaceState))
+		}
+	}
+}
+
+func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
+	ns := v.Namespace(st.id)
+	if ns == nil || ns.Placement.GetPlacedBy() == 0 {
+		return
+	}
+	sessions := st.members()
+	if st.blocked.total.Load() > 0 {
+		sessions = append(sessions, e.forwardedSessions.all()...)
+	}
+	for _, s := range sessions {
+		s.info.mu.Lock()
+		a := &s.info.admission
+		moved := s.info.grant.NamespaceID == st.id && a.Revision <= v.Revision() && movedSince(a, ns)
+		s.info.mu.Unlock()
+		switch w := s.block.waiter.Load(); {
+		case !moved:
+		case s.boundToNode():
+			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
+			e.stats.closedByMove.Add(1)
+			s.Close()
+		case w != nil:
+			w.end(errMoved, false)
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/tidwall/redcon"
+)
+
+// setPlacement installs a view with a second group, in which one namespace has the given placement.
+func setPlacement(t *testing.T, b *commandtest.Bench, namespace uint64, p *atollpb.Placement) {
+	t.Helper()
+	f := commandtest.FullView(b.Node.Views.Revision() + 1)
+	f.Nodes = append(f.Nodes, &atollpb.Node{Id: "node-2", RespAddr: "127.0.0.2:6379"})
+	f.Groups = append(f.Groups, &atollpb.Group{Id: 2, Primary: "node-2", Epoch: 1})
+	for _, ns := range f.Namespaces {
+		if ns.GetId() == namespace {
+			ns.Placement = p
+		}
+	}
+	b.Executor.FollowMoves(b.Install(t, f), nil, true)
+}
+
+const inGroup2 = "-ERR this node doesn't store the namespace, which is in group 2: connect to 127.0.0.2:6379\r\n"
+
+// Sessions that stay on a node outside their namespace's group reach neither its data nor its channels.
+func TestOtherGroupsCommandsAreRefused(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AdminSecret)
+	s.AllowHandoff()
+	expect(t, b, s, "SET k v", "+OK")
+	setPlacement(t, b, commandtest.DefaultID, &atollpb.Placement{Owner: 2})
+	written := b.Node.Data.Applied().Index
+	for _, line := range []string{
+		"GET k", "SET k w", "DBSIZE", "SCAN 0", "FLUSHALL", "WATCH k", "BLPOP l 0", "EVAL return(1) 0", "FCALL f 0", "FUNCTION LIST", "MEMORY USAGE k",
+		"PUBLISH c m", "SUBSCRIBE c", "PUBSUB CHANNELS", "SYNC", "WAIT 0 0",
+	} {
+		expect(t, b, s, line, inGroup2)
+	}
+	expect(t, b, s, "MULTI", "+OK", "SET k w", inGroup2, "EXEC", "-EXECABORT ")
+	expect(t, b, s, "PING", "+PONG", "SAVE", "+OK", "WRITABLE", "+OK", "NAMESPACE GET a", "", "INFO server", "$")
+	if s.TakeHandoff() != nil {
+		t.Error("an admin's session was handed off")
+	}
+
+	batcher := b.Executor.NewJoint()
+	batcher.Begin()
+	if batcher.Add(s, []redcon.Command{{Args: [][]byte{[]byte("PING")}}}) {
+		t.Error("the session has joined a cross-connection batch, which opens a transaction")
+	}
+	batcher.End()
+
+	from := command.ForwardOrigin{NamespaceID: commandtest.DefaultID, TokenID: "t-default", Proto: 2}
+	set := [][]byte{[]byte("SET"), []byte("k"), []byte("w")}
+	guest := b.Executor.Guest()
+	defer guest.Close()
+	for _, r := range []command.ForwardReply{
+		command.NewForwarder(b.Executor).Execute(from, set),
+		guest.Execute(t.Context(), from, [][][]byte{set}, command.PrimaryCallOptions{}),
+	} {
+		if !strings.Contains(r.Refused, "another group") {
+			t.Errorf("a forwarded write got %+v", r)
+		}
+	}
+	if refused := b.Executor.Unflush(t.Context(), commandtest.DefaultID, 1); !strings.Contains(refused, "in group 2") {
+		t.Errorf("an operator's request got %q", refused)
+	}
+	if now := b.Node.Data.Applied().Index; now != written {
+		t.Errorf("the log has grown from %d to %d", written, now)
+	}
+}
