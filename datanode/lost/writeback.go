@@ -23,7 +23,10 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 		if ctx.Err() != nil {
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
-		result, refused := m.cfg.Values.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
+		result, refused := atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, "the namespace has moved to another group, or is being moved"
+		if s.Copy(v.GetNamespaceId()).Writable() == nil {
+			result, refused = m.cfg.Values.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
+		}
 		out.Results = append(out.Results, result)
 		if refused != "" {
 			out.Refusals[uint32(i)] = refused
@@ -38,10 +41,12 @@ type changeTracker struct {
 	unknown bool // The log can't tell, so every key counts as changed.
 	upTo    uint64
 	keys    map[uint64]bool // Whether a key or a whole database has changed, by its hash.
+	// The namespaces that a move has touched. Their keys count as changed, because another group may have served them.
+	moved map[uint64]bool
 }
 
 func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker {
-	n := &changeTracker{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool)}
+	n := &changeTracker{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool), moved: make(map[uint64]bool)}
 	for _, v := range r.GetKeys() {
 		key, db := editsOf(v)
 		n.keys[key.Hash()], n.keys[db.Hash()] = false, false
@@ -63,6 +68,9 @@ func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool
 	}
 	err := eachEdit(ctx, n.store, n.upTo, n.store.Log().State().Last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 		n.upTo = e.Index
+		if e.Subject != 0 {
+			n.moved[e.Subject] = true
+		}
 		if edit.Namespace == 0 {
 			return true
 		}
@@ -75,5 +83,5 @@ func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool
 		return true, nil
 	}
 	key, db := editsOf(v)
-	return n.keys[key.Hash()] || n.keys[db.Hash()], err
+	return n.keys[key.Hash()] || n.keys[db.Hash()] || n.moved[key.Namespace], err
 }

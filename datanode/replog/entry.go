@@ -41,7 +41,7 @@ type Entry struct {
 	CommitIndex uint64 // The group's commit index when the entry was written.
 	TimeMS      int64  // Unix milliseconds on the primary. Replication doesn't depend on it.
 	Versions    uint64 // The highest version number that the store has allocated for a collection's rows.
-	Subject     uint64
+	Subject     uint64 // The namespace that a KindPurge entry deletes, or that a KindData entry of a move belongs to.
 	Note        []byte
 	Deltas      []Delta
 	Payload     []byte

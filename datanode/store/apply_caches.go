@@ -51,6 +51,9 @@ func (s *Store) observe(payload []byte, index uint64) error {
 		switch {
 		case !good:
 		case k.ns == 0:
+			if k.kind == sysCopy && set {
+				s.applyCopy(k, value)
+			}
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember

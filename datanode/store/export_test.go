@@ -410,3 +410,24 @@ func (s *Store) TablesOver(id uint64) int {
 	}
 	return len(slices.Concat(levels...))
 }
+
+// NamespaceState returns the rows of a namespace, without the state of its copy, and the counters of its keyspaces.
+func (s *Store) NamespaceState(id uint64) (list []string, err error) {
+	err = s.walk(func(k rowKey, key, value []byte) error {
+		if belongsTo(key, id) && (k.ns != 0 || k.kind != sysCopy && k.kind != sysCounters) {
+			list = append(list, fmt.Sprintf("%x = %x", key, value))
+		}
+		return nil
+	})
+	n := s.Namespace(id)
+	for _, ks := range n.keyspaces() {
+		if b := ks.encodeCounters(); b != nil {
+			list = append(list, fmt.Sprintf("keyspace %d counts %x, detached %+v", ks.number, b, ks.detached.Load()))
+		}
+	}
+	for db := range Databases {
+		list = append(list, fmt.Sprintf("database %d is keyspace %d", db, n.database(db).number))
+	}
+	slices.Sort(list)
+	return append(list, fmt.Sprint(n.Imports())), err
+}

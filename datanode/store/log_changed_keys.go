@@ -37,9 +37,9 @@ func (e *Edit) Hash() uint64 {
 //
 // The deletion of an expired key is not reported, because no client requested it, and the key expires in the same way
 // on every node. Keys of a database that a later entry has emptied aren't reported either, because that later entry
-// reports the whole database.
+// reports the whole database. The entries of a move have no edits, because no client of this group made them.
 func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
-	if e.Kind != replog.KindData || len(e.Payload) <= batchHeader {
+	if e.Kind != replog.KindData || e.Subject != 0 || len(e.Payload) <= batchHeader {
 		return nil
 	}
 	expired, err := expiredKeyRows(e)

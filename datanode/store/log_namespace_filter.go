@@ -19,7 +19,7 @@ func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte
 	}
 	own := *e
 	own.Deltas = slices.DeleteFunc(slices.Clone(e.Deltas), func(d replog.Delta) bool { return d.Namespace != namespace })
-	if e.Kind == replog.KindPurge && e.Subject != namespace {
+	if e.Subject != namespace {
 		own.Kind, own.Subject = replog.KindData, 0
 	}
 	rec = replog.AppendHeader(rec, &own)

@@ -16,6 +16,7 @@ func (s *Store) forgetNamespace(id uint64) {
 		ks.keys.Store(0)
 		ks.bytes.Store(0)
 		ks.expires.Store(0)
+		ks.timed.Store(0)
 		ks.garbage.Store(0)
 		ks.dropped.Store(false)
 	}
@@ -55,14 +56,19 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	}
 	tx.Imports(false)
 	tx.entry.kind, tx.entry.subject = replog.KindPurge, id
-	prefix := namespacePrefix(id)
-	tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
-	for _, kind := range [...]byte{sysMapping, sysCounters, sysDropped, sysImport, sysCopy} {
-		p := systemRow(kind, id)
-		tx.ranges = append(tx.ranges, span{p, prefixEnd(p)})
-	}
+	tx.deleteNamespace(sysMapping, sysCounters, sysDropped, sysImport, sysCopy)
 	tx.write(systemRow(sysPurged, id), nil)
 	return tx.Commit(Local)
+}
+
+// deleteNamespace deletes all rows of the transaction's namespace, and its system rows of the given kinds.
+func (tx *Tx) deleteNamespace(kinds ...byte) {
+	prefix := namespacePrefix(tx.ns.id)
+	tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
+	for _, kind := range kinds {
+		p := systemRow(kind, tx.ns.id)
+		tx.ranges = append(tx.ranges, span{p, prefixEnd(p)})
+	}
 }
 
 // Purged returns the sorted ids of the permanently deleted namespaces whose disk space has also been freed, by a flush

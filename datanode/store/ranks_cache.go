@@ -2,6 +2,7 @@ package store
 
 import (
 	"container/list"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -96,5 +97,17 @@ func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
 	t.mu.Unlock()
 	if e != nil {
 		e.Value.(*rankedSet).index.Add(key[n:], came)
+	}
+}
+
+// forget evicts the indexes of all rows with a prefix.
+func (t *rankCache) forget(prefix []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for key, e := range t.sets {
+		if strings.HasPrefix(key, string(prefix)) {
+			t.bytes -= t.used.Remove(e).(*rankedSet).bytes
+			delete(t.sets, key)
+		}
 	}
 }

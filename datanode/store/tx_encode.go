@@ -29,7 +29,7 @@ func (e *txEntry) reset() {
 }
 
 // standsAlone reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
-func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData }
+func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData || e.subject != 0 }
 
 // encode turns the changed rows into records of a Pebble batch, and computes the changes to the counters.
 //

@@ -261,3 +261,12 @@ func (tx *Tx) touchWatched(dbs ...DB) {
 		}
 	}
 }
+
+// stampAll increments the change counter of every watched key.
+func (all *watches) stampAll() {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, w := range all.keys {
+		w.stamp++
+	}
+}

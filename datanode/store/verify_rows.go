@@ -193,9 +193,7 @@ type keyspaceAudit struct {
 	orphaned bool // The keyspace was dropped by FLUSHDB or belongs to no database, so its remaining rows don't count.
 	// staged is set while a restore is loading the keyspace. Rows arrive in key order, so a Redis key may still lack
 	// the rows of its members and its row in the expiry index.
-	staged bool
-	// incoming is set while a move is copying the namespace. Its counters and mappings are then ahead of its rows.
-	incoming bool
+	staged   bool
 	findings int
 
 	keys, bytes, expires, timed, garbage int64
@@ -216,8 +214,7 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	if set := ks.detached.Load(); set != nil {
 		a.staged = set.flushID == 0
 	}
-	if ks.ns.Copy().Phase == placement.Incoming {
-		a.staged, a.incoming = true, true
+	if a.incoming() {
 		return a
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
@@ -228,8 +225,11 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 }
 
 // complete reports whether the keyspace should hold all of its rows, so that they can be cross-checked. That isn't so
-// while the keyspace is being deleted or restored.
-func (a *keyspaceAudit) complete() bool { return !a.orphaned && !a.staged }
+// while the keyspace is being deleted or restored, or while a move is copying it.
+func (a *keyspaceAudit) complete() bool { return !a.orphaned && !a.staged && !a.incoming() }
+
+// incoming reports whether a move is copying the namespace. Its counters and mappings then don't match its rows yet.
+func (a *keyspaceAudit) incoming() bool { return a.ks.ns.Copy().Phase == placement.Incoming }
 
 func (a *keyspaceAudit) report(format string, args ...any) {
 	if a.findings++; a.findings <= findingsMax {
@@ -471,7 +471,7 @@ func (a *keyspaceAudit) finish() {
 // counts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
 func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
-	if a.incoming {
+	if a.incoming() {
 		return have, have
 	}
 	if !a.orphaned {

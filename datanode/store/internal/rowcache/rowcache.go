@@ -355,6 +355,20 @@ func (c *Cache) Drop(n ID) {
 	}
 }
 
+// Clear evicts all rows. Their records stay in the slabs until these are compacted.
+func (c *Cache) Clear() {
+	for i := range c.shards {
+		s := &c.shards[i]
+		s.mu.Lock()
+		if s.seq++; s.table != nil {
+			clear(s.table.tags)
+			clear(s.table.slots)
+			s.used = 0
+		}
+		s.mu.Unlock()
+	}
+}
+
 // store caches a row's value. A short value goes into the slot e itself. A longer value overwrites the row's old record
 // in the slabs if it fits there, and otherwise gets a new record.
 func (s *shard) store(e *slot, key, value []byte, m Meta) {

@@ -1,0 +1,211 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/batchrepr"
+)
+
+const (
+	// ExportBatchBytes is the size at which an Export ends a batch. A batch exceeds it by at most one row.
+	ExportBatchBytes = 128 << 10
+	// exportScanBytes limits the log that one call of Export.Log reads, which may all belong to other namespaces.
+	exportScanBytes = 1 << 20
+)
+
+// Export reads one namespace for a move to another group. It produces batches, which the other group passes to
+// Store.WriteBatch in the order in which they were produced. An Export is not safe for concurrent use.
+//
+// The simple way would be to send a snapshot and then the log. But a snapshot pins write buffers and sstables for as
+// long as the copy takes, which may be hours, and the log of all that time has to be retained too.
+//
+// So only the counters and the system rows are read as of one log entry. They form the first batch. Each later batch is
+// either the next range of rows as they are at that moment (Rows), or the next part of the log after that entry (Log).
+// The caller may mix the two as it likes. A range of rows is never older than the log that was sent before it, and
+// entries contain rows, not commands. So once all ranges and the whole log have been written, every row has the value
+// of the last entry that changed it, or the value that it had all along. The counters are exact, because they are the
+// first batch's plus the changes that the entries carry. Until then the target's rows are inconsistent, and nothing
+// reads them.
+//
+// Keys, keyspace numbers and versions are copied verbatim. Functions, detached keyspaces, the progress of imports and
+// half-written large values therefore need no code of their own.
+type Export struct {
+	ns  *Namespace
+	pin *replog.Pin
+	log *replog.Reader
+
+	nextRow []byte           // The key at which the next range of rows starts, or nil after the last range.
+	endRow  []byte           // The end of the keyspaces that existed at the start. The log has all rows of later ones.
+	index   uint64           // The last log entry that was read.
+	pending batchrepr.Reader // The records of that entry that are not in a batch yet.
+	batch   txEntry
+	body    []byte
+}
+
+// Export starts an export of a namespace, and returns its first batch. The caller must close the Export.
+func (s *Store) Export(namespace uint64) (x *Export, first []byte, err error) {
+	in := s.Enter()
+	if in == nil {
+		return nil, nil, ErrClosed
+	}
+	defer in.Leave()
+	defer s.recoverBackground(&err)
+	n, tx := s.Namespace(namespace), new(Tx)
+	n.Begin(tx, TxOptions{Exclusive: true, Patient: true})
+	defer tx.End()
+	if tx.purged {
+		return nil, nil, ErrPurged
+	}
+	x = &Export{ns: n, nextRow: namespacePrefix(namespace), index: s.applied.Load().Index}
+	for _, kind := range [...]byte{sysMapping, sysDropped, sysImport} {
+		prefix := systemRow(kind, namespace)
+		for k, v := range s.scanRows(prefix, prefixEnd(prefix)) {
+			x.batch.set(k, v)
+		}
+	}
+	last := uint64(functionsDB)
+	for _, ks := range n.keyspaces() {
+		last = max(last, ks.number)
+		c := ks.counters()
+		x.batch.deltas = append(x.batch.deltas, replog.Delta{
+			Namespace: namespace, Keyspace: ks.number, Keys: c.Keys, Bytes: c.Bytes, Expires: c.Expires, Timed: c.Timed, Garbage: ks.garbage.Load(),
+		})
+	}
+	x.endRow = prefixEnd(keyspacePrefix(namespace, last))
+	if x.log, err = s.log.NewReader(x.index + 1); err == nil {
+		x.pin, err = s.log.Pin(x.index)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("retain the log: %w", err)
+	}
+	return x, x.encodeBatch(), nil
+}
+
+// Close releases the log that the export has retained.
+func (x *Export) Close() { x.pin.Release() }
+
+// encodeBatch returns the collected records and counter changes as the body of a log entry, and starts a new batch.
+func (x *Export) encodeBatch() []byte {
+	e := replog.Entry{Kind: replog.KindData, Index: x.index, Versions: x.ns.store.versions.Load(), Deltas: x.batch.deltas}
+	x.body = append(replog.AppendHeader(x.body[:0], &e), make([]byte, batchHeader)...)
+	binary.LittleEndian.PutUint32(x.body[len(x.body)-4:], x.batch.count)
+	x.body = append(x.body, x.batch.records...)
+	x.batch.reset()
+	return bytes.Clone(x.body[replog.RecordHeader:])
+}
+
+// Rows returns a batch with the next range of rows, or nil if all rows have been returned.
+func (x *Export) Rows() (batch []byte, err error) {
+	if x.nextRow == nil {
+		return nil, nil
+	}
+	s := x.ns.store
+	if !s.life.addUser() {
+		return nil, ErrClosed
+	}
+	defer s.life.users.Done()
+	defer s.recoverBackground(&err)
+	var next []byte
+	work := yieldBudget{yield: s.opts.Yield}
+	for k, v := range s.scanRows(x.nextRow, x.endRow) {
+		if len(x.batch.records) >= ExportBatchBytes {
+			next = bytes.Clone(k)
+			break
+		}
+		x.batch.set(k, v)
+		work.add(len(k) + len(v))
+	}
+	x.nextRow = next
+	return x.encodeBatch(), nil
+}
+
+// Reached reports whether the batches so far include all log entries up to index.
+func (x *Export) Reached(index uint64) bool {
+	return x.index > index || x.index == index && len(x.pending) == 0
+}
+
+// Log returns a batch with the namespace's next changes in the applied part of the log. The batch is nil if the part
+// that Log has read has none. The error wraps replog.ErrGone if the log has grown beyond what a pin retains.
+func (x *Export) Log() ([]byte, error) {
+	s := x.ns.store
+	work, last := yieldBudget{yield: s.opts.Yield}, s.applied.Load().Index
+	for read := 0; !x.Reached(last) && len(x.batch.records) < ExportBatchBytes && read < exportScanBytes; {
+		step := x.nextRecord
+		if len(x.pending) == 0 {
+			step = x.nextEntry
+		}
+		size, err := step()
+		if err != nil {
+			return nil, err
+		}
+		read += size
+		work.add(size)
+	}
+	x.pin.Move(x.index)
+	if x.batch.count == 0 && len(x.batch.deltas) == 0 {
+		return nil, nil
+	}
+	return x.encodeBatch(), nil
+}
+
+// nextEntry reads a log entry, adds its changes of the namespace's counters to the batch, and returns the size of its
+// header.
+func (x *Export) nextEntry() (int, error) {
+	var e replog.Entry
+	body, err := x.log.Next()
+	if err == nil {
+		err = e.Decode(body)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("read entry %d: %w", x.index+1, err)
+	}
+	if e.Kind == replog.KindPurge && e.Subject == x.ns.id {
+		return 0, ErrPurged
+	}
+	for i, d := range e.Deltas {
+		if d.Namespace == x.ns.id {
+			x.batch.deltas = mergeDeltas(x.batch.deltas, e.Deltas[i:i+1])
+		}
+	}
+	x.index, x.pending = e.Index, batchrepr.Read(e.Payload)
+	return len(body) - len(e.Payload), nil
+}
+
+// nextRecord adds the next pending record to the batch if it belongs to the namespace, and returns its size.
+func (x *Export) nextRecord() (int, error) {
+	rest := x.pending
+	_, key, value, _, err := x.pending.Next()
+	if err != nil {
+		return 0, fmt.Errorf("read entry %d: %w", x.index, err)
+	}
+	record := rest[:len(rest)-len(x.pending)]
+	switch {
+	case !belongsTo(key, x.ns.id):
+	case key[0] == 0 && key[1] == sysCopy: // Each group has its own state.
+		if c, err := decodeCopy(value); err != nil || c.Phase != placement.Complete {
+			return 0, ErrCopyChanged
+		}
+	default:
+		x.batch.records = append(x.batch.records, record...)
+		x.batch.count++
+	}
+	return len(record), nil
+}
+
+// exportable reports whether a record may be part of a batch of the namespace's export.
+func exportable(kind pebble.InternalKeyKind, key, value []byte, namespace uint64) bool {
+	switch {
+	case !belongsTo(key, namespace):
+		return false
+	case kind == pebble.InternalKeyKindRangeDelete:
+		return key[0] != 0 && bytes.Compare(key, value) < 0 && bytes.Compare(value, prefixEnd(namespacePrefix(namespace))) <= 0
+	case kind != pebble.InternalKeyKindSet && kind != pebble.InternalKeyKindDelete:
+		return false
+	}
+	return key[0] != 0 || key[1] == sysMapping || key[1] == sysDropped || key[1] == sysImport
+}
