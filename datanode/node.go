@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/forward"
+	"github.com/atolldb/atoll/datanode/internal/move"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -50,6 +51,7 @@ type Node struct {
 	forwardServer *forward.Server
 	relay         *relay.Relay
 
+	moves    *move.Worker
 	restores *restore.Jobs
 	backups  *backupjob.Scheduler
 
@@ -92,6 +94,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 	n.backups = n.newBackupScheduler()
 	n.restores = n.newRestoreJobs()
+	n.moves = n.newMoveWorker()
 	return n, nil
 }
 
@@ -239,6 +242,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 	}
 	report := unfailing(n.reporter().Run)
 	start("report flushes", unfailing(n.flushReporter().Run))
+	start("move namespaces", unfailing(n.moves.Run))
 	start("make backups", unfailing(n.backups.Run))
 	if reply != nil {
 		n.awaitView(ctx, reply.GetRevision())

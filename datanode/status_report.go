@@ -27,8 +27,10 @@ type reportSource struct {
 }
 
 func (n *Node) reporter() *membership.Reporter {
+	usage := command.NewUsage(n.executor)
+	usage.GroupID = n.member.GroupID
 	return &membership.Reporter{
-		Subject: &reportSource{n: n, usage: command.NewUsage(n.executor)}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
+		Subject: &reportSource{n: n, usage: usage}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
 	}
 }
 
@@ -45,6 +47,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 		r.lag.record(time.Now(), s.Log().State())
 	}
 	report := r.n.buildReport(&r.purges)
+	report.Moves, report.StrayCopies = r.n.moves.Report()
 	report.Health = r.n.health()
 	if s := r.n.member.Store(); s != nil {
 		report.Health.ImportIdleMs = r.imports.idle(s, report.ImportingNamespaces, time.Now())

@@ -36,6 +36,8 @@ type usageReport struct {
 // last one. It also repeats a limited number of unchanged namespaces in rotation, because the metadata leader that
 // receives the reports may have changed. A Usage is not safe for concurrent use.
 type Usage struct {
+	GroupID func() uint32 // Returns the node's group. If it is nil, the group owns every namespace.
+
 	ex         *Executor
 	at         time.Time // The time of the last report.
 	cursor     uint64    // The ID of the last namespace that the rotation has reached.
@@ -103,14 +105,14 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 			}
 			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
 				use := proto.CloneOf(st.reported.use) // Reuse the last reported rates. Any change to them was already reported.
-				sum := data.Usage(ns.ID)
+				sum := u.size(ns, data)
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)
 				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // Changed by expiry or replication.
 					u.ex.markForUsage(st)
 				}
 			}
-		} else if sum := data.Usage(ns.ID); sum.Keys > 0 {
+		} else if sum := u.size(ns, data); sum.Keys > 0 {
 			if ns.Limits != nil {
 				u.ex.markForUsage(u.ex.namespaceState(ns.ID)) // The next report checks its soft limits.
 			}
@@ -120,6 +122,14 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 	}
 	u.cursor, u.catchingUp = 0, false
 	return tokens, namespaces
+}
+
+// size returns a namespace's counters, or zero if this node's rows of it are only the stale or incoming copy of a move.
+func (u *Usage) size(ns *tenant.Namespace, data *store.Store) store.Counters {
+	if ns == nil || u.GroupID != nil && ns.Owner() != u.GroupID() {
+		return store.Counters{}
+	}
+	return data.Usage(ns.ID)
 }
 
 // Again starts reporting everything again. Call it when the receiver may have missed or lost earlier reports.
@@ -135,7 +145,7 @@ func (u *Usage) Again() {
 // measure returns a namespace's current usage, and lists and logs the soft limits that it exceeds. ns is nil if the
 // namespace was deleted.
 func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
-	sum := data.Usage(st.id)
+	sum := u.size(ns, data)
 	t := &st.reported
 	commands, in, out := st.counters.commands.Load(), st.counters.in.Load(), st.counters.out.Load()
 	use := &atollpb.NamespaceUse{

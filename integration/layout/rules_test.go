@@ -90,6 +90,7 @@ var layers = []layer{
 	{"datanode/resp", []string{
 		"rpc/...", "datanode/command/...", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
+	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
 	{"datanode/restore", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
 	{"datanode/internal/backupjob", []string{
 		"rpc/...", "datanode/internal/recipient", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",

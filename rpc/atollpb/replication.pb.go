@@ -5107,6 +5107,241 @@ func (x *StoredLog) GetToMs() int64 {
 	return 0
 }
 
+type MoveHello struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId         string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ToNodeId          string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	WireVersion       uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"`
+	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
+	NamespaceId       uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	MoveId            uint64                 `protobuf:"varint,6,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *MoveHello) Reset() {
+	*x = MoveHello{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveHello) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveHello) ProtoMessage() {}
+
+func (x *MoveHello) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveHello.ProtoReflect.Descriptor instead.
+func (*MoveHello) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *MoveHello) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *MoveHello) GetToNodeId() string {
+	if x != nil {
+		return x.ToNodeId
+	}
+	return ""
+}
+
+func (x *MoveHello) GetWireVersion() uint32 {
+	if x != nil {
+		return x.WireVersion
+	}
+	return 0
+}
+
+func (x *MoveHello) GetMetadataHistoryId() string {
+	if x != nil {
+		return x.MetadataHistoryId
+	}
+	return ""
+}
+
+func (x *MoveHello) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+func (x *MoveHello) GetMoveId() uint64 {
+	if x != nil {
+		return x.MoveId
+	}
+	return 0
+}
+
+// MoveFrame is sent by the source of a move. The target answers every frame but a batch with a MoveAck.
+type MoveFrame struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Kind:
+	//
+	//	*MoveFrame_Hello
+	//	*MoveFrame_Batch
+	//	*MoveFrame_Sync
+	//	*MoveFrame_EndPauseMs
+	Kind          isMoveFrame_Kind `protobuf_oneof:"kind"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveFrame) Reset() {
+	*x = MoveFrame{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveFrame) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveFrame) ProtoMessage() {}
+
+func (x *MoveFrame) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveFrame.ProtoReflect.Descriptor instead.
+func (*MoveFrame) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *MoveFrame) GetKind() isMoveFrame_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return nil
+}
+
+func (x *MoveFrame) GetHello() *MoveHello {
+	if x != nil {
+		if x, ok := x.Kind.(*MoveFrame_Hello); ok {
+			return x.Hello
+		}
+	}
+	return nil
+}
+
+func (x *MoveFrame) GetBatch() []byte {
+	if x != nil {
+		if x, ok := x.Kind.(*MoveFrame_Batch); ok {
+			return x.Batch
+		}
+	}
+	return nil
+}
+
+func (x *MoveFrame) GetSync() bool {
+	if x != nil {
+		if x, ok := x.Kind.(*MoveFrame_Sync); ok {
+			return x.Sync
+		}
+	}
+	return false
+}
+
+func (x *MoveFrame) GetEndPauseMs() int64 {
+	if x != nil {
+		if x, ok := x.Kind.(*MoveFrame_EndPauseMs); ok {
+			return x.EndPauseMs
+		}
+	}
+	return 0
+}
+
+type isMoveFrame_Kind interface {
+	isMoveFrame_Kind()
+}
+
+type MoveFrame_Hello struct {
+	Hello *MoveHello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"` // the first frame; the target deletes any older copy
+}
+
+type MoveFrame_Batch struct {
+	Batch []byte `protobuf:"bytes,2,opt,name=batch,proto3,oneof"` // rows and changes of counters, encoded as the body of a log entry
+}
+
+type MoveFrame_Sync struct {
+	Sync bool `protobuf:"varint,3,opt,name=sync,proto3,oneof"` // the target's in-sync members fsync the batches so far
+}
+
+type MoveFrame_EndPauseMs struct {
+	EndPauseMs int64 `protobuf:"varint,4,opt,name=end_pause_ms,json=endPauseMs,proto3,oneof"` // the source was sealed this long ago, and has sent everything; the target asks for the switch
+}
+
+func (*MoveFrame_Hello) isMoveFrame_Kind() {}
+
+func (*MoveFrame_Batch) isMoveFrame_Kind() {}
+
+func (*MoveFrame_Sync) isMoveFrame_Kind() {}
+
+func (*MoveFrame_EndPauseMs) isMoveFrame_Kind() {}
+
+type MoveAck struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MoveAck) Reset() {
+	*x = MoveAck{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MoveAck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MoveAck) ProtoMessage() {}
+
+func (x *MoveAck) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
+func (*MoveAck) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+}
+
 var File_atoll_v1_replication_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_replication_proto_rawDesc = "" +
@@ -5543,7 +5778,24 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x17\n" +
 	"\afrom_ms\x18\x03 \x01(\x03R\x06fromMs\x12\x13\n" +
-	"\x05to_ms\x18\x04 \x01(\x03R\x04toMs*\x96\x01\n" +
+	"\x05to_ms\x18\x04 \x01(\x03R\x04toMs\"\xd7\x01\n" +
+	"\tMoveHello\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
+	"\n" +
+	"to_node_id\x18\x02 \x01(\tR\btoNodeId\x12!\n" +
+	"\fwire_version\x18\x03 \x01(\rR\vwireVersion\x12.\n" +
+	"\x13metadata_history_id\x18\x04 \x01(\tR\x11metadataHistoryId\x12!\n" +
+	"\fnamespace_id\x18\x05 \x01(\x04R\vnamespaceId\x12\x17\n" +
+	"\amove_id\x18\x06 \x01(\x04R\x06moveId\"\x92\x01\n" +
+	"\tMoveFrame\x12+\n" +
+	"\x05hello\x18\x01 \x01(\v2\x13.atoll.v1.MoveHelloH\x00R\x05hello\x12\x16\n" +
+	"\x05batch\x18\x02 \x01(\fH\x00R\x05batch\x12\x14\n" +
+	"\x04sync\x18\x03 \x01(\bH\x00R\x04sync\x12\"\n" +
+	"\fend_pause_ms\x18\x04 \x01(\x03H\x00R\n" +
+	"endPauseMsB\x06\n" +
+	"\x04kind\"\t\n" +
+	"\aMoveAck*\x96\x01\n" +
 	"\fFollowAction\x12\x1d\n" +
 	"\x19FOLLOW_ACTION_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FOLLOW_ACTION_CONTINUE\x10\x01\x12\x15\n" +
@@ -5593,7 +5845,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x11BACKUPS_OP_VERIFY\x10\x05\x12\x14\n" +
 	"\x10BACKUPS_OP_PROBE\x10\x06\x12\x14\n" +
 	"\x10BACKUPS_OP_CLAIM\x10\a\x12\x16\n" +
-	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xc9\x06\n" +
+	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xfd\x06\n" +
 	"\vReplication\x12<\n" +
 	"\x06Follow\x12\x15.atoll.v1.SinkMessage\x1a\x17.atoll.v1.SourceMessage(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.atoll.v1.SnapshotRequest\x1a\x17.atoll.v1.SnapshotFrame0\x01\x12B\n" +
@@ -5607,7 +5859,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04Lost\x12\x15.atoll.v1.LostRequest\x1a\x16.atoll.v1.LostResponse\x12>\n" +
 	"\aUnflush\x12\x18.atoll.v1.UnflushRequest\x1a\x19.atoll.v1.UnflushResponse\x12>\n" +
 	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
-	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponseB.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
+	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse\x122\n" +
+	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
 
 var (
 	file_atoll_v1_replication_proto_rawDescOnce sync.Once
@@ -5622,7 +5875,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -5686,37 +5939,40 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*BackupProgress)(nil),   // 59: atoll.v1.BackupProgress
 	(*StoredBackup)(nil),     // 60: atoll.v1.StoredBackup
 	(*StoredLog)(nil),        // 61: atoll.v1.StoredLog
-	nil,                      // 62: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 63: atoll.v1.Position
-	(*Member)(nil),           // 64: atoll.v1.Member
-	(*EpochStart)(nil),       // 65: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 66: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 67: atoll.v1.BackupState
+	(*MoveHello)(nil),        // 62: atoll.v1.MoveHello
+	(*MoveFrame)(nil),        // 63: atoll.v1.MoveFrame
+	(*MoveAck)(nil),          // 64: atoll.v1.MoveAck
+	nil,                      // 65: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 66: atoll.v1.Position
+	(*Member)(nil),           // 67: atoll.v1.Member
+	(*EpochStart)(nil),       // 68: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 69: atoll.v1.ViewFrame
+	(*BackupState)(nil),      // 70: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	63, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	64, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	65, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	66, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	67, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	68, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	64, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	67, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	15, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	16, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	14, // 9: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
 	11, // 10: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	12, // 11: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	13, // 12: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	66, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	63, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	64, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	65, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	64, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	63, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	63, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	69, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	66, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	67, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	68, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	67, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	66, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	66, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	23, // 20: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	24, // 21: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	66, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	69, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	25, // 23: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	26, // 24: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
 	29, // 25: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
@@ -5732,7 +5988,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	41, // 35: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
 	43, // 36: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
 	3,  // 37: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	62, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	65, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
 	2,  // 39: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
 	47, // 40: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
 	48, // 41: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
@@ -5744,42 +6000,45 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	5,  // 47: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
 	6,  // 48: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
 	7,  // 49: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	67, // 50: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	70, // 50: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
 	60, // 51: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
 	61, // 52: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
 	59, // 53: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
 	59, // 54: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	10, // 55: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	22, // 56: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	28, // 57: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	18, // 58: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	20, // 59: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	33, // 60: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	37, // 61: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	39, // 62: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	42, // 63: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	49, // 64: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	45, // 65: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	55, // 66: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	57, // 67: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	17, // 68: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	27, // 69: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	35, // 70: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	19, // 71: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	21, // 72: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	34, // 73: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	38, // 74: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	40, // 75: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	44, // 76: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	50, // 77: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	46, // 78: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	56, // 79: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	58, // 80: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	68, // [68:81] is the sub-list for method output_type
-	55, // [55:68] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	62, // 55: atoll.v1.MoveFrame.hello:type_name -> atoll.v1.MoveHello
+	10, // 56: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	22, // 57: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	28, // 58: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	18, // 59: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	20, // 60: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	33, // 61: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	37, // 62: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	39, // 63: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	42, // 64: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	49, // 65: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	45, // 66: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	55, // 67: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	57, // 68: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	63, // 69: atoll.v1.Replication.Move:input_type -> atoll.v1.MoveFrame
+	17, // 70: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	27, // 71: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	35, // 72: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	19, // 73: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	21, // 74: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	34, // 75: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	38, // 76: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	40, // 77: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	44, // 78: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	50, // 79: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	46, // 80: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	56, // 81: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	58, // 82: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	64, // 83: atoll.v1.Replication.Move:output_type -> atoll.v1.MoveAck
+	70, // [70:84] is the sub-list for method output_type
+	56, // [56:70] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -5807,13 +6066,19 @@ func file_atoll_v1_replication_proto_init() {
 		(*SnapshotFrame_Chunk)(nil),
 		(*SnapshotFrame_End)(nil),
 	}
+	file_atoll_v1_replication_proto_msgTypes[55].OneofWrappers = []any{
+		(*MoveFrame_Hello)(nil),
+		(*MoveFrame_Batch)(nil),
+		(*MoveFrame_Sync)(nil),
+		(*MoveFrame_EndPauseMs)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   55,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

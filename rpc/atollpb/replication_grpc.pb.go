@@ -34,6 +34,7 @@ const (
 	Replication_Unflush_FullMethodName  = "/atoll.v1.Replication/Unflush"
 	Replication_Restore_FullMethodName  = "/atoll.v1.Replication/Restore"
 	Replication_Backups_FullMethodName  = "/atoll.v1.Replication/Backups"
+	Replication_Move_FullMethodName     = "/atoll.v1.Replication/Move"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -68,6 +69,8 @@ type ReplicationClient interface {
 	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error)
+	// Move transfers a namespace from the primary of its group to the primary of another. Since format version 3.
+	Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error)
 }
 
 type replicationClient struct {
@@ -247,6 +250,19 @@ func (c *replicationClient) Backups(ctx context.Context, in *BackupsRequest, opt
 	return out, nil
 }
 
+func (c *replicationClient) Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[7], Replication_Move_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MoveFrame, MoveAck]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_MoveClient = grpc.BidiStreamingClient[MoveFrame, MoveAck]
+
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -279,6 +295,8 @@ type ReplicationServer interface {
 	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(context.Context, *BackupsRequest) (*BackupsResponse, error)
+	// Move transfers a namespace from the primary of its group to the primary of another. Since format version 3.
+	Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -327,6 +345,9 @@ func (UnimplementedReplicationServer) Restore(context.Context, *RestoreRequest) 
 }
 func (UnimplementedReplicationServer) Backups(context.Context, *BackupsRequest) (*BackupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backups not implemented")
+}
+func (UnimplementedReplicationServer) Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error {
+	return status.Error(codes.Unimplemented, "method Move not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -518,6 +539,13 @@ func _Replication_Backups_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Replication_Move_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(ReplicationServer).Move(&grpc.GenericServerStream[MoveFrame, MoveAck]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Replication_MoveServer = grpc.BidiStreamingServer[MoveFrame, MoveAck]
+
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -588,6 +616,12 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 			StreamName:    "Edits",
 			Handler:       _Replication_Edits_Handler,
 			ServerStreams: true,
+		},
+		{
+			StreamName:    "Move",
+			Handler:       _Replication_Move_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
 		},
 	},
 	Metadata: "atoll/v1/replication.proto",

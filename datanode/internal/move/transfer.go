@@ -1,0 +1,108 @@
+package move
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// straysMax limits the stray copies in one report. The others are reported as operators resolve these.
+const straysMax = 1024
+
+// transfer is one primary's side of one attempt to move a namespace.
+type transfer struct {
+	worker    *Worker
+	primary   primary // Its view shows the move as open.
+	namespace uint64
+	move      uint64
+	history   string
+
+	// Guarded by Worker.mu.
+	phase            atollpb.MovePhase
+	copied, expected uint64 // In bytes.
+	lagBytes         uint64
+	sealedAt         time.Time
+}
+
+// track lists a transfer in the node's reports until the result is called.
+func (w *Worker) track(t *transfer) (untrack func()) {
+	t.update(func() { w.transfers[t], t.phase = true, atollpb.MovePhase_MOVE_PHASE_COPYING })
+	return func() {
+		t.update(func() {
+			delete(w.transfers, t)
+			w.ended = append(w.ended, t.namespace)
+		})
+	}
+}
+
+// update calls f under the lock that guards the transfer's progress.
+func (t *transfer) update(f func()) {
+	t.worker.mu.Lock()
+	defer t.worker.mu.Unlock()
+	f()
+}
+
+// abort asks the metadata service to end the attempt. The controller then decides whether to try again.
+func (t *transfer) abort(ctx context.Context, cause error) {
+	log := t.worker.cfg.Log.With("namespace_id", t.namespace, "move", t.move)
+	log.Warn("giving up this attempt to move a namespace", "err", cause)
+	err := t.ask(ctx, &atollpb.ChangeMoveRequest{Change: atollpb.MoveChange_MOVE_CHANGE_ABORT, Reason: strings.ToValidUTF8(cause.Error(), "?")})
+	if err != nil && ctx.Err() == nil {
+		log.Info("the move was not aborted", "err", err)
+	}
+}
+
+// ask sends a request about the move until the metadata service answers, or ctx ends.
+func (t *transfer) ask(ctx context.Context, r *atollpb.ChangeMoveRequest) error {
+	r.NamespaceId, r.MoveId = t.namespace, t.move
+	for backoff := (retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}); ; {
+		err := t.worker.change(ctx, t.primary, r)
+		if _, refused := errors.AsType[refusal](err); err == nil || refused || !backoff.Wait(ctx) {
+			return err
+		}
+	}
+}
+
+// setStray records whether the group's copy of a namespace disagrees with the view. Only Run calls it.
+func (w *Worker) setStray(id uint64, stray bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !stray {
+		delete(w.strays, id)
+		return
+	}
+	c := w.primary.store.Copy(id)
+	w.strays[id] = &atollpb.CopyReport{
+		NamespaceId: id, Phase: uint32(c.Phase), Move: c.Move, SealedBy: c.SealedBy, History: c.History,
+		Keys: uint64(max(w.primary.store.Usage(id).Keys, 0)),
+	}
+}
+
+// Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
+// sorted by namespace.
+func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for t := range w.transfers {
+		m := &atollpb.MoveProgress{
+			NamespaceId: t.namespace, MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
+		}
+		if !t.sealedAt.IsZero() {
+			m.PauseMs = time.Since(t.sealedAt).Milliseconds()
+		}
+		moves = append(moves, m)
+	}
+	slices.SortFunc(moves, func(a, b *atollpb.MoveProgress) int { return cmp.Compare(a.NamespaceId, b.NamespaceId) })
+	ids := slices.Sorted(maps.Keys(w.strays))
+	for _, id := range ids[:min(len(ids), straysMax)] {
+		strays = append(strays, w.strays[id])
+	}
+	return moves, strays
+}

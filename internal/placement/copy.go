@@ -1,0 +1,76 @@
+package placement
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// This file has a primary's decisions about its group's Copy. Each returns the Copy to commit, which the store accepts
+// only if the present one is still c. The primary's view, and so its Admission, may be out of date.
+
+// Sends returns the open move if the primary of a.Group in the given epoch is its source. Otherwise it returns nil.
+func Sends(a Admission, epoch uint64) *atollpb.Move {
+	if m := a.Placement.GetMove(); m != nil && Owner(a.Placement) == a.Group && m.SourceEpoch == epoch {
+		return m
+	}
+	return nil
+}
+
+// Seal returns the source's Copy once the move has stopped its commands. It fails unless the move is open and the group
+// serves the namespace. A source that finds its own seal after a restart therefore gives the move up.
+func Seal(a Admission, epoch, move uint64, c Copy) (Copy, error) {
+	if m := Sends(a, epoch); m == nil || m.Id != move {
+		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
+	}
+	if err := Check(a, c); err != nil {
+		return c, fmt.Errorf("group %d doesn't serve the namespace: %w", a.Group, err)
+	}
+	c.SealedBy, c.History = move, a.History
+	return c, nil
+}
+
+// Unseal returns the Copy without its seal, if the view shows that the move which sealed it was aborted.
+func Unseal(a Admission, c Copy) (next Copy, ok bool) {
+	if c.SealedBy == 0 || Check(a, c) != nil {
+		return c, false
+	}
+	c.SealedBy = 0
+	return c, true
+}
+
+// Begin returns the Copy that replaces the target's older rows at the start of a move. A move begins only once, because
+// a target that has completed its copy may have been made the owner without knowing it yet.
+func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
+	switch m := a.Placement.GetMove(); {
+	case m == nil || m.Id != move || m.Target != a.Group || m.TargetEpoch != epoch:
+		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
+	case c.History == a.History && max(c.Move, c.SealedBy) >= move:
+		return c, errors.New("the transfer was interrupted, and has to start again")
+	case c.History != a.History && c.Phase == Complete && c != Copy{}:
+		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first", a.Group)
+	}
+	return Copy{Phase: Incoming, Move: move, History: a.History}, nil
+}
+
+// Arrive returns the target's Copy once it has all rows. c is the result of Begin.
+func Arrive(c Copy) Copy {
+	c.Phase = Complete
+	return c
+}
+
+// Drop returns the listing of the group's stale copy if it is due, or else nil. The primary then commits next, unless
+// that equals c, and reports the listing as dropped. Drop leaves a copy that the listing doesn't cover.
+//
+// A group without any rows commits a Copy too. It keeps a delayed Begin of the aborted move from succeeding.
+func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atollpb.StaleCopy) {
+	s := StaleIn(a.Placement, a.Group)
+	if s == nil || Owner(a.Placement) == a.Group || nowMs < s.DropAtMs && !diskLow {
+		return c, nil
+	}
+	if Covers(s, a.History, c) || c.Phase == Dropped && c.History != a.History {
+		return Copy{Phase: Dropped, Move: s.Move, History: a.History}, s
+	}
+	return c, s
+}
