@@ -28,6 +28,7 @@ const CommandBytes = store.MaxTxBytes
 type Config struct {
 	Dir         string // The data directory. It must exist, and no other process may use it.
 	NodeID      string
+	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
 	Version     string
 	RESPAddr    string // The host:port that is advertised to clients.
 	ClusterAddr string // The host:port that is advertised to other nodes.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -24,12 +25,19 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		RespAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr, Version: n.cfg.Version, HasData: n.identity.HasData(),
 		BeginEmpty: n.cfg.BeginEmpty, WireVersion: rpc.WireVersion, FormatVersion: rpc.FormatNewest, Boot: n.member.Boot(),
+		GroupId: cmp.Or(n.identity.Joined().GetGroup().GetId(), n.cfg.Group),
 	}
 	if s := n.member.Store(); s != nil {
 		r.HasData, r.DataHistoryId = true, cmp.Or(s.Applied().History, s.Log().State().History)
 		r.DataEpoch = s.Log().State().LastEpoch
 	}
 	return r
+}
+
+// groupID returns the id of the group that the node has joined. Before the first join, the node's invitation may still
+// name another group.
+func (n *Node) groupID() uint32 {
+	return cmp.Or(n.identity.Joined().GetGroup().GetId(), n.cfg.Group, placement.FirstGroup)
 }
 
 // placement returns the node's group and its members, as of the last successful join.

@@ -77,6 +77,9 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if joined := id.Joined().GetGroup().GetId(); joined != 0 && c.Group != 0 && joined != c.Group {
+		return nil, fmt.Errorf("group: the data directory %s belongs to group %d, not %d: give that group or none, or an empty data directory", c.Dir, joined, c.Group)
+	}
 	n := &Node{cfg: c, identity: id, conns: membership.NewConns(c.Identity), cache: pebble.NewCache(c.BlockCacheBytes)}
 	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
@@ -111,7 +114,7 @@ func (n *Node) openParts() error {
 	}
 	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
 	n.member = replication.NewMember(replication.Config{
-		FS: vfs.Default, Dir: n.cfg.Dir, GroupID: tenant.GroupID(n.identity.Joined().GetGroup()), NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
+		FS: vfs.Default, Dir: n.cfg.Dir, GroupID: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
 		Peers: n.placement, NoteData: n.identity.NoteData, BeginEpoch: n.beginEpoch, Lease: n.askLease, TimeoutScale: n.cfg.TimeoutScale,

@@ -47,13 +47,13 @@ func (n *Node) buildServer() error {
 		Yield: n.yield, Log: n.cfg.Log,
 	})
 	n.relay = relay.New(relay.Config{
-		GroupID: n.member.GroupID(), NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
+		GroupID: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
 		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.hasApplied, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
 	})
 	n.executor = ex
 	n.hookExecutor.Store(ex)
 	forwarding := forward.Config{
-		NodeID: n.cfg.NodeID, GroupID: n.member.GroupID(), ClusterID: n.identity.ClusterID, Views: n.views,
+		NodeID: n.cfg.NodeID, GroupID: n.groupID, ClusterID: n.identity.ClusterID, Views: n.views,
 		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.Silent,
 	}
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)

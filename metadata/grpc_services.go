@@ -150,6 +150,7 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 		NodeID: r.NodeId, Incarnation: r.Incarnation, RESPAddr: r.RespAddr, ClusterAddr: r.ClusterAddr, Version: r.Version,
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
 		DataEpoch: r.DataEpoch, FormatVersion: raft.State().Readable(r.FormatVersion), Boot: raft.State().Boot(r.Boot),
+		Group: raft.State().GroupField(r.GroupId),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 
@@ -181,19 +182,20 @@ func (s *metadataService) checkIDFree(ctx context.Context, nodeID, incarnation, 
 
 // checkNewestData checks that a restarted primary has the newest data before it gets a new epoch. Metadata that was
 // restored from an old backup may not know that another node has been the primary since. So if the caller's data is
-// newer than the metadata, every other node must report its log position first.
+// newer than the metadata, every other node of its group must report its log position first.
 func (s *metadataService) checkNewestData(ctx context.Context, r *atollpb.BeginEpochRequest) error {
 	reports, err := s.node.control.Reports(ctx)
 	if err != nil {
 		return statusError(err)
 	}
+	group := s.node.consensus.State().GroupOf(r.NodeId)
 	for _, report := range reports {
 		switch {
-		case report.NodeId == r.NodeId:
-		case report.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED && r.DataEpoch > s.node.consensus.State().GroupOf(r.NodeId).GetEpoch():
+		case report.NodeId == r.NodeId, !raftfsm.HasMember(group, report.NodeId):
+		case report.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED && r.DataEpoch > group.GetEpoch():
 			return status.Errorf(codes.Unavailable, "the metadata is older than the data, and node %q may have been the primary since: start it, or forget it (atoll node remove)", report.NodeId)
 		case report.Written.GetEpoch() > r.DataEpoch:
-			return status.Errorf(codes.Unavailable, "the metadata is older than the data, and node %q was the primary since: atoll group promote 1 %s --accept-loss", report.NodeId, report.NodeId)
+			return status.Errorf(codes.Unavailable, "the metadata is older than the data, and node %q was the primary since: atoll group promote %d %s --accept-loss", report.NodeId, group.Id, report.NodeId)
 		}
 	}
 	return nil

@@ -7,11 +7,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// firstGroup is the id of the replication group that a new cluster has. This release supports no further groups.
-const firstGroup = 1
+// firstGroup is the id of the replication group that a new cluster has.
+const firstGroup = placement.FirstGroup
 
 // InitCluster creates the cluster record, the default namespace with an admin token, and the first replication group.
 // It is refused if the cluster is already initialised.
@@ -193,7 +194,7 @@ func (c *UpdateCluster) apply(t *txn) (Result, *Error) {
 	if err := validateSwitch("require_token", c.RequireToken); err != nil {
 		return Result{}, err
 	}
-	if err := t.offers("default_durability", c.DefaultDurability); err != nil {
+	if err := t.offers(firstGroup, "default_durability", c.DefaultDurability); err != nil {
 		return Result{}, err
 	}
 	cluster := clone(old)

@@ -1,9 +1,12 @@
 package raftfsm
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 	grouprules "github.com/atolldb/atoll/rpc/group"
@@ -128,7 +131,9 @@ type ConfigureGroup struct {
 	MinInSync        uint64
 	FailoverAfterMs  int64
 	Failover         Switch
-	ExpectedRevision uint64 // compare-and-set on Group.ModifiedRevision; 0 skips the check
+	ExpectedRevision uint64     // compare-and-set on Group.ModifiedRevision; 0 skips the check
+	Labels           []SetLabel // Added in version 2 of the command.
+	Draining         Switch     // A draining group takes no new namespaces.
 }
 
 func (c *ConfigureGroup) fields(f *fields) {
@@ -137,22 +142,33 @@ func (c *ConfigureGroup) fields(f *fields) {
 	f.i64(&c.FailoverAfterMs)
 	enum(f, &c.Failover)
 	f.u64(&c.ExpectedRevision)
+	if f.version >= 2 {
+		list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
+		enum(f, &c.Draining)
+	}
 }
 
 func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
-	group, r, err := t.recordOf(c.GroupID)
-	if err != nil {
+	old := t.Group(c.GroupID)
+	// Labels and draining need no failover configuration, which a group without nodes lacks.
+	placementOnly := (len(c.Labels) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
+	_, r, err := t.recordOf(c.GroupID)
+	if err != nil && (old == nil || !placementOnly) {
 		return Result{}, err
 	}
-	if c.ExpectedRevision != 0 && c.ExpectedRevision != group.ModifiedRevision {
-		return Result{}, refuse(CodeConflict, fieldRevision, "group %d changed at revision %d", group.Id, group.ModifiedRevision)
+	if c.ExpectedRevision != 0 && c.ExpectedRevision != old.ModifiedRevision {
+		return Result{}, refuse(CodeConflict, fieldRevision, "group %d changed at revision %d", old.Id, old.ModifiedRevision)
 	}
+	group := clone(old)
 	next, err := c.configure(r, t.index)
-	if err != nil {
+	if err := cmp.Or(err, validateSwitch("draining", c.Draining), setLabels("group", &group.Labels, c.Labels)); err != nil {
 		return Result{}, err
 	}
+	c.Draining.apply(&group.Draining)
 	if next.Revision != r.Revision {
 		t.putRecord(group, next)
+	} else if !proto.Equal(group, old) {
+		t.putGroup(group)
 	}
 	return t.done(), nil
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
@@ -21,6 +22,8 @@ type CreateNamespace struct {
 	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 3 of the command.
 	IgnoreSelect bool
 	Eviction     atollpb.EvictionPolicy // Added in version 4 of the command.
+	Group        uint32                 // The owner; 0 means the first group. Added in version 5 of the command.
+	ClusterMode  bool
 }
 
 func (c *CreateNamespace) fields(f *fields) {
@@ -37,6 +40,10 @@ func (c *CreateNamespace) fields(f *fields) {
 	if f.version >= 4 {
 		enum(f, &c.Eviction)
 	}
+	if f.version >= 5 {
+		enum(f, &c.Group)
+		f.boolean(&c.ClusterMode)
+	}
 }
 
 func (c *CreateNamespace) demands(reader) uint64 { return durabilityDemands(c.Durability) }
@@ -45,15 +52,17 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	if err := cmp.Or(ValidateName(c.Name), t.offers("durability", c.Durability), t.nameFree(c.Name)); err != nil {
+	placed, refusal := t.placeIn(c.Group)
+	if err := cmp.Or(ValidateName(c.Name), refusal, t.offers(placement.Owner(placed), "durability", c.Durability), t.nameFree(c.Name)); err != nil {
 		return Result{}, err
 	}
 	namespace := &atollpb.Namespace{
 		Id: t.index, Name: c.Name, CreatedMs: t.timeMs,
 		State:      atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE,
 		Durability: t.durabilityOfNew(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
+		Placement: placed, ClusterMode: c.ClusterMode,
 	}
-	if err := setLabels(namespace, c.Labels); err != nil {
+	if err := setLabels("namespace", &namespace.Labels, c.Labels); err != nil {
 		return Result{}, err
 	}
 	if err := setLimits(namespace, c.Limits); err != nil {
@@ -105,6 +114,7 @@ type UpdateNamespace struct {
 	IgnoreSelect Switch
 	SetEviction  bool // Whether to change Eviction. Added in version 5 of the command.
 	Eviction     atollpb.EvictionPolicy
+	ClusterMode  Switch // Added in version 6 of the command.
 }
 
 func (c *UpdateNamespace) unaudited() bool { return c.Own }
@@ -141,6 +151,9 @@ func (c *UpdateNamespace) fields(f *fields) {
 		f.boolean(&c.SetEviction)
 		enum(f, &c.Eviction)
 	}
+	if f.version >= 6 {
+		enum(f, &c.ClusterMode)
+	}
 }
 
 func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
@@ -161,10 +174,11 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	c.Suspended.apply(&namespace.Suspended)
 	c.ReadOnly.apply(&namespace.ReadOnly)
 	c.IgnoreSelect.apply(&namespace.IgnoreSelect)
+	c.ClusterMode.apply(&namespace.ClusterMode)
 	if err := c.setNotify(namespace); err != nil {
 		return Result{}, err
 	}
-	if err := setLabels(namespace, c.Labels); err != nil {
+	if err := setLabels("namespace", &namespace.Labels, c.Labels); err != nil {
 		return Result{}, err
 	}
 	if err := setLimits(namespace, c.Limits); err != nil {
@@ -206,10 +220,11 @@ func (c *UpdateNamespace) setEviction(namespace *atollpb.Namespace) *Error {
 
 func (c *UpdateNamespace) validate(t *txn, old *atollpb.Namespace) *Error {
 	if err := cmp.Or(
-		t.offers("durability", c.Durability),
+		t.offers(placement.Owner(old.Placement), "durability", c.Durability),
 		validateSwitch("suspended", c.Suspended),
 		validateSwitch("read_only", c.ReadOnly),
 		validateSwitch("ignore_select", c.IgnoreSelect),
+		validateSwitch("cluster_mode", c.ClusterMode),
 	); err != nil {
 		return err
 	}

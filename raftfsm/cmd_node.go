@@ -35,6 +35,8 @@ type RegisterNode struct {
 	DataEpoch     uint64 // Epoch of the node's last log entry. Added in version 2 of the command.
 	FormatVersion uint64 // A format version that the node can read (see State.Readable). Added in version 3 of the command.
 	Boot          string // The node's boot id, which changes at each reboot. Added in version 3 of the command.
+	// Group is the group that the node is configured for or has joined before, or 0. Added in version 4 of the command.
+	Group uint32
 }
 
 func (c *RegisterNode) fields(f *fields) {
@@ -53,6 +55,9 @@ func (c *RegisterNode) fields(f *fields) {
 	if f.version >= 3 {
 		f.u64(&c.FormatVersion)
 		f.str(&c.Boot)
+	}
+	if f.version >= 4 {
+		enum(f, &c.Group)
 	}
 }
 
@@ -78,7 +83,11 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := t.Reads(c.NodeID, c.FormatVersion); err != nil {
 		return Result{}, err
 	}
-	group, node := t.GroupOf(c.NodeID), t.Node(c.NodeID)
+	group, err := t.groupToJoin(c.NodeID, c.Group)
+	if err != nil {
+		return Result{}, err
+	}
+	node := t.Node(c.NodeID)
 	if err := c.validateData(t, group); err != nil {
 		return Result{}, err
 	}
@@ -122,6 +131,8 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	began := uint64(0)
 	if len(group.Epochs) > 0 {
 		began = group.Epochs[0].Epoch
+	} else if group.Id != firstGroup {
+		began = max(group.Epoch, group.CreatedRevision) // The group has had no node since this revision.
 	}
 	switch {
 	case !c.HasData || knowsHistory(group, c.DataHistoryID):
@@ -142,12 +153,12 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	return validateID("data_history_id", c.DataHistoryID)
 }
 
-// goesWithout returns an error if node id must not begin a new epoch, because another registered node has newer data.
+// goesWithout returns an error if node id must not begin a new epoch, because another node of its group has newer data.
 // Data is newer if its epoch is above both the given epoch and the group's epoch. The other node would take a full sync
 // and lose that data.
 func (t *txn) goesWithout(group *atollpb.Group, id string, epoch uint64) *Error {
 	for node := range t.Nodes() {
-		if node.Id != id && node.DataEpoch > max(group.Epoch, epoch) {
+		if node.Id != id && HasMember(group, node.Id) && node.DataEpoch > max(group.Epoch, epoch) {
 			return refuse(CodePrecondition, "data_epoch",
 				"the metadata is older than the data of node %q: atoll group promote %d %s --accept-loss goes on from it, atoll node remove %s without it", node.Id, group.Id, node.Id, node.Id)
 		}
@@ -231,8 +242,8 @@ func newest[T any](list []T, n int) []T {
 }
 
 // RemoveNode removes a data node from the cluster, and revokes its public key's permission to act as a data node. It
-// also works for a node that has a certificate but never registered. The primary and the target of a promotion can't be
-// removed.
+// also works for a node that has a certificate but never registered. The target of a promotion can't be removed.
+// Neither can a primary, unless it is the last node of a group that owns nothing.
 type RemoveNode struct {
 	ID string
 }
@@ -248,6 +259,12 @@ func (c *RemoveNode) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodeNotFound, "node", "node %q was not found", c.ID)
 	}
 	for group := range t.Groups() {
+		if group.Primary == c.ID && group.Id != firstGroup && len(group.Replicas) == 0 {
+			if err := t.vacate(group); err != nil {
+				return Result{}, err
+			}
+			break
+		}
 		if group.Primary == c.ID {
 			return Result{}, refuse(CodePrecondition, "node", "node %q is the primary of group %d: promote another node first", c.ID, group.Id)
 		}

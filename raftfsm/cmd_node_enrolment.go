@@ -62,6 +62,7 @@ type CreateInvite struct {
 	// If set, only the node with this id may use the invitation, and it may replace an enrolled node of that id. If
 	// empty, any new node may use it.
 	NodeID string
+	Group  uint32 // The group that a data node must join, or 0. Added in version 2 of the command.
 }
 
 func (c *CreateInvite) fields(f *fields) {
@@ -71,6 +72,9 @@ func (c *CreateInvite) fields(f *fields) {
 	f.i64(&c.ExpiresMs)
 	f.u64(&c.UsesMax)
 	f.str(&c.NodeID)
+	if f.version >= 2 {
+		enum(f, &c.Group)
+	}
 }
 
 func (c *CreateInvite) validate(t *txn) *Error {
@@ -97,8 +101,14 @@ func (c *CreateInvite) validate(t *txn) *Error {
 		return refuse(CodeInvalid, "expires_at", "expires_at is not in the future")
 	case c.ExpiresMs > t.timeMs+inviteLifeMsMax:
 		return refuse(CodeInvalid, "expires_at", "expires_at is more than a year from now")
+	case c.Group == 0:
+		return nil
+	case !slices.Contains(c.Roles, atollpb.NodeRole_NODE_ROLE_DATA):
+		return refuse(CodeInvalid, "group", "group is only for data nodes, and the role is meta")
+	case t.Group(c.Group) == nil:
+		return refuse(CodePrecondition, "group", "group %d doesn't exist", c.Group)
 	}
-	return nil
+	return otherGroup(t.GroupOf(c.NodeID), c.NodeID, c.Group)
 }
 
 func (c *CreateInvite) apply(t *txn) (Result, *Error) {
@@ -124,6 +134,7 @@ func (c *CreateInvite) apply(t *txn) (Result, *Error) {
 	}
 	t.putInvite(&atollpb.Invite{
 		Id: c.ID, Hash: c.Hash, Roles: c.Roles, CreatedMs: t.timeMs, ExpiresMs: c.ExpiresMs, UsesMax: uint32(c.UsesMax), NodeId: c.NodeID,
+		GroupId: c.Group,
 	})
 	result := t.done()
 	result.TokenIDs = []string{c.ID}
@@ -222,7 +233,7 @@ func (c *UseInvite) apply(t *txn) (Result, *Error) {
 		i.UsedBy = append(i.UsedBy, c.KeySHA256)
 		t.putInvite(i)
 	}
-	t.enrol(c.NodeID, c.KeySHA256, c.Roles, c.ID)
+	t.enrol(c.NodeID, c.KeySHA256, c.Roles, i)
 	return t.done(), nil
 }
 
@@ -247,12 +258,13 @@ func (c *EnrollNode) apply(t *txn) (Result, *Error) {
 	if t.Cluster() == nil {
 		return Result{}, notInitialised()
 	}
-	t.enrol(c.NodeID, c.KeySHA256, c.Roles, "")
+	t.enrol(c.NodeID, c.KeySHA256, c.Roles, nil)
 	return t.done(), nil
 }
 
-// enrol binds a key to a node id. If the node already has this key, the roles are added to its existing roles.
-func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite string) {
+// enrol binds a key to a node id. If the node already has this key, the roles are added to its existing roles. invite
+// may be nil.
+func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite *atollpb.Invite) {
 	old := t.NodeKey(nodeID)
 	sameKey := old != nil && bytes.Equal(old.KeySha256, key)
 	if sameKey {
@@ -263,9 +275,9 @@ func (t *txn) enrol(nodeID string, key []byte, roles []atollpb.NodeRole, invite 
 	if sameKey && slices.Equal(old.Roles, roles) {
 		return
 	}
-	k := &atollpb.NodeKey{NodeId: nodeID, KeySha256: key, Roles: roles, EnrolledMs: t.timeMs, InviteId: invite}
+	k := &atollpb.NodeKey{NodeId: nodeID, KeySha256: key, Roles: roles, EnrolledMs: t.timeMs, InviteId: invite.GetId(), GroupId: invite.GetGroupId()}
 	if sameKey {
-		k.AuthoritySha256 = old.AuthoritySha256
+		k.AuthoritySha256, k.GroupId = old.AuthoritySha256, cmp.Or(k.GroupId, old.GroupId)
 	}
 	t.note("node_key", nodeID, old, k)
 	t.insert(tableKeys, k)
@@ -285,6 +297,7 @@ func (t *txn) expel(nodeID string) bool {
 		return false
 	}
 	left := clone(old)
+	left.GroupId = 0
 	left.Roles = slices.DeleteFunc(left.Roles, func(r atollpb.NodeRole) bool { return r == atollpb.NodeRole_NODE_ROLE_DATA })
 	if len(left.Roles) == 0 {
 		left.EnrolledMs = t.timeMs

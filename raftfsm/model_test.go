@@ -183,7 +183,7 @@ func (v *model) apply(d *atollpb.ViewFrame) {
 	merge(v.namespaces, d.RemovedNamespaces, d.Namespaces, (*atollpb.Namespace).GetId)
 	merge(v.tokens, d.RemovedTokens, d.Tokens, (*atollpb.Token).GetId)
 	merge(v.nodes, d.RemovedNodes, d.Nodes, (*atollpb.Node).GetId)
-	merge(v.groups, nil, d.Groups, (*atollpb.Group).GetId)
+	merge(v.groups, d.RemovedGroups, d.Groups, (*atollpb.Group).GetId)
 	v.revision = d.Revision
 }
 

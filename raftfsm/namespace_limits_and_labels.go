@@ -136,8 +136,8 @@ func ValidateLabelKey(key string) *Error {
 
 func compareLabel(l *atollpb.Label, key string) int { return strings.Compare(l.Key, key) }
 
-// setLabels changes a namespace's labels, which stay in the order of their keys.
-func setLabels(namespace *atollpb.Namespace, changes []SetLabel) *Error {
+// setLabels changes the labels of a namespace or group, as kind says. They stay in the order of their keys.
+func setLabels(kind string, labels *[]*atollpb.Label, changes []SetLabel) *Error {
 	for _, c := range changes {
 		if err := ValidateLabelKey(c.Key); err != nil {
 			return err
@@ -145,19 +145,19 @@ func setLabels(namespace *atollpb.Namespace, changes []SetLabel) *Error {
 		if err := validateText("labels."+c.Key, c.Value, LabelValueBytesMax); err != nil {
 			return err
 		}
-		i, found := slices.BinarySearchFunc(namespace.Labels, c.Key, compareLabel)
+		i, found := slices.BinarySearchFunc(*labels, c.Key, compareLabel)
 		switch {
 		case c.Remove && found:
-			namespace.Labels = slices.Delete(namespace.Labels, i, i+1)
+			*labels = slices.Delete(*labels, i, i+1)
 		case c.Remove:
 		case found:
-			namespace.Labels[i].Value = c.Value
+			(*labels)[i].Value = c.Value
 		default:
-			namespace.Labels = slices.Insert(namespace.Labels, i, &atollpb.Label{Key: c.Key, Value: c.Value})
+			*labels = slices.Insert(*labels, i, &atollpb.Label{Key: c.Key, Value: c.Value})
 		}
 	}
-	if n := len(namespace.Labels); n > LabelsMax {
-		return refuse(CodeInvalid, "labels", "labels: a namespace of %d labels: it takes at most %d", n, LabelsMax)
+	if n := len(*labels); n > LabelsMax {
+		return refuse(CodeInvalid, "labels", "labels: a %s of %d labels: it takes at most %d", kind, n, LabelsMax)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package raftfsm
 import (
 	"errors"
 	"iter"
-	"slices"
 
 	"github.com/hashicorp/go-memdb"
 
@@ -215,11 +214,11 @@ func (r reader) Group(id uint32) *atollpb.Group {
 	return first[*atollpb.Group](r, tableGroups, indexID, uint64(id))
 }
 
-// GroupOf returns the group of a data node. For a node that is in no group yet, it returns the group that the node will
-// join. It returns nil before the cluster is initialised.
+// GroupOf returns the group of a data node. For a node that is in no group, it returns the first group.
+// It returns nil before the cluster is initialised.
 func (r reader) GroupOf(nodeID string) *atollpb.Group {
 	for g := range r.Groups() {
-		if _, follows := slices.BinarySearch(g.Replicas, nodeID); follows || g.Primary == nodeID {
+		if HasMember(g, nodeID) {
 			return g
 		}
 	}

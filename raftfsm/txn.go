@@ -141,6 +141,12 @@ func (t *txn) putGroup(g *atollpb.Group) {
 	t.delta.Groups = put(t.delta.Groups, g, (*atollpb.Group).GetId)
 }
 
+func (t *txn) removeGroup(g *atollpb.Group) {
+	t.note("group", number(uint64(g.Id)), g, nil)
+	t.delete(tableGroups, g)
+	t.delta.RemovedGroups = append(t.delta.RemovedGroups, g.Id)
+}
+
 func number(id uint64) string { return strconv.FormatUint(id, 10) }
 
 // clone returns a copy of a record that the command may change.

@@ -50,6 +50,11 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 		reply, err = m.Join(ctx, request)
 		return err
 	})
+	// A metadata node of an older release ignores the requested group.
+	if got, want := reply.GetGroup().GetId(), request.GetGroupId(); got != 0 && want != 0 && got != want {
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"this node is set to join group %d, but the metadata service has put it in group %d: upgrade the cluster first, and remove the node (atoll node remove)", want, got)
+	}
 	return reply, err
 }
 

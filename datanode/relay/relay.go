@@ -47,7 +47,7 @@ func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + 64 }
 
 // Config holds a Relay's dependencies. Every field must be set.
 type Config struct {
-	GroupID   uint32
+	GroupID   func() uint32
 	NodeID    string
 	ClusterID func() string // empty before the node has joined
 	Views     *tenant.Views
@@ -151,7 +151,7 @@ func (r *Relay) membersOf(v *tenant.View) []string {
 	if v == nil {
 		return nil
 	}
-	g := v.Group(r.cfg.GroupID)
+	g := v.Group(r.cfg.GroupID())
 	return append(slices.Clone(g.GetReplicas()), g.GetPrimary())
 }
 

@@ -27,8 +27,8 @@ import (
 // Config configures a Member. Every field except Lost and TimeoutScale must be set.
 type Config struct {
 	FS          vfs.FS
-	Dir         string // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
-	GroupID     uint32 // The id of this node's replication group.
+	Dir         string        // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
+	GroupID     func() uint32 // Returns the id of this node's replication group, which is known once the node has joined.
 	NodeID      string
 	Incarnation string
 	ClusterAddr string        // The address that this node registers with the metadata service.
@@ -153,8 +153,9 @@ func NewMember(c Config) *Member {
 	return m
 }
 
-// GroupID returns the id of the member's group.
-func (m *Member) GroupID() uint32 { return m.cfg.GroupID }
+// GroupID returns the id of the member's group. A new node learns the id when it first joins, which is before it has a
+// view or a store, so callers must not keep a result from before then.
+func (m *Member) GroupID() uint32 { return m.cfg.GroupID() }
 
 // Store returns the node's current store, or nil if there is none yet. A full sync may close the store at any time, so
 // callers must check the result of Store.Enter.
@@ -335,7 +336,7 @@ func (m *Member) placement() Placement {
 	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
 		return p
 	}
-	return Placement{Group: v.Group(m.cfg.GroupID), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
+	return Placement{Group: v.Group(m.cfg.GroupID()), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
 }
 
 func (p Placement) address(id string) string {

@@ -43,12 +43,13 @@ type Change struct {
 	nodes             []*atollpb.Node
 	removedNodes      []string
 	groups            []*atollpb.Group
+	removedGroups     []uint32
 }
 
 // items is the number of records in the change.
 func (c *Change) items() int {
 	return len(c.namespaces) + len(c.removedNamespaces) + len(c.tokens) + len(c.removedTokens) +
-		len(c.nodes) + len(c.removedNodes) + len(c.groups)
+		len(c.nodes) + len(c.removedNodes) + len(c.groups) + len(c.removedGroups)
 }
 
 // Assembler reassembles the frames of one stream into changes. The zero value is ready to use.
@@ -100,6 +101,7 @@ func (c *Change) add(f *atollpb.ViewFrame) {
 	c.nodes = append(c.nodes, f.GetNodes()...)
 	c.removedNodes = append(c.removedNodes, f.GetRemovedNodes()...)
 	c.groups = append(c.groups, f.GetGroups()...)
+	c.removedGroups = append(c.removedGroups, f.GetRemovedGroups()...)
 }
 
 // Full returns a change that replaces any view with v.
@@ -134,6 +136,9 @@ func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 		}
 		for _, id := range c.removedNodes {
 			cut.RemovedNode(id)
+		}
+		for _, id := range c.removedGroups {
+			cut.RemovedGroup(id)
 		}
 		for _, id := range c.removedTokens {
 			cut.RemovedToken(id)
@@ -198,9 +203,12 @@ func (v *View) with(c *Change) *View {
 			out.nodes[n.GetId()] = n
 		}
 	}
-	if len(c.groups) > 0 || out.groups == nil {
+	if len(c.groups)+len(c.removedGroups) > 0 || out.groups == nil {
 		out.groups = make(map[uint32]*atollpb.Group, len(v.groups)+len(c.groups))
 		maps.Copy(out.groups, v.groups)
+		for _, id := range c.removedGroups {
+			delete(out.groups, id)
+		}
 		for _, g := range c.groups {
 			out.groups[g.GetId()] = g
 		}

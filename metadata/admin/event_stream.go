@@ -194,7 +194,7 @@ func (a *api) changes(after uint64) ([]event, uint64) {
 func changeJSON(state *raftfsm.State, d *atollpb.ViewFrame) adminapi.StateChange {
 	out := adminapi.StateChange{
 		FromRevision: d.FromRevision, Revision: d.Revision,
-		RemovedNamespaces: d.RemovedNamespaces, RemovedTokens: d.RemovedTokens, RemovedNodes: d.RemovedNodes,
+		RemovedNamespaces: d.RemovedNamespaces, RemovedTokens: d.RemovedTokens, RemovedNodes: d.RemovedNodes, RemovedGroups: d.RemovedGroups,
 	}
 	for _, n := range d.Namespaces {
 		if n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {

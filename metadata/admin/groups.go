@@ -14,10 +14,44 @@ import (
 
 func (a *api) registerGroups(h huma.API) {
 	const all, one = "/v1/groups", "/v1/groups/{id}"
+	register(h, http.MethodPost, all, "create-group", "Create a group without nodes", a.createGroup)
 	register(h, http.MethodGet, all, "list-groups", "List the groups", a.listGroups)
 	register(h, http.MethodGet, one, "get-group", "Show a group with the state of its members", a.getGroup)
 	register(h, http.MethodPatch, one, "update-group", "Change a group's settings", a.updateGroup)
+	register(h, http.MethodDelete, one, "remove-group", "Remove a group that has no nodes and no namespaces", a.removeGroup)
 	register(h, http.MethodPost, one+"/promote", "promote", "Make a replica the primary", a.promote)
+}
+
+type createGroupInput struct {
+	ChangeParams
+	Body adminapi.CreateGroup
+}
+
+func (a *api) createGroup(ctx context.Context, in *createGroupInput) (*tagged[adminapi.UpdatedGroup], error) {
+	result, state, err := a.proposeAndRead(ctx, &raftfsm.CreateGroup{ID: in.Body.ID, Labels: labelsOf(in.Body.Labels)}, in.ChangeParams)
+	if err != nil {
+		return nil, err
+	}
+	for g := range state.Groups() {
+		if g.CreatedRevision == result.Revision {
+			out := adminapi.UpdatedGroup{Group: groupJSON(g), Change: a.change(ctx, result, in.ChangeParams)}
+			return &tagged[adminapi.UpdatedGroup]{adminapi.ETag(g.ModifiedRevision), out}, nil
+		}
+	}
+	return nil, newProblem(adminapi.CodePrecondition, "the group was created at revision %d and has been removed since", result.Revision)
+}
+
+type removeGroupInput struct {
+	GroupInput
+	ChangeParams
+}
+
+func (a *api) removeGroup(ctx context.Context, in *removeGroupInput) (*reply[adminapi.Change], error) {
+	result, err := a.propose(ctx, &raftfsm.RemoveGroup{ID: in.ID}, in.ChangeParams)
+	if err != nil {
+		return nil, err
+	}
+	return &reply[adminapi.Change]{a.change(ctx, result, in.ChangeParams)}, nil
 }
 
 func (a *api) listGroups(ctx context.Context, in *PageParams) (*reply[adminapi.GroupList], error) {
@@ -62,13 +96,22 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 	if err != nil {
 		return nil, err
 	}
-	result, state, err := a.proposeAndRead(ctx, &raftfsm.ConfigureGroup{
+	command := &raftfsm.ConfigureGroup{
 		GroupID: in.ID, MinInSync: uint64(in.Body.MinInSync), FailoverAfterMs: in.Body.FailoverAfterMs, Failover: switchOf(in.Body.Failover), ExpectedRevision: revision,
-	}, in.ChangeParams)
+		Draining: switchOf(in.Body.Draining),
+	}
+	if in.Body.Labels != nil {
+		command.Labels = labelChanges(*in.Body.Labels)
+	}
+	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
-	out := adminapi.UpdatedGroup{Group: groupJSON(state.Group(in.ID))}
+	g, err := in.groupOf(state)
+	if err != nil {
+		return nil, err
+	}
+	out := adminapi.UpdatedGroup{Group: groupJSON(g)}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedGroup]{adminapi.ETag(out.Group.ModifiedRevision), out}, nil
 }
@@ -77,7 +120,7 @@ func groupJSON(g *atollpb.Group) adminapi.Group {
 	out := adminapi.Group{
 		ID: g.Id, Primary: g.Primary, Replicas: append([]string{}, g.Replicas...), InSync: append([]string{}, g.InSync...),
 		Epoch: g.Epoch, HistoryID: g.HistoryId, ModifiedRevision: g.ModifiedRevision, Failover: failoverWord(g.Record),
-		MinInSync: g.Record.GetMinInsync(), FailoverAfterMs: g.Record.GetFailoverAfterMs(),
+		MinInSync: g.Record.GetMinInsync(), FailoverAfterMs: g.Record.GetFailoverAfterMs(), Labels: labelsJSON(g.Labels), Draining: g.Draining,
 	}
 	if p := g.Promotion; p != nil {
 		out.Promotion = &adminapi.Promotion{Target: p.Target, Revision: p.Revision, BegunAt: timeOf(p.BegunMs)}

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -86,15 +87,21 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
 		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
+		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), ClusterMode: n.ClusterMode,
 	}
 	if n.Eviction.Evicts() {
 		out.Eviction = n.Eviction.Name()
 	}
-	for _, l := range n.Labels {
-		if out.Labels == nil {
-			out.Labels = map[string]string{}
-		}
-		out.Labels[l.Key] = l.Value
+	return out
+}
+
+func labelsJSON(labels []*atollpb.Label) map[string]string {
+	if len(labels) == 0 {
+		return nil
+	}
+	out := make(map[string]string, len(labels))
+	for _, l := range labels {
+		out[l.Key] = l.Value
 	}
 	return out
 }

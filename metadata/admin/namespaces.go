@@ -40,6 +40,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if command.Eviction, refusal = evictionOf(in.Body.Eviction); refusal != nil {
 		return nil, a.problem(refusal)
 	}
+	command.Group, command.ClusterMode = callerOf(ctx).state.GroupField(in.Body.Group), in.Body.ClusterMode
 	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
@@ -289,7 +290,11 @@ func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceI
 	if refusal != nil {
 		return nil, a.problem(refusal)
 	}
-	// Before format version 3 every namespace has noeviction, so a request for it needn't wait for the upgrade.
+	// Before format version 3 every namespace has noeviction and no cluster mode, so a request for these needn't wait
+	// for the upgrade.
+	if mode := switchOf(in.Body.ClusterMode); mode == raftfsm.On || callerOf(ctx).state.Format() >= 3 {
+		command.ClusterMode = mode
+	}
 	command.SetEviction = command.Eviction.Evicts() || in.Body.Eviction != "" && callerOf(ctx).state.Format() >= 3
 	return command, nil
 }

@@ -60,13 +60,14 @@ func examples() map[string]example {
 		"create-namespace": {adminapi.CreateNamespace{
 			Name: r.bare.Name, Durability: r.bare.Durability, Labels: r.bare.Labels,
 			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true, Eviction: "allkeys-lru",
+			Group: 1, GroupSelector: map[string]string{"disk": "nvme"}, ClusterMode: true,
 		}, created},
 		"list-namespaces": {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Next: r.bare.Name}},
 		"get-namespace":   {nil, r.namespace},
 		"update-namespace": {adminapi.UpdateNamespace{
 			Name: "acme-2", Durability: "local", Labels: map[string]*string{"env": new("test"), "team": nil},
 			Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, Suspended: new(false), ReadOnly: new(true), NotifyEvents: new("Ex"), IgnoreSelect: new(true),
-			Eviction: "allkeys-lfu",
+			Eviction: "allkeys-lfu", ClusterMode: new(true),
 		}, adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
 		"delete-namespace":        {nil, adminapi.DeletedNamespaceReply{Change: late, Namespace: &r.deleted}},
 		"list-deleted-namespaces": {nil, adminapi.DeletedNamespaceList{Revision: 57, Namespaces: []adminapi.DeletedNamespace{r.deleted}}},
@@ -107,15 +108,18 @@ func examples() map[string]example {
 		"verify-backup":    {nil, r.backups.State},
 
 		"create-invite": {
-			adminapi.CreateInvite{Role: "data", TTLMs: 3600000, Uses: 1, NodeID: "data-2"},
+			adminapi.CreateInvite{Role: "data", TTLMs: 3600000, Uses: 1, NodeID: "data-2", Group: 1},
 			adminapi.CreatedInvite{Change: change, Invite: r.invite, JoinToken: exampleJoinToken},
 		},
 		"list-invites":  {nil, adminapi.InviteList{Revision: 57, Invites: []adminapi.Invite{r.invite}}},
 		"delete-invite": {nil, change},
 		"list-groups":   {nil, adminapi.GroupList{Revision: 57, Groups: []adminapi.Group{r.group}}},
 		"get-group":     {nil, r.status},
+		"create-group":  {adminapi.CreateGroup{ID: 2, Labels: map[string]string{"disk": "nvme"}}, adminapi.UpdatedGroup{Change: change, Group: r.group}},
+		"remove-group":  {nil, change},
 		"update-group": {
-			adminapi.UpdateGroup{MinInSync: 2, Failover: new(true), FailoverAfterMs: 5000}, adminapi.UpdatedGroup{Change: change, Group: r.group},
+			adminapi.UpdateGroup{MinInSync: 2, Failover: new(true), FailoverAfterMs: 5000, Labels: &map[string]*string{"disk": new("nvme")}, Draining: new(false)},
+			adminapi.UpdatedGroup{Change: change, Group: r.group},
 		},
 		"update-node": {adminapi.UpdateNode{NeverLeads: new(true), Draining: new(false)}, adminapi.UpdatedNode{Change: change, Node: r.node}},
 		"promote":     {adminapi.Promote{Target: "data-2"}, adminapi.PromoteReply{Change: change, Group: r.group}},
@@ -170,7 +174,7 @@ func newExampleRecords() (r exampleRecords) {
 	at := time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)
 	hour, year := at.Add(time.Hour), at.AddDate(70, 0, 0)
 	r.bare = adminapi.Namespace{
-		ID: 42, Name: "acme", State: adminapi.StateActive, Durability: "async", Labels: map[string]string{"env": "prod"},
+		ID: 42, Name: "acme", State: adminapi.StateActive, Durability: "async", Labels: map[string]string{"env": "prod"}, Group: 1,
 		Limits: map[string]adminapi.Limit{"keys": {Soft: 800, Hard: 1000}}, CreatedAt: at, ModifiedAt: hour, ModifiedRevision: 57,
 	}
 	r.namespace = r.bare

@@ -181,6 +181,11 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 		w.must(&raftfsm.CreateNamespace{Name: "acme-lost"})
 	case strings.Contains(path, "backups"):
 		w.scheduleBackups()
+	case op.OperationID == "create-namespace":
+		w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
+	case op.OperationID == "remove-group":
+		w.must(&raftfsm.CreateGroup{})
+		id = "2"
 	case strings.Contains(path, "groups"):
 		w.addInSync("data-2")
 		id = "1"

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -234,7 +235,7 @@ func purged(state *raftfsm.State, r Report) []uint64 {
 // may still hold rows, and nothing would ever delete the rows of a forgotten namespace.
 func droppable(state *raftfsm.State) []uint64 {
 	for group := range state.Groups() {
-		if state.Node(group.Primary) == nil {
+		if empty := group.Primary == "" && group.Id != placement.FirstGroup; !empty && state.Node(group.Primary) == nil {
 			return nil
 		}
 	}

@@ -59,6 +59,9 @@ func addDelta(c *viewframe.Cutter, d *atollpb.ViewFrame) {
 	for _, id := range d.RemovedNodes {
 		c.RemovedNode(id)
 	}
+	for _, id := range d.RemovedGroups {
+		c.RemovedGroup(id)
+	}
 	for _, id := range d.RemovedNamespaces {
 		c.RemovedNamespace(id)
 	}
@@ -93,12 +96,12 @@ func merge(from uint64, deltas []*atollpb.ViewFrame) *atollpb.ViewFrame {
 		namespaces.apply(d.RemovedNamespaces, d.Namespaces, (*atollpb.Namespace).GetId)
 		tokens.apply(d.RemovedTokens, d.Tokens, (*atollpb.Token).GetId)
 		nodes.apply(d.RemovedNodes, d.Nodes, (*atollpb.Node).GetId)
-		groups.apply(nil, d.Groups, (*atollpb.Group).GetId)
+		groups.apply(d.RemovedGroups, d.Groups, (*atollpb.Group).GetId)
 	}
 	out.RemovedNamespaces, out.Namespaces = namespaces.lists()
 	out.RemovedTokens, out.Tokens = tokens.lists()
 	out.RemovedNodes, out.Nodes = nodes.lists()
-	_, out.Groups = groups.lists()
+	out.RemovedGroups, out.Groups = groups.lists()
 	return out
 }
 

@@ -62,6 +62,7 @@ type StateChange struct {
 	Nodes             []Node      `json:"nodes,omitempty" doc:"nodes that were registered or changed, without their reports"`
 	RemovedNodes      []string    `json:"removed_nodes,omitempty" doc:"ids of removed nodes"`
 	Groups            []Group     `json:"groups,omitempty" doc:"groups that were added or changed"`
+	RemovedGroups     []uint32    `json:"removed_groups,omitempty" doc:"ids of removed groups"`
 }
 
 // Reset ends an event stream whose position the server no longer retains. The client must list the records again and

@@ -304,32 +304,6 @@ func (c *Client) RemoveNode(ctx context.Context, id string, opts ...Option) (Cha
 	return call[Change](ctx, c, http.MethodDelete, node(id), nil, opts...)
 }
 
-// Groups returns the groups.
-func (c *Client) Groups(ctx context.Context) (GroupList, error) {
-	var last GroupList
-	all, err := pages(at("/v1/groups"), func(to target) ([]Group, string, error) {
-		var err error
-		last, err = call[GroupList](ctx, c, http.MethodGet, to, nil)
-		return last.Groups, last.Next, err
-	})
-	return GroupList{Revision: last.Revision, Groups: all}, err
-}
-
-// Group returns a group with the state of its members.
-func (c *Client) Group(ctx context.Context, id uint32) (GroupStatus, error) {
-	return call[GroupStatus](ctx, c, http.MethodGet, at(fmt.Sprintf("/v1/groups/%d", id)), nil)
-}
-
-// UpdateGroup changes a group's settings.
-func (c *Client) UpdateGroup(ctx context.Context, id uint32, in UpdateGroup, opts ...Option) (UpdatedGroup, error) {
-	return call[UpdatedGroup](ctx, c, http.MethodPatch, at(fmt.Sprintf("/v1/groups/%d", id)), in, opts...)
-}
-
-// Promote makes a replica of a group its primary.
-func (c *Client) Promote(ctx context.Context, group uint32, in Promote, opts ...Option) (PromoteReply, error) {
-	return call[PromoteReply](ctx, c, http.MethodPost, at(fmt.Sprintf("/v1/groups/%d/promote", group)), in, opts...)
-}
-
 // Cluster returns the metadata service's state.
 func (c *Client) Cluster(ctx context.Context) (Cluster, error) {
 	return call[Cluster](ctx, c, http.MethodGet, at("/v1/cluster"), nil)

@@ -4,17 +4,19 @@ import "time"
 
 // Group is a replication group: a primary and its replicas.
 type Group struct {
-	ID               uint32     `json:"id"`
-	Primary          string     `json:"primary" doc:"id of the primary; empty until the first node joins"`
-	Replicas         []string   `json:"replicas"`
-	InSync           []string   `json:"in_sync" doc:"the members that a replicated or durable write waits for, including the primary; only they may become the primary"`
-	Epoch            uint64     `json:"epoch" doc:"the revision at which the current primary was appointed"`
-	HistoryID        string     `json:"history_id"`
-	Promotion        *Promotion `json:"promotion,omitempty" doc:"the promotion in progress, if any"`
-	MinInSync        uint32     `json:"min_insync,omitempty" doc:"number of members that must have a replicated or durable write; with fewer in sync, the write is refused with NOREPLICAS; absent if failover is unavailable"`
-	Failover         string     `json:"failover" enum:"on,off,waiting,unavailable" doc:"on: another member takes over if the primary fails; off: an operator has disabled failover; waiting: the primary has not yet learned that failover is on; unavailable: some node can't take part yet"`
-	FailoverAfterMs  int64      `json:"failover_after_ms,omitempty" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; a primary whose process has exited is replaced immediately"`
-	ModifiedRevision uint64     `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
+	ID               uint32            `json:"id"`
+	Primary          string            `json:"primary" doc:"id of the primary; empty until the first node joins"`
+	Replicas         []string          `json:"replicas"`
+	InSync           []string          `json:"in_sync" doc:"the members that a replicated or durable write waits for, including the primary; only they may become the primary"`
+	Epoch            uint64            `json:"epoch" doc:"the revision at which the current primary was appointed"`
+	HistoryID        string            `json:"history_id"`
+	Promotion        *Promotion        `json:"promotion,omitempty" doc:"the promotion in progress, if any"`
+	MinInSync        uint32            `json:"min_insync,omitempty" doc:"number of members that must have a replicated or durable write; with fewer in sync, the write is refused with NOREPLICAS; absent if failover is unavailable"`
+	Failover         string            `json:"failover" enum:"on,off,waiting,unavailable" doc:"on: another member takes over if the primary fails; off: an operator has disabled failover; waiting: the primary has not yet learned that failover is on; unavailable: some node can't take part yet"`
+	FailoverAfterMs  int64             `json:"failover_after_ms,omitempty" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; a primary whose process has exited is replaced immediately"`
+	Labels           map[string]string `json:"labels,omitempty" example:"{\"disk\":\"nvme\"}"`
+	Draining         bool              `json:"draining,omitempty" doc:"no namespace is placed in the group or moved to it"`
+	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`
 }
 
 // The values of Group.Failover.
@@ -81,14 +83,23 @@ type GroupFailover struct {
 	Failed      string    `json:"failed,omitempty" doc:"why the failover failed"`
 }
 
+// CreateGroup is a request to add a group without nodes.
+type CreateGroup struct {
+	ID     uint32            `json:"id,omitempty" minimum:"1" maximum:"1000000" doc:"must be above the id of every group that the cluster has ever had; the default is the next such id" example:"2"`
+	Labels map[string]string `json:"labels,omitempty" doc:"at most 64 labels, with the same bounds as those of a namespace" example:"{\"disk\":\"nvme\"}"`
+}
+
 // UpdateGroup is a request to change a group's settings. Absent fields stay unchanged.
 type UpdateGroup struct {
 	MinInSync       uint32 `json:"min_insync,omitempty" minimum:"1" maximum:"9" doc:"number of members that must have a replicated or durable write; at most the number of nodes in the group" example:"2"`
 	Failover        *bool  `json:"failover,omitempty" doc:"if false, the primary needs no lease and stays until an operator promotes another node"`
 	FailoverAfterMs int64  `json:"failover_after_ms,omitempty" minimum:"1" maximum:"3600000" doc:"how long a primary may be unresponsive before it is replaced, in milliseconds; at most an hour, and it can't be decreased" example:"5000"`
+	// Labels is a pointer so that the struct stays comparable, as it was released.
+	Labels   *map[string]*string `json:"labels,omitempty" doc:"labels to set; a null value removes the label" example:"{\"disk\":\"nvme\",\"zone\":null}"`
+	Draining *bool               `json:"draining,omitempty" doc:"if true, no namespace is placed in the group or moved to it; this by itself moves nothing"`
 }
 
-// UpdatedGroup is the response to UpdateGroup.
+// UpdatedGroup is the response to CreateGroup and UpdateGroup.
 type UpdatedGroup struct {
 	Change
 	Group Group `json:"group"`

@@ -162,7 +162,8 @@ type Invite struct {
 	Uses      uint32                 `protobuf:"varint,7,opt,name=uses,proto3" json:"uses,omitempty"`
 	// The only node that may use the invitation. It may replace an enrolled node of that id. Empty: any new node may.
 	NodeId        string   `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	UsedBy        [][]byte `protobuf:"bytes,9,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"` // SHA-256 of the public keys that have used the invitation, to recognise retries
+	UsedBy        [][]byte `protobuf:"bytes,9,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`      // SHA-256 of the public keys that have used the invitation, to recognise retries
+	GroupId       uint32   `protobuf:"varint,10,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"` // since format version 3; the group that a data node must join; 0: any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +261,13 @@ func (x *Invite) GetUsedBy() [][]byte {
 	return nil
 }
 
+func (x *Invite) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
 // NodeKey is a node's enrolment: the public key that the node's certificates must have. A key without roles belongs to a
 // removed node, and is retained until its last certificate has expired.
 type NodeKey struct {
@@ -271,6 +279,7 @@ type NodeKey struct {
 	InviteId   string                 `protobuf:"bytes,5,opt,name=invite_id,json=inviteId,proto3" json:"invite_id,omitempty"`        // empty: the node already had a certificate, as metadata nodes do
 	// SHA-256 of the CA that signed the certificate that the node presented last. Empty: the cluster's first CA, or none.
 	AuthoritySha256 []byte `protobuf:"bytes,6,opt,name=authority_sha256,json=authoritySha256,proto3" json:"authority_sha256,omitempty"`
+	GroupId         uint32 `protobuf:"varint,7,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"` // since format version 3; that of the invitation
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -345,6 +354,13 @@ func (x *NodeKey) GetAuthoritySha256() []byte {
 		return x.AuthoritySha256
 	}
 	return nil
+}
+
+func (x *NodeKey) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
 }
 
 // Refusal is the audit entry for the connections and calls that were rejected for one reason during an interval. It
@@ -716,7 +732,7 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x03 \x01(\x03R\tcreatedMs\x12 \n" +
 	"\vendorsement\x18\x04 \x01(\fR\vendorsement\x122\n" +
-	"\x04next\x18\x05 \x01(\v2\x1e.atoll.v1.CertificateAuthorityR\x04next\"\xf5\x01\n" +
+	"\x04next\x18\x05 \x01(\v2\x1e.atoll.v1.CertificateAuthorityR\x04next\"\x90\x02\n" +
 	"\x06Invite\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12(\n" +
@@ -728,7 +744,9 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"\buses_max\x18\x06 \x01(\rR\ausesMax\x12\x12\n" +
 	"\x04uses\x18\a \x01(\rR\x04uses\x12\x17\n" +
 	"\anode_id\x18\b \x01(\tR\x06nodeId\x12\x17\n" +
-	"\aused_by\x18\t \x03(\fR\x06usedBy\"\xd4\x01\n" +
+	"\aused_by\x18\t \x03(\fR\x06usedBy\x12\x19\n" +
+	"\bgroup_id\x18\n" +
+	" \x01(\rR\agroupId\"\xef\x01\n" +
 	"\aNodeKey\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -737,7 +755,8 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"\venrolled_ms\x18\x04 \x01(\x03R\n" +
 	"enrolledMs\x12\x1b\n" +
 	"\tinvite_id\x18\x05 \x01(\tR\binviteId\x12)\n" +
-	"\x10authority_sha256\x18\x06 \x01(\fR\x0fauthoritySha256\"\x7f\n" +
+	"\x10authority_sha256\x18\x06 \x01(\fR\x0fauthoritySha256\x12\x19\n" +
+	"\bgroup_id\x18\a \x01(\rR\agroupId\"\x7f\n" +
 	"\aRefusal\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\tR\x06nodeId\x12\x12\n" +

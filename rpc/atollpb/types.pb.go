@@ -1883,11 +1883,12 @@ type Group struct {
 	PrimaryIncarnation string                 `protobuf:"bytes,10,opt,name=primary_incarnation,json=primaryIncarnation,proto3" json:"primary_incarnation,omitempty"` // acknowledgements from another incarnation are ignored
 	PastHistories      []string               `protobuf:"bytes,11,rep,name=past_histories,json=pastHistories,proto3" json:"past_histories,omitempty"`                // histories that a forced promotion ended, newest last, bounded
 	// Since format version 2. Unset: only an operator replaces the primary, and no durability beyond the primary's disk is offered.
-	Record        *GroupRecord `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
-	Labels        []*Label     `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`      // since format version 3, as is the next; sorted by key
-	Draining      bool         `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"` // no namespace is placed in the group or moved to it
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Record          *GroupRecord `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`
+	Labels          []*Label     `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`                                           // since format version 3, as is the next; sorted by key
+	Draining        bool         `protobuf:"varint,14,opt,name=draining,proto3" json:"draining,omitempty"`                                      // no namespace is placed in the group or moved to it
+	CreatedRevision uint64       `protobuf:"varint,15,opt,name=created_revision,json=createdRevision,proto3" json:"created_revision,omitempty"` // since format version 3; 0 for group 1
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
@@ -2018,6 +2019,13 @@ func (x *Group) GetDraining() bool {
 	return false
 }
 
+func (x *Group) GetCreatedRevision() uint64 {
+	if x != nil {
+		return x.CreatedRevision
+	}
+	return 0
+}
+
 type MetadataNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -2105,7 +2113,9 @@ type ClusterInfo struct {
 	// Since format version 2. The durability of new namespaces that don't specify one. Unset: async.
 	DefaultDurability Durability `protobuf:"varint,11,opt,name=default_durability,json=defaultDurability,proto3,enum=atoll.v1.Durability" json:"default_durability,omitempty"`
 	// Since format version 2. Unset: no backups are scheduled.
-	Backups       *BackupSchedule `protobuf:"bytes,12,opt,name=backups,proto3" json:"backups,omitempty"`
+	Backups *BackupSchedule `protobuf:"bytes,12,opt,name=backups,proto3" json:"backups,omitempty"`
+	// Since format version 3. The highest id that a group has ever had. 0 means 1.
+	LastGroupId   uint32 `protobuf:"varint,13,opt,name=last_group_id,json=lastGroupId,proto3" json:"last_group_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2222,6 +2232,13 @@ func (x *ClusterInfo) GetBackups() *BackupSchedule {
 		return x.Backups
 	}
 	return nil
+}
+
+func (x *ClusterInfo) GetLastGroupId() uint32 {
+	if x != nil {
+		return x.LastGroupId
+	}
+	return 0
 }
 
 // BackupSchedule sets the destination, interval and retention of backups. Storage credentials are in each node's configuration.
@@ -2520,7 +2537,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0emin_insync_set\x18\x06 \x01(\bR\fminInsyncSet\x12*\n" +
 	"\x11failover_after_ms\x18\a \x01(\x03R\x0ffailoverAfterMs\x12.\n" +
 	"\bfailover\x18\b \x01(\x0e2\x12.atoll.v1.FailoverR\bfailover\x12)\n" +
-	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xf5\x03\n" +
+	"\x05nodes\x18\t \x03(\v2\x13.atoll.v1.GroupNodeR\x05nodes\"\xa0\x04\n" +
 	"\x05Group\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\tR\aprimary\x12\x1a\n" +
@@ -2537,12 +2554,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x0epast_histories\x18\v \x03(\tR\rpastHistories\x12-\n" +
 	"\x06record\x18\f \x01(\v2\x15.atoll.v1.GroupRecordR\x06record\x12'\n" +
 	"\x06labels\x18\r \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x1a\n" +
-	"\bdraining\x18\x0e \x01(\bR\bdraining\"\x80\x01\n" +
+	"\bdraining\x18\x0e \x01(\bR\bdraining\x12)\n" +
+	"\x10created_revision\x18\x0f \x01(\x04R\x0fcreatedRevision\"\x80\x01\n" +
 	"\fMetadataNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\x9d\x04\n" +
+	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xc1\x04\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -2558,7 +2576,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rrequire_token\x18\n" +
 	" \x01(\bR\frequireToken\x12C\n" +
 	"\x12default_durability\x18\v \x01(\x0e2\x14.atoll.v1.DurabilityR\x11defaultDurability\x122\n" +
-	"\abackups\x18\f \x01(\v2\x18.atoll.v1.BackupScheduleR\abackups\"\xb5\x01\n" +
+	"\abackups\x18\f \x01(\v2\x18.atoll.v1.BackupScheduleR\abackups\x12\"\n" +
+	"\rlast_group_id\x18\r \x01(\rR\vlastGroupId\"\xb5\x01\n" +
 	"\x0eBackupSchedule\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x19\n" +
 	"\bevery_ms\x18\x02 \x01(\x03R\aeveryMs\x12\x1b\n" +

@@ -80,6 +80,11 @@ func (c *Cutter) RemovedNode(id string) {
 	c.Add(len(id), func(f *atollpb.ViewFrame) { f.RemovedNodes = append(f.RemovedNodes, id) })
 }
 
+// RemovedGroup adds the id of a group that is gone.
+func (c *Cutter) RemovedGroup(id uint32) {
+	c.Add(5, func(f *atollpb.ViewFrame) { f.RemovedGroups = append(f.RemovedGroups, id) })
+}
+
 // End sends the final frame with Last set, even if nothing was added.
 func (c *Cutter) End() error {
 	if c.err == nil {

@@ -20,7 +20,7 @@ import (
 // Config describes the node that a Client or a Server belongs to.
 type Config struct {
 	NodeID       string
-	GroupID      uint32
+	GroupID      func() uint32
 	ClusterID    func() string // A function, because the node learns the id only when it first joins.
 	Views        *tenant.Views
 	TimeoutScale rpc.TimeoutScale

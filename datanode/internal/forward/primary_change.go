@@ -38,7 +38,7 @@ type target struct {
 func (c *Client) currentPrimary() (target, error) {
 	c.mu.Lock()
 	v := c.cfg.Views.Current() // Read the view under the lock, so that Run can't miss a later view that replaces this primary.
-	g := v.Group(c.cfg.GroupID)
+	g := v.Group(c.cfg.GroupID())
 	t := c.tenures[g.GetId()]
 	if t == nil || t.primary != g.GetPrimary() {
 		t.endAfter(c.cfg.TimeoutScale.Of(lateReply))

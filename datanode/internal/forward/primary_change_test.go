@@ -71,7 +71,7 @@ func newClient(t *testing.T) *Client {
 		}
 	})
 	return NewClient(Config{
-		NodeID: "n1", GroupID: 1, ClusterID: func() string { return "c" }, Views: views,
+		NodeID: "n1", GroupID: func() uint32 { return 1 }, ClusterID: func() string { return "c" }, Views: views,
 		Conn: conns.Get, Silent: func(string) bool { return false },
 	})
 }
@@ -84,7 +84,7 @@ func (c *Client) setPrimary(t *testing.T, revision uint64, primary, address stri
 		Full: true, Last: true, Revision: revision, Nodes: []*atollpb.Node{{Id: primary, ClusterAddr: address}},
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
-		Groups:     []*atollpb.Group{{Id: c.cfg.GroupID, Primary: primary, Epoch: revision, HistoryId: "h"}},
+		Groups:     []*atollpb.Group{{Id: c.cfg.GroupID(), Primary: primary, Epoch: revision, HistoryId: "h"}},
 	})
 	if err == nil {
 		_, err = c.cfg.Views.Install(change)

@@ -41,8 +41,14 @@ func (p *Process) Admin() *adminapi.Client {
 // CreateNamespace creates a namespace and returns its token. All live nodes know the token when it returns.
 func (p *Process) CreateNamespace(name string) string {
 	p.T.Helper()
-	out, err := p.Admin().CreateNamespace(context.Background(),
-		adminapi.CreateNamespace{Name: name, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(ReadyWait))
+	return p.CreateNamespaceWith(adminapi.CreateNamespace{Name: name})
+}
+
+// CreateNamespaceWith is like CreateNamespace, for a namespace with settings.
+func (p *Process) CreateNamespaceWith(in adminapi.CreateNamespace) string {
+	p.T.Helper()
+	in.Token = &adminapi.CreateToken{}
+	out, err := p.Admin().CreateNamespace(context.Background(), in, adminapi.WaitApplied(ReadyWait))
 	if err != nil {
 		p.T.Fatal(err)
 	}
@@ -80,7 +86,7 @@ func (p *Process) MustCLI(args ...string) string {
 	return stdout
 }
 
-// GroupOf returns the cluster's only group, and all nodes by id.
+// GroupOf returns the cluster's first group, and all nodes by id.
 func (p *Process) GroupOf(ctx context.Context) (adminapi.Group, map[string]adminapi.Node, error) {
 	c := p.Admin()
 	list, err := c.Groups(ctx)
@@ -95,8 +101,8 @@ func (p *Process) GroupOf(ctx context.Context) (adminapi.Group, map[string]admin
 	for _, n := range nodes.Nodes {
 		byID[n.ID] = n
 	}
-	if len(list.Groups) != 1 {
-		return adminapi.Group{}, nil, fmt.Errorf("%d groups", len(list.Groups))
+	if len(list.Groups) == 0 {
+		return adminapi.Group{}, nil, errors.New("there is no group")
 	}
 	return list.Groups[0], byID, nil
 }

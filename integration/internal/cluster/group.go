@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -33,6 +34,7 @@ func TolerateStalls(t testing.TB) {
 type Group struct {
 	T     *testing.T
 	Meta  *Process
+	ID    uint32 // 0 means 1.
 	Nodes []*Process
 	IDs   []string
 }
@@ -40,7 +42,7 @@ type Group struct {
 // StartGroup starts a metadata node and count data nodes, and waits until all serve.
 func StartGroup(t *testing.T, count int) *Group {
 	t.Helper()
-	g := &Group{T: t, Meta: NewProcess(t, "meta")}
+	g := &Group{T: t, ID: 1, Meta: NewProcess(t, "meta")}
 	g.Meta.Start()
 	g.Meta.WaitReady()
 	for range count {
@@ -52,11 +54,14 @@ func StartGroup(t *testing.T, count int) *Group {
 // Join adds a data node and waits until it serves.
 func (g *Group) Join(args ...string) *Process {
 	g.T.Helper()
+	if g.id() != 1 {
+		args = append([]string{"--group", strconv.Itoa(int(g.ID))}, args...)
+	}
 	n := g.Meta.JoinData(args...)
 	n.WaitReady()
 	g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.IDOf(n))
 	if len(g.Nodes) == 1 && n.scaled {
-		g.Meta.ExtendLease()
+		g.Update(adminapi.UpdateGroup{FailoverAfterMs: LongFailoverAfterMs})
 	}
 	return n
 }
@@ -66,7 +71,7 @@ func (g *Group) Await(what string, ok func(adminapi.GroupStatus) bool) (primary 
 	g.T.Helper()
 	admin := g.Meta.Admin()
 	g.Meta.Until(what, func(ctx context.Context) error {
-		s, err := admin.Group(ctx, 1)
+		s, err := admin.Group(ctx, g.id())
 		if primary = slices.Index(g.IDs, s.Primary); err == nil && (primary < 0 || !ok(s)) {
 			err = fmt.Errorf("the group is %+v", s)
 		}
@@ -97,8 +102,9 @@ func (g *Group) KillPrimary(primary int) int {
 func (p *Process) Promote(id string) {
 	p.T.Helper()
 	admin := p.Admin()
+	group, arg := p.groupOfNode(id)
 	p.Until("having "+id+" in sync", func(ctx context.Context) error {
-		s, err := admin.Group(ctx, 1)
+		s, err := admin.Group(ctx, group)
 		ready := func(m adminapi.GroupMember) bool {
 			return m.ID == id && m.InSync && !m.Restarted && m.State == "serving"
 		}
@@ -107,7 +113,7 @@ func (p *Process) Promote(id string) {
 		}
 		return err
 	})
-	p.MustCLI("group", "promote", "1", id)
+	p.MustCLI("group", "promote", arg, id)
 }
 
 // PromoteWithRetries makes a data node the primary in a cluster whose timeouts can't be lengthened, such as one with
@@ -139,12 +145,17 @@ func (p *Process) ExtendLease() {
 	p.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: LongFailoverAfterMs})
 }
 
-// UpdateGroup changes the group's settings and waits until the nodes have applied them.
+// UpdateGroup changes the settings of group 1 and waits until the nodes have applied them.
 func (p *Process) UpdateGroup(in adminapi.UpdateGroup) {
+	p.T.Helper()
+	p.updateGroup(1, in)
+}
+
+func (p *Process) updateGroup(id uint32, in adminapi.UpdateGroup) {
 	p.T.Helper()
 	admin := p.Admin()
 	p.Until("changing the group", func(ctx context.Context) error {
-		_, err := admin.UpdateGroup(ctx, 1, in, adminapi.WaitApplied(ReadyWait))
+		_, err := admin.UpdateGroup(ctx, id, in, adminapi.WaitApplied(ReadyWait))
 		return err
 	})
 }

@@ -60,6 +60,7 @@ var table = []Key{
 	{Name: "advertise-host", Kind: kindText, Help: "host name or IP address that clients and other nodes use to reach this node; required when an address listens on all interfaces"},
 	{Name: "advertise-resp-addr", Kind: kindAddr, optional: true, Help: "host:port that Redis clients use to reach this node, if it differs from the listening port, as with a published container port; defaults to advertise-host and the port of resp-addr, or else of resp-tls-addr"},
 	{Name: "join", Kind: kindAddrs, Help: "cluster-addr of one or more metadata nodes of the cluster to join"},
+	{Name: "group", Kind: kindInt, Default: "0", Min: "0", max: "1000000", Help: "id of the group that this data node joins; 0 means the group of its data directory or its invitation, or else group 1"},
 	{Name: "discard-data", Kind: kindBool, Default: "false", Help: "discard this node's data if it belongs to a different history than the cluster's"},
 	{Name: "begin-empty", Kind: kindBool, Default: "false", Help: "start a new, empty history if this node is the primary and its disk is empty; the data that it held is lost"},
 	{Name: "join-token", Kind: kindText, secret: true, Help: "join token from atoll node invite, needed the first time a node starts with join; prefer the environment variable or a file, since other users can see command lines"},
@@ -144,7 +145,7 @@ func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
 		"sentinel-addr", "sentinel-names", "sentinel-token",
-		"discard-data", "begin-empty", "replica-writes", MemoryKey, "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
+		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
 		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
 		"packed-hash-members", "packed-hash-size", "packed-list-members", "packed-list-size", "packed-set-members", "packed-set-size",
 		"packed-zset-members", "packed-zset-size", "io-threads", "max-clients", "bulk-max", "output-max", "client-memory", "memory-limit", "script-time", "idle-timeout", "auth-timeout", "view-stale-max", "drain-wait", "secret-bytes-min",

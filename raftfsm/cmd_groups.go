@@ -1,0 +1,193 @@
+package raftfsm
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The bounds of groups.
+const (
+	GroupsMax  = 1000 // groups at one time
+	GroupIDMax = 1_000_000
+)
+
+// GroupsFormat is the first format version of a cluster that may have more than one group. Older releases ignore the
+// owner of a namespace.
+const GroupsFormat = 3
+
+// CreateGroup adds a replication group without nodes. Group ids only grow, so an id is never reused.
+type CreateGroup struct {
+	ID     uint32 // 0 means the next unused id.
+	Labels []SetLabel
+}
+
+func (c *CreateGroup) fields(f *fields) {
+	enum(f, &c.ID)
+	list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
+}
+
+func (c *CreateGroup) apply(t *txn) (Result, *Error) {
+	cluster := t.Cluster()
+	if cluster == nil {
+		return Result{}, notInitialised()
+	}
+	last := max(cluster.LastGroupId, firstGroup)
+	group := &atollpb.Group{Id: cmp.Or(c.ID, last+1), CreatedRevision: t.index}
+	switch {
+	case t.Group(group.Id) != nil:
+		return Result{}, refuse(CodeExists, "id", "group %d exists", group.Id)
+	case group.Id <= last || group.Id > GroupIDMax:
+		return Result{}, refuse(CodeInvalid, "id", "id is %d: it takes %d to %d, because group ids are never reused", group.Id, last+1, GroupIDMax)
+	case len(slices.Collect(t.Groups())) >= GroupsMax:
+		return Result{}, refuse(CodePrecondition, "", "the cluster has %d groups, which is the maximum", GroupsMax)
+	}
+	if err := setLabels("group", &group.Labels, c.Labels); err != nil {
+		return Result{}, err
+	}
+	cluster = clone(cluster)
+	cluster.LastGroupId = group.Id
+	t.putCluster(cluster)
+	t.putGroup(group)
+	return t.done(), nil
+}
+
+// RemoveGroup removes a group that has no nodes, owns no namespace, and is not the target of a move. The first group
+// can't be removed.
+type RemoveGroup struct {
+	ID uint32
+}
+
+func (c *RemoveGroup) fields(f *fields) { enum(f, &c.ID) }
+
+func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
+	group := t.Group(c.ID)
+	switch {
+	case group == nil:
+		return Result{}, groupNotFound(c.ID)
+	case c.ID == firstGroup:
+		return Result{}, refuse(CodeForbidden, "group", "group %d can't be removed: it owns the default namespace", firstGroup)
+	}
+	if err := t.groupUnused(c.ID); err != nil {
+		return Result{}, err
+	}
+	if group.Primary != "" {
+		return Result{}, refuse(CodePrecondition, "group",
+			"group %d still has the nodes %q: remove them first, the primary last (atoll node remove)", c.ID, append(slices.Clone(group.Replicas), group.Primary))
+	}
+	t.removeGroup(group)
+	return t.done(), nil
+}
+
+func groupNotFound(id uint32) *Error {
+	return refuse(CodeNotFound, "group", "group %d was not found", id)
+}
+
+// groupUnused returns an error if a group owns a namespace, including one that can still be undeleted, or if a
+// namespace is being moved to it.
+func (r reader) groupUnused(id uint32) *Error {
+	var owned []*atollpb.Namespace
+	for n := range r.AllNamespaces() {
+		p := n.Placement
+		queued := p.GetRequest().GetState() == atollpb.MoveState_MOVE_STATE_QUEUED
+		switch {
+		case isTombstone(n):
+		case placement.Owner(p) == id:
+			owned = append(owned, n)
+		case p.GetMove().GetTarget() == id, queued && p.Request.Target == id:
+			return refuse(CodePrecondition, "group", "namespace %q is being moved to group %d: cancel the move first", n.Name, id)
+		}
+	}
+	if i := slices.IndexFunc(owned, isActive); i >= 0 {
+		return refuse(CodePrecondition, "group", "group %d owns namespace %q (%d in all): move or delete its namespaces first", id, owned[i].Name, len(owned))
+	}
+	if len(owned) > 0 {
+		return refuse(CodePrecondition, "group",
+			"group %d owns the deleted namespace %q (%d in all), which can still be undeleted: purge it, or wait until its grace period ends", id, owned[0].Name, len(owned))
+	}
+	return nil
+}
+
+// vacate removes the primary of an unused group that has no other node. The group forgets its log, so that the next
+// node to join starts a new one. The stale copies that the group was to drop leave the cluster with the node.
+func (t *txn) vacate(group *atollpb.Group) *Error {
+	if err := t.groupUnused(group.Id); err != nil {
+		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
+		return err
+	}
+	inGroup := func(s *atollpb.StaleCopy) bool { return s.Group == group.Id }
+	for _, n := range slices.Collect(t.AllNamespaces()) {
+		if slices.ContainsFunc(n.Placement.GetStale(), inGroup) {
+			n = clone(n)
+			n.Placement.Stale = slices.DeleteFunc(n.Placement.Stale, inGroup)
+			t.putNamespace(n)
+		}
+	}
+	t.putGroup(&atollpb.Group{Id: group.Id, Labels: group.Labels, Draining: group.Draining, CreatedRevision: group.CreatedRevision, Epoch: t.index})
+	return nil
+}
+
+// groupToJoin returns the group of a registering node. requested is the group that the node is configured for or has
+// joined before, or 0. A node stays in its group until it is removed. A new node joins the group that it or its
+// invitation names, or else the first group.
+func (r reader) groupToJoin(nodeID string, requested uint32) (*atollpb.Group, *Error) {
+	invited := r.NodeKey(nodeID).GetGroupId()
+	if requested != 0 && invited != 0 && requested != invited {
+		return nil, refuse(CodePrecondition, "group", "node %q is set to join group %d, but its invitation is for group %d", nodeID, requested, invited)
+	}
+	id := cmp.Or(requested, invited)
+	if present := r.GroupOf(nodeID); id == 0 || id == present.GetId() {
+		return present, nil
+	} else if err := otherGroup(present, nodeID, id); err != nil {
+		return nil, err
+	}
+	group := r.Group(id)
+	if group == nil {
+		return nil, refuse(CodePrecondition, "group",
+			"node %q is set to join group %d, which doesn't exist: create the group first (atoll group create), or, if the metadata was restored from before the group existed, restore a newer backup", nodeID, id)
+	}
+	return group, nil
+}
+
+// otherGroup returns an error if a node is a member of a group other than the one with the given id.
+func otherGroup(group *atollpb.Group, nodeID string, id uint32) *Error {
+	if !HasMember(group, nodeID) || group.Id == id {
+		return nil
+	}
+	return refuse(CodePrecondition, "group",
+		"node %q is in group %d, and can't join group %d: remove it first (atoll node remove), and start it on an empty data directory", nodeID, group.Id, id)
+}
+
+// HasMember reports whether a node is the primary or a replica of a group. The group may be nil.
+func HasMember(group *atollpb.Group, nodeID string) bool {
+	_, replica := slices.BinarySearch(group.GetReplicas(), nodeID)
+	return replica || nodeID != "" && group.GetPrimary() == nodeID
+}
+
+// placeIn returns the placement of a new namespace in a group. It is nil for the first group, so that a cluster with
+// one group stores the same records as older releases.
+func (r reader) placeIn(id uint32) (*atollpb.Placement, *Error) {
+	id = max(id, firstGroup)
+	switch group := r.Group(id); {
+	case group == nil:
+		return nil, refuse(CodePrecondition, "group", "group %d doesn't exist", id)
+	case group.Draining:
+		return nil, refuse(CodePrecondition, "group", "group %d is draining, and takes no new namespaces", id)
+	case id == firstGroup:
+		return nil, nil
+	case group.Primary == "":
+		return nil, refuse(CodePrecondition, "group", "group %d has no nodes yet: start one first (atoll node invite --group %d)", id, id)
+	}
+	return &atollpb.Placement{Owner: id}, nil
+}
+
+// GroupField returns the value of a command's group field for a group id. Below GroupsFormat the commands have no such
+// field, and 0 stands for the only group.
+func (r reader) GroupField(id uint32) uint32 {
+	if id == firstGroup && r.Format() < GroupsFormat {
+		return 0
+	}
+	return id
+}
