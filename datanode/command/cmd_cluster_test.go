@@ -7,13 +7,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -248,7 +248,7 @@ func TestClusterModeTransactionAcrossMove(t *testing.T) {
 // TestClusterModeHoldsRedirect checks that the target of a move doesn't send a client back to the source while the
 // view with the switch is on its way, and that it redirects if no such view comes.
 func TestClusterModeHoldsRedirect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := clusterNode(t, nodeA, 2)
 		f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
 		f.Namespaces[1].Placement.Move = &atollpb.Move{Id: 102, Target: 1}
@@ -256,7 +256,7 @@ func TestClusterModeHoldsRedirect(t *testing.T) {
 		same(t, c, "GET a", "(error) MOVED 15495 "+otherPrimary)
 		reply := make(chan string)
 		go func() { reply <- c.bench.Do(t, c.session, "GET", "a") }()
-		synctest.Wait()
+		bubbletest.Wait()
 		c.bench.Install(t, inClusterMode(withSecondGroup(groupOf(103, nodeA, nodeA, nodeB), 1)))
 		if got := <-reply; got != "$-1\r\n" {
 			t.Errorf("GET: %q", got)
