@@ -24,7 +24,7 @@ type (
 // NewBackupKey returns a random encryption key for BackupConfig.Key.
 func NewBackupKey() (string, error) { return backup.NewKey() }
 
-// newBackupScheduler returns the scheduler that makes the cluster's backups while the metadata leader assigns that task
+// newBackupScheduler returns the scheduler that makes the group's backups while the metadata leader assigns that task
 // to this node.
 func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 	return backupjob.NewScheduler(n.cfg.Backup, backupjob.Node{
@@ -36,7 +36,7 @@ func (n *Node) newBackupScheduler() *backupjob.Scheduler {
 func (n *Node) newRestoreJobs() *restore.Jobs {
 	return restore.New(restore.Config{
 		Past: n.member.Past, Stored: n.backups.HasBackupBefore, Download: n.backups.FetchPointInTime,
-		Views: n.views, Now: time.Now, Logger: n.cfg.Log,
+		Views: n.views, Group: n.member.GroupID, Now: time.Now, Logger: n.cfg.Log,
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
 		},

@@ -17,6 +17,7 @@ type RestoreNamespace struct {
 	Name   string // name of the new namespace
 	AtMs   int64  // Unix milliseconds; 0: now
 	Only   string // Pattern of the keys to restore; empty means all keys.
+	Group  uint32 // The group of the new namespace; 0 means the first. Added in version 2 of the command.
 }
 
 func (c *RestoreNamespace) fields(f *fields) {
@@ -25,6 +26,9 @@ func (c *RestoreNamespace) fields(f *fields) {
 	f.str(&c.Name)
 	f.i64(&c.AtMs)
 	f.str(&c.Only)
+	if f.version >= 2 {
+		enum(f, &c.Group)
+	}
 }
 
 // restoreOnlyMax limits the length of the key pattern in RestoreNamespace.Only, in bytes.
@@ -42,8 +46,16 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 		if err := cmp.Or(ValidateName(c.Name), t.nameFree(c.Name)); err != nil {
 			return Result{}, err
 		}
+		made := t.copyOf(t.NamespaceByName(c.Source), c.Name)
+		// A draining group is accepted, because no other group has the data.
+		if c.Group > firstGroup {
+			if t.Group(c.Group).GetPrimary() == "" {
+				return Result{}, refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", c.Group)
+			}
+			made.Placement = &atollpb.Placement{Owner: c.Group}
+		}
 		id = t.index
-		t.putNamespace(t.copyOf(t.NamespaceByName(c.Source), c.Name))
+		t.putNamespace(made)
 	} else if n := t.Namespace(id); n == nil || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 		return Result{}, refuse(CodeNotFound, "id", "namespace %d was not found", id)
 	}
@@ -60,6 +72,7 @@ func (t *txn) copyOf(n *atollpb.Namespace, name string) *atollpb.Namespace {
 	}
 	if n != nil {
 		made.Durability, made.NotifyEvents, made.IgnoreSelect, made.Eviction = n.Durability, n.NotifyEvents, n.IgnoreSelect, n.Eviction
+		made.ClusterMode = n.ClusterMode
 		if n.Limits != nil {
 			made.Limits = proto.CloneOf(n.Limits)
 		}

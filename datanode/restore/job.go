@@ -21,12 +21,14 @@ const progressEvery = 4 << 20 // The bytes of rows that are copied between updat
 type restoreJob struct {
 	jobs    *Jobs
 	store   *store.Store // The primary's live store.
+	group   uint32       // The ID of this node's group.
 	view    *tenant.View
 	request *atollpb.RestoreRequest
 	at      time.Time // The time to restore to. The zero value means now.
 
 	pointInTime *save.PointInTime
 	source      uint64 // The ID of the namespace to copy from.
+	placedBy    uint64 // The move that had brought the source to this group at that time, or 0.
 	target      *tenant.Namespace
 }
 
@@ -39,6 +41,9 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if o.request.GetTargetId() != 0 {
 		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the target namespace is deleted")
+		}
+		if err := o.checkTarget(o.target); err != nil {
+			return err
 		}
 		// A namespace that is importing from Redis would refuse the restore, but only after all rows are copied.
 		if o.store.Namespace(o.target.ID).Held() {
@@ -65,9 +70,12 @@ func (o *restoreJob) find(ctx context.Context) error {
 	return nil
 }
 
-// use makes pointInTime the job's source, if the namespace existed at that time.
+// use makes pointInTime the job's source, if the namespace was in this group at that time.
 func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
-	if o.source, err = o.sourceID(pointInTime.View()); err == nil {
+	if o.source, err = o.sourceID(pointInTime.View()); err != nil {
+		return err
+	}
+	if err = o.locateSource(pointInTime.View()); err == nil {
 		o.pointInTime = pointInTime
 	}
 	return err
@@ -125,6 +133,9 @@ func (o *restoreJob) run(ctx context.Context) (err error) {
 		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.Replayed() })
 	})
 	if err != nil {
+		return err
+	}
+	if err := o.checkSource(rows); err != nil {
 		return err
 	}
 	return o.restoreFrom(ctx, rows)
@@ -222,7 +233,10 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	o.store.Namespace(o.target.ID).Begin(&tx, store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true})
+	options := store.TxOptions{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true, Admission: new(o.admission(o.target))}
+	if !o.store.Namespace(o.target.ID).Begin(&tx, options) { // A move has sealed the target since the restore began.
+		return fmt.Errorf("group %d no longer serves namespace %s: %w", o.group, o.target.Name, tx.Refused())
+	}
 	defer tx.End()
 	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
 	if o.request.GetCopy() {

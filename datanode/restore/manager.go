@@ -13,13 +13,14 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
-// Config holds the dependencies of Jobs. Every field except Fetch must be set.
+// Config holds the dependencies of Jobs. Every field except Fetch and Group must be set.
 type Config struct {
 	Past func(ctx context.Context, at time.Time) (*save.PointInTime, error)
 	// Stored reports whether a backup covers a time that the node's local snapshots and log don't. Download fetches
@@ -31,6 +32,7 @@ type Config struct {
 	// Deprecated: Fetch can't report the total size. Set Download.
 	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*save.PointInTime, error)
 	Views *tenant.Views
+	Group func() uint32 // Returns the ID of the node's group. If nil, that is the first group.
 	// Write overwrites one key, as a client of the namespace would.
 	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
 	// Copy overwrites one large key, row by row. If the write is refused, it returns the reason.
@@ -55,6 +57,9 @@ func New(c Config) *Jobs {
 		c.Download = func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
 			return c.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
 		}
+	}
+	if c.Group == nil {
+		c.Group = func() uint32 { return placement.FirstGroup }
 	}
 	return &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 }
@@ -104,7 +109,7 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	case err != nil:
 		return nil, status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.last.GetSource())
 	}
-	o := &restoreJob{jobs: j, store: s, view: view, request: r}
+	o := &restoreJob{jobs: j, store: s, group: j.cfg.Group(), view: view, request: r}
 	if r.GetAtMs() != 0 {
 		o.at = time.UnixMilli(r.GetAtMs())
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -66,7 +67,7 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	again := a.options(ctx, in.ChangeParams)
 	// Skip the check for a retried request, because its restore may already be running or finished.
 	if _, known := state.Recall(again.RequestID, again.Digest); !known {
-		if _, err := a.askRestore(ctx, state.GroupWith(target), ask); err != nil { // check before the command creates a namespace
+		if err := a.checkRestore(ctx, command, ask, in.Body.Group); err != nil {
 			return nil, err
 		}
 	}
@@ -78,7 +79,8 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	if result.Repeated {
 		ask.Op = atollpb.RestoreOp_RESTORE_OP_SHOW
 	}
-	got, err := a.askRestore(ctx, state.GroupWith(state.Namespace(result.NamespaceID)), ask)
+	group := state.GroupWith(state.Namespace(result.NamespaceID))
+	got, err := a.askRestore(ctx, group, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -86,9 +88,25 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		return nil, newProblem(adminapi.CodePrecondition, "the restore was requested at revision %d, and its node no longer knows it: check whether the data is there, and otherwise retry with another %s",
 			result.Revision, adminapi.IdempotencyKey)
 	}
-	out := adminapi.BegunRestore{Restore: restoreJSON(state, got)}
+	out := adminapi.BegunRestore{Restore: restoreJSON(state, group, got)}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.BegunRestore]{out}, nil
+}
+
+// checkRestore finds the group that has the data, and asks its primary whether the restore is possible, before the
+// command creates a namespace. It sets the command's group.
+func (a *api) checkRestore(ctx context.Context, c *raftfsm.RestoreNamespace, ask *atollpb.RestoreRequest, requested uint32) error {
+	state := callerOf(ctx).state
+	g, err := restoreGroup(state, c, requested)
+	if err != nil {
+		return err
+	}
+	if g.Id != placement.FirstGroup { // Leaving it 0 keeps the command readable for earlier releases.
+		c.Group = g.Id
+	}
+	ask.Revision = state.Revision()
+	_, err = a.askRestore(ctx, g, ask)
+	return err
 }
 
 // askRestore sends a request about point-in-time restores to a group's primary.
@@ -130,10 +148,20 @@ func restoreProblem(node string, err error) error {
 	return newProblem(adminapi.CodeUnavailable, "ask node %q to restore: %s", node, said)
 }
 
-func (a *api) listRestores(ctx context.Context, _ *struct{}) (*reply[adminapi.RestoreList], error) {
+type listRestoresInput struct {
+	Group uint32 `query:"group" doc:"only the restore of this group, which works while other groups are down"`
+}
+
+func (a *api) listRestores(ctx context.Context, in *listRestoresInput) (*reply[adminapi.RestoreList], error) {
 	state := callerOf(ctx).state
 	out := adminapi.RestoreList{Restores: []adminapi.Restore{}}
+	if in.Group != 0 && state.Group(in.Group) == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "group %d was not found", in.Group)
+	}
 	for g := range state.Groups() {
+		if g.Primary == "" || in.Group != 0 && g.Id != in.Group {
+			continue
+		}
 		got, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 		if isCode(err, adminapi.CodeUpgradePending) {
 			continue
@@ -142,7 +170,7 @@ func (a *api) listRestores(ctx context.Context, _ *struct{}) (*reply[adminapi.Re
 			return nil, err
 		}
 		if got.State != atollpb.RestoreState_RESTORE_STATE_NONE {
-			out.Restores = append(out.Restores, restoreJSON(state, got))
+			out.Restores = append(out.Restores, restoreJSON(state, g, got))
 		}
 	}
 	return &reply[adminapi.RestoreList]{out}, nil
@@ -154,7 +182,11 @@ type stopRestoreInput struct {
 
 func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adminapi.Restore], error) {
 	state := callerOf(ctx).state
+	var unreachable error // The restore may be in a later group.
 	for g := range state.Groups() {
+		if g.Primary == "" {
+			continue
+		}
 		if callerOf(ctx).role != atollpb.Role_ROLE_ADMIN { // only admins may stop a restore of the default namespace
 			of, err := a.askRestore(ctx, g, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW})
 			if err == nil && of.Id == in.ID && of.TargetId == state.Cluster().GetDefaultNamespaceId() {
@@ -165,18 +197,21 @@ func (a *api) stopRestore(ctx context.Context, in *stopRestoreInput) (*reply[adm
 		if isCode(err, adminapi.CodeNotFound) {
 			continue
 		}
-		if err != nil {
-			return nil, err
+		if err == nil {
+			return &reply[adminapi.Restore]{restoreJSON(state, g, got)}, nil
 		}
-		return &reply[adminapi.Restore]{restoreJSON(state, got)}, nil
+		unreachable = err
+	}
+	if unreachable != nil {
+		return nil, unreachable
 	}
 	return nil, newProblem(adminapi.CodeNotFound, "restore %q is not under way", in.ID)
 }
 
-func restoreJSON(s *raftfsm.State, r *atollpb.RestoreResponse) adminapi.Restore {
+func restoreJSON(s *raftfsm.State, g *atollpb.Group, r *atollpb.RestoreResponse) adminapi.Restore {
 	out := adminapi.Restore{
 		ID: r.Id, State: strings.ToLower(strings.TrimPrefix(r.State.String(), "RESTORE_STATE_")), Namespace: r.Source, Into: fmt.Sprintf("id:%d", r.TargetId), Only: r.Only,
-		Step: r.Step, Done: r.Done, Most: r.Most, Keys: r.Keys, Refused: r.Refused, Why: r.Why, BegunAt: time.UnixMilli(r.BeganMs).UTC(),
+		Group: g.GetId(), Step: r.Step, Done: r.Done, Most: r.Most, Keys: r.Keys, Refused: r.Refused, Why: r.Why, BegunAt: time.UnixMilli(r.BeganMs).UTC(),
 	}
 	if n := s.Namespace(r.TargetId); n != nil {
 		out.Into = n.Name

@@ -131,10 +131,15 @@ type GroupBackups struct {
 
 // GroupBackups returns the backups of the group with this ID, or those of all groups if it is 0.
 func (c *Client) GroupBackups(group uint32) GroupBackups {
+	return GroupBackups{c, groupQuery(group)}
+}
+
+// groupQuery returns the query that limits a request to one group, or nothing for the group 0.
+func groupQuery(group uint32) string {
 	if group == 0 {
-		return GroupBackups{client: c}
+		return ""
 	}
-	return GroupBackups{c, "?group=" + strconv.FormatUint(uint64(group), 10)}
+	return "?group=" + strconv.FormatUint(uint64(group), 10)
 }
 
 // List is like Client.Backups.

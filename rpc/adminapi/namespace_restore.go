@@ -8,9 +8,10 @@ import (
 
 // RestoreNamespace is a request for a point-in-time restore of a namespace.
 type RestoreNamespace struct {
-	At   *time.Time `json:"at,omitempty" doc:"the point in time to restore; if absent, the current data is copied, which requires into"`
-	Into string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
-	Only string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
+	At    *time.Time `json:"at,omitempty" doc:"the point in time to restore; if absent, the current data is copied, which requires into"`
+	Into  string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
+	Only  string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
+	Group uint32     `json:"group,omitempty" doc:"the group that had the namespace at that time; only needed if the namespace has been renamed or purged since"`
 }
 
 // The states of a restore.
@@ -24,6 +25,7 @@ const (
 // started.
 type Restore struct {
 	ID        string     `json:"id"`
+	Group     uint32     `json:"group,omitempty" doc:"the group whose primary carries out the restore"`
 	State     string     `json:"state" enum:"running,done,failed" doc:"if failed, the namespace is unchanged, except for keys matching only that were already written"`
 	Namespace string     `json:"namespace" doc:"the source namespace, by the name that it had"`
 	Into      string     `json:"into" doc:"the namespace that receives the data"`
@@ -58,6 +60,11 @@ func (c *Client) RestoreNamespace(ctx context.Context, name string, in RestoreNa
 // Restores returns the running or most recent restore of each group.
 func (c *Client) Restores(ctx context.Context) (RestoreList, error) {
 	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores"), nil)
+}
+
+// GroupRestores is like Restores, but asks only one group. The group 0 means all groups.
+func (c *Client) GroupRestores(ctx context.Context, group uint32) (RestoreList, error) {
+	return call[RestoreList](ctx, c, http.MethodGet, at("/v1/restores").then(groupQuery(group)), nil)
 }
 
 // StopRestore cancels a running restore, which leaves the namespace as it was. It has no effect on a restore that has

@@ -35,22 +35,25 @@ func nsRestore(p *cli.Program) *cobra.Command {
 	var flags copyFlags
 	var when, into string
 	var yes bool
+	var group uint32
 	var at time.Time
 	c := untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			return a.restore(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
+			return a.restore(ctx, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only, Group: group}, &flags)
 		})
 	c.Long = c.Short + `.
 
 Without --into, the data of all databases is replaced atomically. The current data is retained as after a FLUSHALL, so
 ns unflush can undo the restore. Tokens, limits and functions are not changed.
 
-With --into, a new namespace gets the settings and functions of NAME, and its own token.
+With --into, a new namespace gets the settings and functions of NAME, and its own token. It is created in the group
+that had NAME at that time. A namespace that has moved to another group since then can only be restored with --into.
 
 The restore continues if this command is interrupted: ns restores shows its progress.`
 	flags.add(c)
 	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+config.TimeFormats)
 	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
+	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed or purged since")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before the data of NAME is replaced")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
@@ -140,7 +143,7 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 		if !retry.Sleep(ctx, restorePoll) {
 			return r, fmt.Errorf("the restore continues in the background: see ns restores: %w", ctx.Err())
 		}
-		list, err := callWithTimeout(ctx, a, a.client.Restores)
+		list, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.RestoreList, error) { return a.client.GroupRestores(ctx, r.Group) })
 		if err != nil {
 			return r, fmt.Errorf("the restore continues, but its progress can't be read: see ns restores: %w", err)
 		}

@@ -1,0 +1,98 @@
+package restore
+
+import (
+	"errors"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// A restore only reads a copy that its group was serving at the requested time.
+func TestSourceMustHaveBeenServed(t *testing.T) {
+	// The namespace was created in group 1, went to group 2 at time 1000, and came back at time 2000.
+	view := viewOf(t, &atollpb.Namespace{Id: source, Name: "shop", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Placement: &atollpb.Placement{
+		Owner: 1, PlacedBy: 20, Past: []*atollpb.PastOwner{{Group: 1, UntilMs: 1000}, {Group: 2, PlacedBy: 10, UntilMs: 2000}},
+	}})
+	for _, c := range []struct {
+		name    string
+		group   uint32
+		atMS    int64
+		inPlace bool
+		rows    placement.Copy
+		refusal string
+	}{
+		{"before any move", 1, 500, false, placement.Copy{}, ""},
+		{"between the moves", 2, 1500, false, placement.Copy{Move: 10}, ""},
+		{"in place after the last move", 1, 2500, true, placement.Copy{Move: 20}, ""},
+		{"in another group", 1, 1500, false, placement.Copy{}, "shop was in group 2"},
+		{"in place across moves", 1, 500, true, placement.Copy{}, "--into"},
+		{"sealed", 1, 999, false, placement.Copy{SealedBy: 10, History: "m"}, "group 1 wasn't serving namespace shop"},
+		{"still arriving", 2, 1001, false, placement.Copy{Phase: placement.Incoming, Move: 10}, "no complete copy"},
+		{"never arrived", 2, 1001, false, placement.Copy{}, "no complete copy"},
+	} {
+		rows := storetest.Open(t)
+		if c.rows != (placement.Copy{}) {
+			setCopy(t, rows, source, c.rows)
+		}
+		o := &restoreJob{group: c.group, view: view, source: source, at: time.UnixMilli(c.atMS), request: &atollpb.RestoreRequest{Source: "shop", AtMs: c.atMS}}
+		if c.inPlace {
+			o.target = view.Namespace(source)
+		}
+		err := o.locateSource(view)
+		if err == nil {
+			err = o.checkSource(rows)
+		}
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+// A restore doesn't begin while its target is being moved, and changes nothing once a move has sealed the target.
+func TestTargetThatMoves(t *testing.T) {
+	from, to := storetest.Open(t), storetest.Open(t)
+	write(t, from, source, 0, 100)
+	write(t, to, target, 500, 600)
+	was := read(to, target)
+	o := &restoreJob{
+		jobs: New(Config{}), store: to, group: 1, view: viewOf(t), request: new(atollpb.RestoreRequest), source: source, target: &tenant.Namespace{ID: target, Name: "shop"},
+	}
+	for refusal, p := range map[string]*atollpb.Placement{
+		"is in group 2":  {Owner: 2},
+		"is being moved": {Request: &atollpb.MoveRequest{Target: 2, State: atollpb.MoveState_MOVE_STATE_QUEUED}},
+		"doesn't serve":  {PlacedBy: 7},
+	} {
+		if err := o.checkTarget(&tenant.Namespace{ID: target, Placement: p}); err == nil || !strings.Contains(err.Error(), refusal) {
+			t.Errorf("%v: %v", p, err)
+		}
+	}
+	stage, err := o.copyRows(t.Context(), from)
+	if err != nil {
+		t.Fatal(err)
+	}
+	setCopy(t, to, target, placement.Copy{SealedBy: 10, History: "m"})
+	end := to.Applied().Index
+	if _, err := o.copyRows(t.Context(), from); !errors.Is(err, placement.ErrSealed) {
+		t.Errorf("copying rows into a sealed namespace: %v", err)
+	}
+	if err := o.adopt(stage, from); !errors.Is(err, placement.ErrSealed) {
+		t.Errorf("completing the restore of a sealed namespace: %v", err)
+	}
+	if to.Applied().Index != end || !maps.Equal(read(to, target), was) {
+		t.Error("the sealed copy has changed")
+	}
+}
+
+func setCopy(t *testing.T, s *store.Store, namespace uint64, c placement.Copy) {
+	t.Helper()
+	if err := s.SetCopy(namespace, 0, placement.Copy{}, c); err != nil {
+		t.Fatal(err)
+	}
+}
