@@ -37,6 +37,8 @@ type Config struct {
 	// SentinelListener is an optional port that serves only Sentinel commands. It uses TLS if RESPListener is nil,
 	// because a Sentinel client uses TLS either for both the Sentinel and the data port or for neither.
 	SentinelListener net.Listener
+	// HandoffListener is the part of the cluster port on which nodes of other groups hand off their clients (rpc.Mux).
+	HandoffListener net.Listener
 	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address the
 	// listener is bound to. Loopback clients may use the default namespace without a token, unless the cluster requires
 	// tokens.

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/forward"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
@@ -59,6 +60,9 @@ func (n *Node) buildServer() error {
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.server = resp.NewServer(resp.Config{
 		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
+		Handoffs: handoff.New(handoff.Config{
+			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.Enrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
+		}),
 	})
 	n.hookServer.Store(n.server)
 	return nil
@@ -82,6 +86,9 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 			return nil, err
 		}
 		list = append(list, resp.Listener{Listener: n.cfg.RESPTLSListener, Certificates: n.certificates})
+	}
+	if n.cfg.HandoffListener != nil {
+		list = append(list, resp.Listener{Listener: n.cfg.HandoffListener, Handoffs: true})
 	}
 	if n.cfg.SentinelListener != nil {
 		l := resp.Listener{Listener: n.cfg.SentinelListener, Sentinel: true}

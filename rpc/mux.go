@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// raftByte is the first byte of a plaintext Raft connection. A gRPC connection starts with the 'P' of the HTTP/2
-// preface instead.
+// raftByte is the first byte of a plaintext Raft connection, and handoffByte that of a session handoff. A gRPC
+// connection starts with the 'P' of the HTTP/2 preface instead.
 const (
-	raftByte = 0x52
-	grpcByte = 'P'
+	raftByte    = 0x52
+	handoffByte = 0x48
+	grpcByte    = 'P'
 
 	// firstByteWait limits how long a new connection may take to identify its protocol. muxPendingMax limits how many
 	// connections may be in that state at once.
@@ -21,22 +22,24 @@ const (
 	muxPendingMax = 1024
 )
 
-// Part is one of the two services behind a cluster port.
+// Part is one of the services behind a cluster port.
 type Part int
 
 // The services behind a cluster port.
 const (
 	PartGRPC Part = iota + 1
 	PartRaft
+	PartHandoff
 )
 
-// Mux splits the connections of one listener, so that one port carries Raft and gRPC. A connection that doesn't
-// identify its protocol within five seconds is closed.
+// Mux splits the connections of one listener, so that one port carries Raft, gRPC and session handoffs. A connection
+// that doesn't identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
 	listener net.Listener
 	grpc     *muxListener
 	raft     *muxListener
+	handoff  *muxListener
 	cancel   context.CancelFunc
 	once     sync.Once
 	wg       sync.WaitGroup
@@ -54,7 +57,7 @@ func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
 	ctx, cancel := context.WithCancel(context.Background())
 	m := &Mux{which: which, listener: l, cancel: cancel, pending: make(chan struct{}, muxPendingMax)}
-	m.grpc, m.raft = newMuxListener(l.Addr()), newMuxListener(l.Addr())
+	m.grpc, m.raft, m.handoff = newMuxListener(l.Addr()), newMuxListener(l.Addr()), newMuxListener(l.Addr())
 	m.wg.Go(func() { m.accept(ctx) })
 	return m
 }
@@ -65,7 +68,10 @@ func (m *Mux) GRPC() net.Listener { return m.grpc }
 // Raft returns the listener for Raft connections. Closing it leaves the gRPC listener open.
 func (m *Mux) Raft() net.Listener { return m.raft }
 
-// Close closes the underlying listener and the gRPC and Raft listeners, and waits for the Mux's goroutines. Connections
+// Handoff returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
+func (m *Mux) Handoff() net.Listener { return m.handoff }
+
+// Close closes the underlying listener and the listeners of its parts, and waits for the Mux's goroutines. Connections
 // that were already accepted stay open.
 func (m *Mux) Close() error {
 	var err error
@@ -74,6 +80,7 @@ func (m *Mux) Close() error {
 		err = m.listener.Close()
 		_ = m.grpc.Close()
 		_ = m.raft.Close()
+		_ = m.handoff.Close()
 	})
 	m.wg.Wait()
 	return err
@@ -85,6 +92,7 @@ func (m *Mux) accept(ctx context.Context) {
 		if errors.Is(err, net.ErrClosed) {
 			_ = m.grpc.Close()
 			_ = m.raft.Close()
+			_ = m.handoff.Close()
 			return
 		}
 		if err != nil { // For example, too many open files: wait for some to close.
@@ -120,6 +128,8 @@ func (m *Mux) route(ctx context.Context, conn net.Conn) {
 	switch {
 	case err == nil && part == PartRaft:
 		m.raft.give(routed)
+	case err == nil && part == PartHandoff:
+		m.handoff.give(routed)
 	case err == nil && part == PartGRPC:
 		m.grpc.give(routed)
 	default:
@@ -136,10 +146,12 @@ func byFirstByte(_ context.Context, conn net.Conn) (net.Conn, Part, error) {
 	switch first[0] {
 	case raftByte:
 		return conn, PartRaft, nil
+	case handoffByte:
+		return conn, PartHandoff, nil
 	case grpcByte:
 		return &prefixedConn{Conn: conn, prefix: first[:]}, PartGRPC, nil
 	}
-	return nil, 0, errors.New("neither Raft nor gRPC")
+	return nil, 0, errors.New("not a protocol of the cluster port")
 }
 
 // prefixedConn replays the byte that was read to route the connection.
@@ -157,7 +169,7 @@ func (c *prefixedConn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// muxListener is the gRPC listener or the Raft listener of a Mux.
+// muxListener is the listener of one part of a Mux.
 type muxListener struct {
 	addr  net.Addr
 	conns chan net.Conn
@@ -203,21 +215,30 @@ func (l *muxListener) Addr() net.Addr { return l.addr }
 
 // DialRaft connects to the Raft part of a metadata node's cluster port.
 func DialRaft(ctx context.Context, addr string) (net.Conn, error) {
+	return dialPart(ctx, addr, "raft", raftByte)
+}
+
+// DialHandoff connects to the handoff part of a data node's cluster port.
+func DialHandoff(ctx context.Context, addr string) (net.Conn, error) {
+	return dialPart(ctx, addr, "handoff", handoffByte)
+}
+
+func dialPart(ctx context.Context, addr, name string, first byte) (net.Conn, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("dial raft: %w", err)
+		return nil, fmt.Errorf("dial %s: %w", name, err)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetWriteDeadline(deadline)
 	}
-	_, err = conn.Write([]byte{raftByte})
+	_, err = conn.Write([]byte{first})
 	if err == nil {
 		err = conn.SetWriteDeadline(time.Time{})
 	}
 	if err != nil {
 		_ = conn.Close()
-		return nil, fmt.Errorf("dial raft: %w", err)
+		return nil, fmt.Errorf("dial %s: %w", name, err)
 	}
 	return conn, nil
 }

@@ -256,6 +256,11 @@ func infoNode(w *infoWriter) {
 	w.line("applied_index", f.AppliedIndex)
 	w.line("node_keys", total.Keys)
 	w.line("node_bytes", total.Bytes)
+	h := &w.ex.stats.handoffs
+	w.line("handoff_proxies", h.proxies.Load())
+	w.line("handoffs_sent", h.sent.Load())
+	w.line("handoffs_received", h.received.Load())
+	w.line("handoffs_failed", h.failed.Load())
 }
 
 func infoGroup(w *infoWriter) {
@@ -287,6 +292,7 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_connections_received", w.Session.ns.state.counters.connections.Load())
 	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
 	w.line("namespace_read_only", bit(ns.ReadOnly))
+	w.line("connection_proxies", w.Session.handoff.proxies)
 	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).Held()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {

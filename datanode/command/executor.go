@@ -159,6 +159,9 @@ func NewExecutor(c Config) *Executor {
 	return e
 }
 
+// HoldTimeout returns how long a command may wait for a primary or a move.
+func (e *Executor) HoldTimeout() time.Duration { return e.limits.HoldTimeout }
+
 func setDefault[T comparable](v *T, d T) { *v = cmp.Or(*v, d) }
 
 // stats holds the node's counters for INFO and the metrics.
@@ -175,8 +178,7 @@ type stats struct {
 
 	authFailures atomic.Uint64
 
-	heldForMove  atomic.Uint64 // Times that a session began to wait for a move.
-	closedByMove atomic.Uint64 // Connections that were closed because they couldn't follow their namespace.
+	handoffs handoffStats
 
 	scripts      atomic.Int64  // The memory of all namespaces' compiled scripts, in bytes.
 	scriptsEnded atomic.Uint64 // Scripts that were aborted, for example by SCRIPT KILL or a limit.

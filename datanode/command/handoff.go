@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -26,21 +27,27 @@ const (
 type Handoff struct {
 	// Grant names the namespace whose owner takes the session. It is the session's grant or, if the first command is
 	// AUTH or HELLO, the grant that this command asks for.
-	Grant    tenant.Grant
-	Revision uint64 // The revision of the view that names the owner.
-	Session  *atollpb.HandoffSession
+	Grant   tenant.Grant
+	Session *atollpb.HandoffSession
 	// Commands have not been executed. Their arguments may point into the connection's buffer.
 	Commands []redcon.Command
 }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
-	allowed  bool         // The network layer can hand this session off.
-	proxies  uint32       // The number of nodes through which the client's bytes arrive.
-	wanted   tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
-	revision uint64       // The revision of the view in which that namespace is in another group.
-	ready    *Handoff
-	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
+	allowed bool         // The network layer can hand this session off.
+	proxies uint32       // The number of nodes through which the client's bytes arrive.
+	wanted  tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
+	ready   *Handoff
+	requeue uint32 // The number of coming commands that the previous node has already answered with QUEUED.
+}
+
+// handoffStats counts a node's handoffs, and what moves have done to its sessions.
+type handoffStats struct {
+	proxies                atomic.Int64 // Open connections whose session another node serves.
+	sent, received, failed atomic.Uint64
+	held                   atomic.Uint64 // Times that a session began to wait for a move.
+	closed                 atomic.Uint64 // Connections that were closed because they couldn't follow their namespace.
 }
 
 // AllowHandoff tells the executor that the caller of Execute checks TakeHandoff after each call. Without it, the
@@ -72,7 +79,7 @@ func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 	case !e.leavesFor(s, s.auth.view, &s.auth.grant), is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
 		return false
 	default:
-		s.handoff.wanted, s.handoff.revision = s.auth.grant, s.auth.view.Revision()
+		s.handoff.wanted = s.auth.grant
 	}
 	return true
 }
@@ -88,7 +95,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 	case s.boundToNode():
 		c.Fail(errHandoffBound)
 	default:
-		s.handoff.wanted, s.handoff.revision = g, v.Revision()
+		s.handoff.wanted = g
 	}
 	return false
 }
@@ -102,7 +109,7 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
 		cmds[0].Args = w.args
 	}
 	if s.handoff.proxies >= proxiesMax || s.boundToNode() || s.replconf.functions {
-		e.stats.closedByMove.Add(1)
+		e.stats.handoffs.closed.Add(1)
 		s.conn.closing = true
 		return
 	}
@@ -114,7 +121,7 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
 		state.Queued = uint32(len(s.multi.cmds))
 		cmds = slices.Concat(s.multi.cmds, cmds)
 	}
-	s.handoff.ready = &Handoff{Grant: grant, Revision: s.handoff.revision, Session: state, Commands: cmds}
+	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds}
 }
 
 // travelState returns the state that the next node needs. The rights of an admin, or of a local client without a token,
@@ -149,8 +156,9 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 
 // RefuseHandoff answers the unexecuted commands of a failed handoff with an error, and ends the connection. If it
 // stayed open, the commands after a failed AUTH or MULTI could run in another context than the client intends.
-func (s *Session) RefuseHandoff(h *Handoff, text string) {
-	if !s.Silenced() {
+func (e *Executor) RefuseHandoff(s *Session, h *Handoff, err error) {
+	e.stats.handoffs.failed.Add(1)
+	if text := ErrorText(err); !s.Silenced() {
 		for range h.Commands[h.Session.GetQueued():] {
 			s.Out.Error(text)
 		}
@@ -159,18 +167,21 @@ func (s *Session) RefuseHandoff(h *Handoff, text string) {
 }
 
 // Detach ends a session on this node after another node has taken it. Its connection's buffers still count for the
-// namespace of h.Grant.
-func (e *Executor) Detach(s *Session, h *Handoff) {
+// namespace of h.Grant. The caller must call closed when the connection ends.
+func (e *Executor) Detach(s *Session, h *Handoff) (closed func()) {
+	e.stats.handoffs.sent.Add(1)
+	e.stats.handoffs.proxies.Add(1)
 	e.sessions.Remove(s)
 	s.deauthenticate(e.env.Clock())
 	s.auth.grant = h.Grant
 	s.info.mu.Lock()
 	s.info.grant = h.Grant
 	s.info.mu.Unlock()
+	return func() { e.stats.handoffs.proxies.Add(-1) }
 }
 
 // Resume gives a new session the state that another node has handed off. v must be at least as new as that node's
-// view. The error is ErrRevoked if the session's token is no longer valid.
+// view. If the session's token is no longer valid, the error is an Error for the client.
 func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
 	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) || state.GetProxies() == 0 {
 		return errors.New("the session's state is malformed")
@@ -178,7 +189,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	if state.GetTokenId() != "" {
 		g, ok := v.ResumeGrant(state.GetTokenId(), state.GetTokenHash(), e.env.NowMS())
 		if !ok || g.Admin() {
-			return ErrRevoked
+			return errRevoked
 		}
 		if e.viewIsStale() {
 			return errViewStale
@@ -203,6 +214,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 		s.multi.aborted = multi != atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 		s.handoff.requeue = state.GetQueued()
 	}
+	e.stats.handoffs.received.Add(1)
 	return nil
 }
 

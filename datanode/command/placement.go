@@ -177,7 +177,7 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session) {
 	e.stopWaiting(s)
 	if now.Sub(p.holdEnded) > holdGap {
 		p.holdBegan = now
-		e.stats.heldForMove.Add(1)
+		e.stats.handoffs.held.Add(1)
 	}
 	defer func() { p.holdEnded = e.env.Clock() }()
 	left := e.limits.HoldTimeout - now.Sub(p.holdBegan)
@@ -239,7 +239,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		case !moved:
 		case s.boundToNode():
 			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
-			e.stats.closedByMove.Add(1)
+			e.stats.handoffs.closed.Add(1)
 			s.Close()
 		case w != nil:
 			w.end(errMoved, false)

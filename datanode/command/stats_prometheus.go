@@ -47,6 +47,12 @@ func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_tracking_invalidations_total", "Invalidation messages sent to connections.", func(e *Executor) float64 { return float64(e.sessions.tracked.sent.Load()) }),
 			of("atoll_tracking_evicted_keys_total", "Keys evicted from the tracking table to make room for others.", func(e *Executor) float64 { return float64(e.sessions.tracked.evicted.Load()) }),
 			of("atoll_resp_auth_failures_total", "AUTH and HELLO AUTH attempts with an invalid token.", func(e *Executor) float64 { return float64(e.stats.authFailures.Load()) }),
+			of("atoll_handoff_proxies", "Client connections whose session a node of another group serves, and whose bytes this node copies.", func(e *Executor) float64 { return float64(e.stats.handoffs.proxies.Load()) }),
+			of("atoll_handoff_sent_total", "Sessions handed off to the group that owns their namespace.", func(e *Executor) float64 { return float64(e.stats.handoffs.sent.Load()) }),
+			of("atoll_handoff_received_total", "Sessions that other nodes have handed off to this node.", func(e *Executor) float64 { return float64(e.stats.handoffs.received.Load()) }),
+			of("atoll_handoff_failed_total", "Sessions that got an error because the primary of their namespace's group was unreachable or refused them.", func(e *Executor) float64 { return float64(e.stats.handoffs.failed.Load()) }),
+			of("atoll_handoff_held_total", "Times that a session began to wait because its namespace was being moved.", func(e *Executor) float64 { return float64(e.stats.handoffs.held.Load()) }),
+			of("atoll_handoff_closed_total", "Connections closed because they could not follow their namespace: they subscribed, tracked, monitored or exported, or had passed two proxies.", func(e *Executor) float64 { return float64(e.stats.handoffs.closed.Load()) }),
 		),
 	}
 }

@@ -35,27 +35,34 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 			continue
 		}
 		backoff.Reset()
-		s.start(l, nc)
+		if l.Handoffs {
+			s.wg.Go(func() { s.receive(ctx, nc) })
+		} else {
+			s.start(l, nc)
+		}
 	}
 }
 
 // start serves a new connection, or rejects it if there are too many clients.
 func (s *Server) start(l Listener, nc net.Conn) {
-	c, displaced := s.admit(l, nc)
-	if displaced != nil {
-		s.Sessions.Reject()
-		displaced.session.Close()
+	peer := command.NewPeer(nc, l.Addr())
+	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
+	if peer.Sentinel = l.Sentinel; peer.Sentinel {
+		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
 	}
+	c := s.register(nc, peer, 0, func(c *conn) {
+		if l.Certificates != nil {
+			c.useTLS(l.Certificates)
+		}
+	})
 	if c == nil {
-		s.Sessions.Reject()
 		if l.Certificates == nil { // On a TLS port, no error can be sent before a handshake.
 			_ = nc.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // Best effort.
+			_, _ = nc.Write([]byte("-" + errMaxClients + "\r\n")) // Best effort.
 		}
 		_ = nc.Close()
 		return
 	}
-	s.wg.Add(1)
 	if c.trusted {
 		// Joining the barrier that orders PUBLISH after SUBSCRIBE may block, so it must happen outside admit's
 		// server-wide lock.
@@ -64,32 +71,41 @@ func (s *Server) start(l Listener, nc net.Conn) {
 	go c.begin()
 }
 
-// admit registers a new connection. At MaxClients it picks an unauthenticated connection to displace, which the caller
-// must close. If no connection can be displaced, c is nil.
-func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
+// register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on
+// another node, or 0. secure sets up TLS, if the connection has it.
+func (s *Server) register(socket net.Conn, peer command.Peer, id int64, secure func(*conn)) *conn {
+	c, displaced := s.admit(socket, peer, id, secure)
+	if displaced != nil {
+		s.Sessions.Reject()
+		displaced.session.Close()
+	}
+	if c == nil {
+		s.Sessions.Reject()
+		return nil
+	}
+	s.wg.Add(1)
+	return c
+}
+
+// admit is the part of register that runs under the lock. At MaxClients it picks an unauthenticated connection to
+// displace, which the caller must close. If no connection can be displaced, c is nil.
+func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, secure func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() {
+	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() || !s.hasDescriptors(1) {
 		if displaced = s.oldestAnonymous(); displaced == nil {
 			return nil, nil
 		}
 		delete(s.conns, displaced)
 	}
-	peer := command.NewPeer(nc, l.Addr())
-	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
-	if peer.Sentinel = l.Sentinel; peer.Sentinel {
-		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
-	}
-	c = &conn{server: s, raw: nc, nc: nc, trusted: peer.Loopback}
-	if l.Certificates != nil {
-		c.useTLS(l.Certificates)
-	}
+	c = &conn{server: s, raw: socket, nc: socket, trusted: peer.Loopback}
+	secure(c)
 	c.out.progress = make(chan struct{}, 1)
 	c.in.init(c.raw, &c.barrier)
 	c.out.writer.init(c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.account, s.Yield
-	c.newSession(peer)
+	c.newSession(id, peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted {
 		c.anonymousEntry = s.anonymous.PushBack(c)

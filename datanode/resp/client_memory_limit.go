@@ -393,8 +393,11 @@ func (c *conn) abandon() {
 }
 
 // newSession creates and registers c's session, and connects the session's callbacks to c.
-func (c *conn) newSession(peer command.Peer) {
-	c.session = c.server.Sessions.Open(peer, c.server.Limits.OutputBytes, time.Now(), c.end)
+func (c *conn) newSession(id int64, peer command.Peer) {
+	c.session = c.server.Sessions.OpenWithID(id, peer, c.server.Limits.OutputBytes, time.Now(), c.end)
+	if c.server.Handoffs != nil {
+		c.session.AllowHandoff()
+	}
 	c.session.OnWait(c.watchPeer)
 	c.session.OnPublish(c.publishBarrier)
 	c.session.OnEnter(c.joinBarrier)

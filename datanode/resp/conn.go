@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
 )
@@ -26,10 +27,11 @@ const parkAfter = 64
 // the replies, or by an event loop. In the second case it is called parked.
 type conn struct {
 	server  *Server
-	mu      sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
+	mu      sync.Mutex // Guards raw, fd, ended and link against goroutines that don't serve the connection.
 	raw     net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
 	fd      int        // The socket's descriptor while an event loop serves the connection, and otherwise 0.
 	ended   bool
+	link    *handoff.Link // Set once another node serves the session.
 	nc      net.Conn      // Either raw, or a TLS connection over it.
 	tls     *tlsTransport // Nil without TLS.
 	session *command.Session
@@ -54,9 +56,10 @@ type conn struct {
 	hasRead   bool // The socket was already read in this iteration of the loop.
 	readSince int  // Bytes read since the goroutine last called Yield.
 
-	mem     connMemory
-	barrier barrierMember
-	busy    atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
+	mem      connMemory
+	barrier  barrierMember
+	proxying atomic.Bool // link is set.
+	busy     atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
 }
 
 // The values of conn.state, which say whether a goroutine or an event loop serves the connection.
@@ -134,6 +137,10 @@ func (c *conn) serve(cmds []redcon.Command) {
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.executed()
 		cmds = nil
+		if h := c.session.TakeHandoff(); h != nil {
+			c.handOff(h)
+			return
+		}
 		if err != nil || !c.endPipeline() {
 			return
 		}
@@ -223,7 +230,9 @@ func (c *conn) finish() {
 func (c *conn) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ended = true
+	if c.ended = true; c.link != nil {
+		c.link.Close()
+	}
 	if c.fd > 0 {
 		c.shutdownParked()
 		return
@@ -405,6 +414,9 @@ func (c *conn) stuck(now time.Time) string {
 // overdue returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
 func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
+	if c.proxying.Load() { // The node that serves the session applies its own timeouts.
+		return ""
+	}
 	if c.session.Waiting() && c.gone() {
 		return "the peer is gone"
 	}

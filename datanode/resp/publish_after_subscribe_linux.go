@@ -135,7 +135,7 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 // has reports whether a connection is in the barrier's namespace, or will enter it with its first command.
 func (b *subscribeBarrier) has(c *conn) bool {
 	namespace, _ := c.session.Owner()
-	return namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace
+	return !c.proxying.Load() && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace)
 }
 
 // openNamespace returns the id of the namespace that local clients may use without a token, or 0 if there is none.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
@@ -27,7 +28,7 @@ type Limits struct {
 	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
 	Threads     int
 	MaxClients  int // Maximum number of connections. The default is 10,000.
-	ClientsMost int // Upper bound for MaxClients in CONFIG SET. The default is no bound.
+	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. A proxy takes two. The default is no bound.
 	// OutputBytes limits the unsent replies of one connection, and the size of a single reply. At the limit, the
 	// connection's commands wait. The default is 1 GiB.
 	OutputBytes int
@@ -60,6 +61,7 @@ type Listener struct {
 	net.Listener
 	Certificates *tlsfiles.Certificates // Nil if the listener doesn't use TLS.
 	Sentinel     bool                   // Serves only Sentinel commands, and requires no token.
+	Handoffs     bool                   // The connections come from other nodes, which hand off their clients' sessions.
 }
 
 // Config configures a Server.
@@ -72,6 +74,8 @@ type Config struct {
 	Log       *slog.Logger
 	// OpenHere treats clients on the same host as loopback clients, on listeners without TLS.
 	OpenHere bool
+	// Handoffs passes sessions to the group that owns their namespace. If it is nil, their commands are refused.
+	Handoffs *handoff.Service
 }
 
 // Server accepts client connections and has the Executor run their commands.
@@ -81,6 +85,7 @@ type Server struct {
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	draining atomic.Bool
+	proxies  atomic.Int64 // Number of connections that have, or are opening, a second socket for a handoff.
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
@@ -95,7 +100,7 @@ type Server struct {
 	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited for a pending SUBSCRIBE.
 	commands     context.Context // The context of all commands. It ends up to DrainTimeout after the context of Run.
 
-	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
+	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog, handoffLog logLimiter
 }
 
 // WithDefaults returns l with the defaults in place of zero fields.
@@ -132,6 +137,9 @@ func (s *Server) Run(ctx context.Context) error {
 	var own sync.WaitGroup
 	own.Go(func() { s.sweep(ctx) })
 	own.Go(func() { s.followProcessors(ctx) })
+	if s.Handoffs != nil {
+		own.Go(func() { s.Handoffs.Run(ctx) })
+	}
 	errs := make([]error, len(s.Listeners))
 	for i, l := range s.Listeners {
 		own.Go(func() {

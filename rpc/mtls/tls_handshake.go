@@ -18,8 +18,9 @@ import (
 
 // The ALPN protocol names of the cluster port.
 const (
-	protoGRPC = "h2"
-	protoRaft = "atoll-raft"
+	protoGRPC    = "h2"
+	protoRaft    = "atoll-raft"
+	protoHandoff = "atoll-handoff"
 
 	// identityWait limits how long a handshake waits for this process to get its first certificate. A new cluster
 	// issues it within a second.
@@ -65,7 +66,7 @@ func (i *Identity) serverConfig(hello *tls.ClientHelloInfo) (*tls.Config, error)
 		return nil, err
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC, protoRaft}, SessionTicketsDisabled: true,
+		MinVersion: tls.VersionTLS13, NextProtos: []string{protoGRPC, protoRaft, protoHandoff}, SessionTicketsDisabled: true,
 		Certificates: []tls.Certificate{m.tls}, ClientAuth: tls.RequestClientCert,
 		VerifyConnection: func(s tls.ConnectionState) error {
 			if len(s.PeerCertificates) == 0 {
@@ -97,18 +98,19 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 	}, nil
 }
 
-// Accept returns a function for rpc.SplitBy that performs the TLS handshake and routes the connection to gRPC or Raft
-// by its ALPN protocol. Only metadata nodes may use Raft. refused is called for each failed connection, unless the
-// cause is that this process has no certificate yet.
+// Accept returns a function for rpc.SplitBy that performs the TLS handshake and routes the connection by its ALPN
+// protocol. Only metadata nodes may use Raft, and only data nodes may hand off sessions. refused is called for each
+// failed connection, unless the cause is that this process has no certificate yet.
 func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: i.serverConfig}
 	return func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
-		conn := tls.Server(raw, config)
+		t := &transport{raw}
+		conn := tls.Server(t, config)
 		err := conn.HandshakeContext(ctx) // the caller has set a deadline
 		if err == nil {
 			var routed net.Conn
 			var part rpc.Part
-			if routed, part, err = i.part(conn); err == nil {
+			if routed, part, err = i.part(conn, t); err == nil {
 				return routed, part, nil
 			}
 		}
@@ -126,11 +128,14 @@ func Declined(err error) bool {
 	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
-func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
+func (i *Identity) part(conn *tls.Conn, t *transport) (net.Conn, rpc.Part, error) {
 	s := conn.ConnectionState()
 	switch s.NegotiatedProtocol {
 	case protoGRPC:
 		return conn, rpc.PartGRPC, nil
+	case protoHandoff:
+		routed, err := i.handoffConn(conn, t)
+		return routed, rpc.PartHandoff, err
 	case protoRaft:
 		p, err := i.check(s.PeerCertificates)
 		if err == nil && !p.Has(Meta) {

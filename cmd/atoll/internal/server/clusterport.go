@@ -21,6 +21,9 @@ import (
 func (n *node) setUpClusterPort(data bool) {
 	n.rejections = &rejectionLog{log: n.log}
 	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.Accept(n.rejections.connection))
+	if !data {
+		_ = n.mux.Handoff().Close() // This never fails.
+	}
 	access := mtls.Access{Refused: n.rejections.call, Enrolled: func(ctx context.Context, p mtls.Peer) error {
 		if n.meta != nil {
 			return n.meta.Enrolled(ctx, p)
