@@ -49,7 +49,7 @@ func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
 			} else if round > 0 {
 				at = (g.AwaitInSync() + 1) % len(g.Nodes)
 				// The API returns when the switchover has begun, so the round runs during it.
-				_, err := g.Meta.Admin().Promote(g.T.Context(), 1, adminapi.Promote{Target: g.IDs[at]})
+				_, err := g.Meta.Admin().Promote(g.T.Context(), g.ID, adminapi.Promote{Target: g.IDs[at]})
 				cluster.Must(g.T, err)
 			}
 			if !yield(round, g.Nodes[at]) {
