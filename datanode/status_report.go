@@ -125,7 +125,10 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	log, applied := s.Log().State(), s.Applied()
 	r.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
 	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
-	r.ImportingNamespaces = s.Importing()
+	// The stale or incoming copy of a move has the import's rows too, but the import goes on in the owner.
+	r.ImportingNamespaces = slices.DeleteFunc(s.Importing(), func(id uint64) bool {
+		return v != nil && v.Namespace(id) != nil && v.Namespace(id).Owner() != n.member.GroupID()
+	})
 	if from := n.member.RestoreWindow(); !from.IsZero() {
 		r.RestoreWindowMs = from.UnixMilli()
 	}

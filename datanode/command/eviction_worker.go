@@ -5,6 +5,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/tenant"
 )
 
 // RunEviction runs the background worker that evicts ahead of the limits, until ctx ends. While no namespace has a
@@ -50,9 +52,9 @@ func (e *Executor) evictAhead(c *cache) {
 	}
 }
 
-// reviewCaches does what no write triggers. It closes the caches of namespaces that have lost their policy, divides the
-// memory among the others, and queues those that exceed their limits, as after a limit was lowered. It reports whether
-// another review will be needed if the view stays the same.
+// reviewCaches does what no write triggers. It closes the caches of namespaces that have lost their policy or moved to
+// another group, divides the memory among the others, and queues those that exceed their limits, as after a limit was
+// lowered. It reports whether another review will be needed if the view stays the same.
 func (e *Executor) reviewCaches() (again bool) {
 	caches, again := e.reviewLimits()
 	needs := make([]int64, len(caches))
@@ -74,8 +76,9 @@ func (e *Executor) reviewLimits() (caches []*cache, again bool) {
 	}
 	defer handle.Release()
 	view, data, v := handle.View(), handle.Store(), &e.eviction
+	evictsHere := func(ns *tenant.Namespace) bool { return evicts(ns) && ns.Owner() == tenant.GroupID(handle.Group()) }
 	for ns := range view.Namespaces() {
-		if !evicts(ns) {
+		if !evictsHere(ns) {
 			continue
 		}
 		again = true
@@ -90,7 +93,7 @@ func (e *Executor) reviewLimits() (caches []*cache, again bool) {
 		ns := view.Namespace(id)
 		switch {
 		case c.revision > view.Revision(): // A batch with a newer view has opened the cache.
-		case !evicts(ns) || ns.Eviction != c.policy || data.Namespace(id) != c.data:
+		case !evictsHere(ns) || ns.Eviction != c.policy || data.Namespace(id) != c.data:
 			v.close(c)
 		default:
 			r, now := rules{limits: *ns.Limits}, c.data.Counters()

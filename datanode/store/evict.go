@@ -74,6 +74,9 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	if e.cursor.policy.Volatile {
 		keys = now.Expires
 	}
+	if err := n.Copy().Writable(); err != nil {
+		return freed, err
+	}
 	switch {
 	case n.Held():
 		return freed, ErrImporting

@@ -113,6 +113,7 @@ func (t *transfer) arrive(ctx context.Context, incoming placement.Copy, paused t
 		return fmt.Errorf("complete the copy: %w", err)
 	}
 	t.update(func() { t.phase, t.sealedAt = atollpb.MovePhase_MOVE_PHASE_ARRIVED, sealedAt })
+	t.worker.cfg.Log.Info("the copy of a namespace is complete; asking for the switch", "namespace_id", t.namespace, "move", t.move)
 	// Don't depend on the stream, which the source closes as soon as its own view shows the switch.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), t.worker.cfg.TimeoutScale.Of(sealTimeout))
 	defer cancel()

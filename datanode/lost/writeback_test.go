@@ -1,0 +1,45 @@
+package lost
+
+import (
+	"context"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// A lost write isn't written back to a namespace that has left the group. Once the namespace is back, its keys count as
+// changed, because this group's log doesn't show what clients did elsewhere.
+func TestWriteBackAfterAMove(t *testing.T) {
+	s := storetest.Open(t)
+	log, err := s.Log().NewReader(1)
+	must(t, err)
+	fork, err := log.Next()
+	must(t, err)
+	r := &atollpb.PutBackRequest{AfterIndex: 1, AfterSum: replog.Checksum(fork), Keys: []*atollpb.LostValue{{NamespaceId: 7, Key: []byte("k")}}}
+	m := NewManager(Config{Values: &Values{Write: func(_ context.Context, _ *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
+		if was, err := changed(); was || err != nil {
+			return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
+		}
+		return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
+	}}})
+	for _, c := range []struct {
+		rows placement.Copy
+		want atollpb.PutBackResult
+	}{
+		{placement.Copy{}, atollpb.PutBackResult_PUT_BACK_RESULT_DONE},
+		{placement.Copy{SealedBy: 10}, atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED},
+		{placement.Copy{Phase: placement.Incoming, Move: 20}, atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED},
+		{placement.Copy{Move: 20}, atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED},
+	} {
+		if c.rows != s.Copy(7) {
+			must(t, s.SetCopy(7, 1, s.Copy(7), c.rows))
+		}
+		out, err := m.WriteBack(t.Context(), s, r)
+		if must(t, err); out.Results[0] != c.want {
+			t.Errorf("%+v: %v, want %v", c.rows, out.Results[0], c.want)
+		}
+	}
+}
