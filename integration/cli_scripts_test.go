@@ -34,7 +34,7 @@ import (
 var quickScripts = []string{"audit", "backup", "token"}
 
 // clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
-var clusterScripts = []string{"api", "cluster", "meta", "tls"}
+var clusterScripts = []string{"api", "cluster", "group", "meta", "tls"}
 
 // TestScripts runs the transcripts of the operator's commands. There is one for each command family, and each has its
 // own server. The manual pages use their lines as examples.

@@ -320,7 +320,11 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		if r.Name == raftfsm.DefaultNamespace {
 			return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "name", Message: "the default namespace can't be added"}
 		}
-		return raft.Propose(ctx, &raftfsm.CreateNamespace{Name: r.Name, Tokens: []raftfsm.NewToken{token}}, options)
+		group, err := control.ChooseGroup(ctx, state, s.node.control.Reports, 0, nil)
+		if err != nil {
+			return raftfsm.Result{}, err
+		}
+		return raft.Propose(ctx, &raftfsm.CreateNamespace{Name: r.Name, Group: group, Tokens: []raftfsm.NewToken{token}}, options)
 	}
 	if own {
 		return raft.Propose(ctx, &raftfsm.UpdateNamespace{ID: r.NamespaceId, SetNotify: true, NotifyEvents: r.NotifyEvents, Own: true}, options)

@@ -77,6 +77,7 @@ func (c *RemoveGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, refuse(CodePrecondition, "group",
 			"group %d still has the nodes %q: remove them first, the primary last (atoll node remove)", c.ID, append(slices.Clone(group.Replicas), group.Primary))
 	}
+	t.forgetStaleCopies(c.ID)
 	t.removeGroup(group)
 	return t.done(), nil
 }
@@ -111,22 +112,24 @@ func (r reader) groupUnused(id uint32) *Error {
 }
 
 // vacate removes the primary of an unused group that has no other node. The group forgets its log, so that the next
-// node to join starts a new one. The stale copies that the group was to drop leave the cluster with the node.
+// node to join starts a new one.
 func (t *txn) vacate(group *atollpb.Group) *Error {
 	if err := t.groupUnused(group.Id); err != nil {
 		err.Field, err.Message = "node", "node \""+group.Primary+"\" is the last node of its group, and "+err.Message
 		return err
 	}
-	inGroup := func(s *atollpb.StaleCopy) bool { return s.Group == group.Id }
-	for _, n := range slices.Collect(t.AllNamespaces()) {
-		if slices.ContainsFunc(n.Placement.GetStale(), inGroup) {
-			n = clone(n)
-			n.Placement.Stale = slices.DeleteFunc(n.Placement.Stale, inGroup)
-			t.putNamespace(n)
-		}
-	}
+	t.forgetStaleCopies(group.Id)
 	t.putGroup(&atollpb.Group{Id: group.Id, Labels: group.Labels, Draining: group.Draining, CreatedRevision: group.CreatedRevision, Epoch: t.index})
 	return nil
+}
+
+// forgetStaleCopies unlists the copies that a group without nodes was to drop. They have left with its nodes.
+func (t *txn) forgetStaleCopies(group uint32) {
+	for _, n := range slices.Collect(t.AllNamespaces()) {
+		if stale := placement.StaleIn(n.Placement, group); stale != nil {
+			t.putPlacement(n, placement.Unlist(n.Placement, group, stale.Move))
+		}
+	}
 }
 
 // groupToJoin returns the group of a registering node. requested is the group that the node is configured for or has
@@ -138,9 +141,11 @@ func (r reader) groupToJoin(nodeID string, requested uint32) (*atollpb.Group, *E
 		return nil, refuse(CodePrecondition, "group", "node %q is set to join group %d, but its invitation is for group %d", nodeID, requested, invited)
 	}
 	id := cmp.Or(requested, invited)
-	if present := r.GroupOf(nodeID); id == 0 || id == present.GetId() {
+	present := r.GroupOf(nodeID)
+	if id == 0 || id == present.GetId() {
 		return present, nil
-	} else if err := otherGroup(present, nodeID, id); err != nil {
+	}
+	if err := otherGroup(present, nodeID, id); err != nil {
 		return nil, err
 	}
 	group := r.Group(id)
@@ -164,6 +169,17 @@ func otherGroup(group *atollpb.Group, nodeID string, id uint32) *Error {
 func HasMember(group *atollpb.Group, nodeID string) bool {
 	_, replica := slices.BinarySearch(group.GetReplicas(), nodeID)
 	return replica || nodeID != "" && group.GetPrimary() == nodeID
+}
+
+// GroupHasLabels reports whether a group has all of the labels, with these values.
+func GroupHasLabels(group *atollpb.Group, labels []SetLabel) bool {
+	return HasLabels(&atollpb.Namespace{Labels: group.Labels}, labels)
+}
+
+// Vacant reports whether a group was added to the cluster and holds no data, because it has no nodes. A group that waits
+// for a node with restored data is not vacant.
+func Vacant(group *atollpb.Group) bool {
+	return group.Id != firstGroup && group.Primary == "" && len(group.PastHistories) == 0
 }
 
 // placeIn returns the placement of a new namespace in a group. It is nil for the first group, so that a cluster with

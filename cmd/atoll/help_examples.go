@@ -17,6 +17,7 @@ func examples() map[string]string {
 		"ns create": "atoll ns create acme\n" +
 			"atoll ns create shop --durability local --label env=prod --limit keys=1000000:800000 --limit bytes=10GiB --wait 10s\n" +
 			"atoll ns create cache --eviction allkeys-lru --limit bytes=100GiB\n" +
+			"atoll ns create fast --group-selector disk=nvme --cluster-mode\n" +
 			"atoll ns create lab --secret - --role read-only --token-label dashboards --ttl 24h < secret.txt",
 		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended\natoll ns list --deleted\natoll ns list -o yaml",
 		"ns show":       "atoll ns show shop",
@@ -52,9 +53,11 @@ func examples() map[string]string {
 		"node drain":        "atoll node drain data-2\natoll node drain data-2 --undo",
 		"node remove":       "atoll node remove data-2",
 		"node replace-data": "atoll node replace-data --data-dir /var/lib/atoll",
+		"group create":      "atoll group create --label disk=nvme",
+		"group remove":      "atoll group remove 2",
 		"group list":        "atoll group list",
 		"group status":      "atoll group status\natoll group status 1",
-		"group update":      "atoll group update 1 --min-insync 1 --failover-after 5s\natoll group update 1 --failover off\natoll group update 1 --failover on",
+		"group update":      "atoll group update 1 --min-insync 1 --failover-after 5s\natoll group update 1 --failover off\natoll group update 1 --failover on\natoll group update 2 --label zone=b --label disk-",
 		"group promote":     "atoll group promote\natoll group promote data-2\natoll group promote 1 first",
 
 		"backup schedule": "atoll backup schedule --to $PWD/store --every 1h --keep 24",

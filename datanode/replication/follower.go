@@ -153,7 +153,7 @@ func (f *follower) checkHistory() {
 	end, known := group.Fork(appliedLog, group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index})
 	switch {
 	case applied.History != g.GetHistoryId() && applied.Epoch > g.GetEpoch():
-		why := reasonNewerData
+		why := reasonNewerData(g.GetId())
 		f.m.blocked.Store(&why)
 		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 	case applied.History != g.GetHistoryId():

@@ -41,9 +41,11 @@ func (n legacyNote) sum() string {
 
 func (n legacyNote) seal() ([]byte, error) { return json.Marshal(sealedLegacyNote{n, n.sum()}) }
 
-// reasonNewerData is the status of a node whose data is newer than the restored metadata, and which can't tell whether
+// reasonNewerData returns the status of a node whose data is newer than the restored metadata, and which can't tell whether
 // another node has still newer data.
-const reasonNewerData = "the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote 1 NODE --accept-loss)"
+func reasonNewerData(group uint32) string {
+	return fmt.Sprintf("the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote %d NODE --accept-loss)", group)
+}
 
 // legacyLead makes this node the primary of the current epoch, or takes one step towards that. It is for legacy groups,
 // which have no automatic failover.
@@ -68,7 +70,7 @@ func (m *Member) legacyLead(ctx context.Context, g *atollpb.Group, v *tenant.Vie
 			return err
 		}
 		if had.Epoch != applied.Epoch || had.Incarnation != m.cfg.Incarnation { // Another node was the last primary.
-			m.setState(atollpb.NodeState_NODE_STATE_LOADING, reasonNewerData)
+			m.setState(atollpb.NodeState_NODE_STATE_LOADING, reasonNewerData(m.GroupID()))
 			return nil
 		}
 	}

@@ -97,7 +97,7 @@ func TestPrimaryAfterARestore(t *testing.T) {
 			}, a, b)
 		}
 		restore("b")
-		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == reasonNewerData })
+		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == reasonNewerData(testGroup) })
 		if b.writable() {
 			t.Error("a node takes writes that may not have all")
 		}
@@ -197,7 +197,7 @@ func TestOlderGroup(t *testing.T) {
 		}
 		c.change(restored("a"), a, b)
 		for _, n := range []*node{a, b} {
-			eventually(t, "node "+n.id+" to wait", func() bool { return n.member.Status().Note == reasonNewerData })
+			eventually(t, "node "+n.id+" to wait", func() bool { return n.member.Status().Note == reasonNewerData(testGroup) })
 		}
 		c.change(restored("b"), b)
 		eventually(t, "the last primary", b.writable)

@@ -60,6 +60,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 	of := metric.Of[*metricSample]
 	rows := []metric.Row[*metricSample]{
 		of("atoll_replication_primary", "1 if this node is the group's primary.", func(r *metricSample) float64 { return metric.Bool(r.primary) }),
+		of("atoll_replication_group", "Id of this node's group.", func(*metricSample) float64 { return float64(member().GroupID()) }),
 		of("atoll_replication_epoch", "Epoch of the last written entry.", func(r *metricSample) float64 { return float64(r.log.LastEpoch) }),
 		of("atoll_replication_written_index", "Index of the last entry in the log.", func(r *metricSample) float64 { return float64(r.log.Last) }),
 		of("atoll_replication_synced_index", "Index of the last fsynced log entry.", func(r *metricSample) float64 { return float64(r.log.SyncedIndex) }),

@@ -19,6 +19,14 @@ groups:
         annotations:
           summary: 'no data node is the primary: writes wait or fail'
           action: 'Failover takes a few seconds, unless it is off or no in-sync member answers: atoll group status says which. Start the nodes that it names. If their disks are lost, atoll group promote --accept-loss promotes the most up-to-date replica.'
+      - alert: AtollGroupNoPrimary
+        expr: 'max by (group) (atoll_group_primary_serving) == 0 and on() count(max by (group) (atoll_group_primary_serving)) > 1'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'group {{ $labels.group }} has no primary that serves: writes to its namespaces wait or fail'
+          action: 'atoll group status says why there has been no failover. Start the nodes that it names. If their disks are lost, atoll group promote GROUP --accept-loss promotes the most up-to-date replica.'
       - alert: AtollGroupStuck
         expr: 'max by (group) (atoll_group_stuck) == 1'
         for: 30s
@@ -35,12 +43,12 @@ groups:
           summary: '{{ $value }} primaries were replaced in an hour'
           action: 'The metadata leader''s log has the cause of each. gone: the process exited, see its log and the kernel''s (out of memory). silent: the machine, its disk or the network stalled for seconds.'
       - alert: AtollTwoPrimaries
-        expr: 'sum(atoll_replication_primary) > 1'
+        expr: 'count_values("group", atoll_replication_group and atoll_replication_primary == 1) > 1 or sum(atoll_replication_primary unless atoll_replication_group) > 1'
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: '{{ $value }} data nodes act as the primary'
+          summary: '{{ $value }} data nodes act as the primary of one group'
           action: 'Only the one with the highest atoll_replication_epoch is the real primary: stop the other, and find out why it can''t reach the metadata service.'
       - alert: AtollNodeNotServing
         expr: 'max by (instance, state) (atoll_node_state{state=~"loading|syncing"}) == 1'

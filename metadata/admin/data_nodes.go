@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -93,7 +94,7 @@ func describeNode(s *raftfsm.State, n *atollpb.Node, reports map[string]control.
 
 // checkStopped returns an error if the data node to be removed is still running. A removed node that runs would keep
 // serving clients, but metadata changes would no longer wait for it, and it would not be asked to purge deleted
-// namespaces. The state machine itself refuses to remove an unknown node or a primary.
+// namespaces. The state machine itself refuses to remove an unknown node, or a primary that its group needs.
 func (a *api) checkStopped(ctx context.Context, id string) error {
 	reports, err := a.reports(ctx)
 	if err != nil {
@@ -104,7 +105,8 @@ func (a *api) checkStopped(ctx context.Context, id string) error {
 	if n == nil {
 		return nil
 	}
-	if d := describeNode(state, n, reports); d.Live && d.Role != "primary" {
+	_, _, refusal := state.Try(&raftfsm.RemoveNode{ID: id}, a.Now().UnixMilli())
+	if d := describeNode(state, n, reports); d.Live && (d.Role != "primary" || refusal == nil) {
 		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it once atoll node list no longer shows it as live", id)
 	}
 	return nil
@@ -134,17 +136,17 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 		return nil, newProblem(adminapi.CodePrecondition, "the node was changed at revision %d and has been removed since", result.Revision)
 	}
 	out := adminapi.UpdatedNode{Node: describeNode(state, n, reports)}
-	if out.Node.Draining && slices.Contains(state.GroupOf(n.Id).InSync, n.Id) {
-		out.HoldsUp = countReplicated(state)
+	if g := state.GroupOf(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {
+		out.HoldsUp = countReplicated(state, g.Id)
 	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedNode]{out}, nil
 }
 
-// countReplicated counts the namespaces with durability replicated or durable, whose writes wait for replicas.
-func countReplicated(state *raftfsm.State) (count uint64) {
+// countReplicated counts a group's namespaces with durability replicated or durable, whose writes wait for replicas.
+func countReplicated(state *raftfsm.State, group uint32) (count uint64) {
 	for n := range state.Namespaces("") {
-		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
+		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED && placement.Owner(n.Placement) == group {
 			count++
 		}
 	}

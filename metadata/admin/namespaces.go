@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -33,19 +34,24 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if refusal != nil {
 		return nil, a.problem(refusal)
 	}
-	command := &raftfsm.CreateNamespace{Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect}
+	command := &raftfsm.CreateNamespace{Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect, ClusterMode: in.Body.ClusterMode}
 	if command.Limits, refusal = limitsOf(in.Body.Limits, func(l adminapi.SetLimit) adminapi.SetLimit { return l }); refusal != nil {
 		return nil, a.problem(refusal)
 	}
 	if command.Eviction, refusal = evictionOf(in.Body.Eviction); refusal != nil {
 		return nil, a.problem(refusal)
 	}
-	command.Group, command.ClusterMode = callerOf(ctx).state.GroupField(in.Body.Group), in.Body.ClusterMode
 	made, err := a.firstToken(ctx, in.Body.Token, in.ChangeParams)
 	if err != nil {
 		return nil, err
 	}
 	command.Tokens = made.list()
+	o := a.options(ctx, in.ChangeParams)
+	if _, retry := callerOf(ctx).state.Recall(o.RequestID, o.Digest); !retry {
+		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, in.Body.Group, labelsOf(in.Body.GroupSelector)); err != nil {
+			return nil, a.problem(err)
+		}
+	}
 
 	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
 	if err != nil {

@@ -60,6 +60,9 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 // and the number of log entries known to be lost, or an error if the replica should not become primary. It doesn't
 // repeat the checks that the state machine and the controller make.
 func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promote) (target string, lost uint64, err error) {
+	if other := callerOf(ctx).state.GroupOf(in.Target); other.GetId() != g.Id && raftfsm.HasMember(other, in.Target) {
+		return "", 0, newProblem(adminapi.CodePrecondition, "node %q is in group %d, not in group %d", in.Target, other.Id, g.Id)
+	}
 	read := a.Control.Reports
 	if in.AcceptLoss { // fetch fresh reports, to count the most recent writes too
 		read = a.Control.ReportsNow

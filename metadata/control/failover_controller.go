@@ -93,13 +93,13 @@ func (fc *failoverController) wake() {
 	}
 }
 
-// run takes steps until ctx ends.
+// run takes steps until ctx ends or the group is removed.
 func (fc *failoverController) run(ctx context.Context) {
 	defer fc.wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	backoff := retry.Backoff{Min: failoverBackoffMin, Max: failoverBackoffMax}
-	for ctx.Err() == nil {
+	for ctx.Err() == nil && fc.state().Group(fc.id) != nil {
 		changed := fc.changed()
 		wait, busy := fc.step(ctx)
 		if busy { // Always wait a little before a retry, so that a stream of events can't cause a busy loop.
@@ -151,10 +151,10 @@ func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 // backoff. Otherwise the next step is due after wait, or at the next event.
 func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
 	g, r, ok := fc.record()
+	fc.watchNodes(ctx, r) // Without a record, this closes the stream to the group's last node.
 	if !ok {
 		return idleStepInterval, false
 	}
-	fc.watchNodes(ctx, r)
 	if fc.arm(ctx, r) {
 		return 0, false
 	}

@@ -46,7 +46,12 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 		for g := range c.node.State().Groups() {
 			if g.Record != nil && c.failoverOf(term, g.Id) == nil {
 				fc := c.newFailoverController(term, g.Id)
-				wg.Go(func() { fc.run(ctx) })
+				wg.Go(func() {
+					fc.run(ctx)
+					c.mu.Lock()
+					defer c.mu.Unlock()
+					delete(c.failovers, g.Id)
+				})
 			}
 		}
 		select {

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,15 +22,17 @@ type reading struct {
 // failovers, only the leader reports values.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
-	return []prometheus.Collector{clocks(controller), groups(controller), inSync(controller), failovers(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
+	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), inSync(controller), failovers(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
 		if _, ok := c.lead(); !ok {
 			return
 		}
 		var r reading
 		state := c.node.State()
-		for range state.Groups() {
-			r.groups++
+		for g := range state.Groups() {
+			if !raftfsm.Vacant(g) {
+				r.groups++
+			}
 		}
 		for _, report := range c.localReports(&atollpb.ReportsRequest{}) {
 			r.registered++
@@ -45,7 +49,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		of("atoll_control_nodes", "Registered data nodes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.registered) }),
 		of("atoll_control_live_nodes", "Data nodes that reported in the last 3 s. Reported by the metadata leader.", func(r reading) float64 { return float64(r.live) }),
 		of("atoll_control_serving_nodes", "Live data nodes that are serving and that accept or forward writes. Reported by the metadata leader.", func(r reading) float64 { return float64(r.serving) }),
-		of("atoll_control_primary_serving", "1 while the group's primary is live and serving, whether or not the primary is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
+		of("atoll_control_primary_serving", "1 while the primary of every group with nodes is live and serving, whether or not it is scraped. Reported by the metadata leader.", func(r reading) float64 { return metric.Bool(r.groups > 0 && r.withPrimary == r.groups) }),
 	)}
 }
 
@@ -82,6 +86,36 @@ func groups(controller func() *Controller) prometheus.Collector {
 			return (time.Duration(s.GetLast().GetDecidedUs()) * time.Microsecond).Seconds()
 		}),
 		metric.Of("atoll_group_failover_lost_entries", "Log entries that only the former primary had at the last automatic or planned failover under this metadata leader. A lower bound if that primary died. None of these writes was guaranteed to survive.", func(s *GroupState) float64 { return float64(s.GetLast().GetLost()) }),
+	)
+}
+
+// groupSize holds what placement knows about a group.
+type groupSize struct {
+	Room
+	namespaces int
+	draining   bool
+}
+
+func groupSizes(controller func() *Controller) prometheus.Collector {
+	return metric.New([]string{"group"}, func(emit func(groupSize, ...string)) {
+		c := controller()
+		if _, ok := c.lead(); !ok {
+			return
+		}
+		state, reports, owned := c.node.State(), c.localReports(&atollpb.ReportsRequest{}), map[uint32]int{}
+		for n := range state.Namespaces("") {
+			owned[placement.Owner(n.Placement)]++
+		}
+		for g := range state.Groups() {
+			if !raftfsm.Vacant(g) {
+				emit(groupSize{RoomOf(g, reports), owned[g.Id], g.Draining}, strconv.FormatUint(uint64(g.Id), 10))
+			}
+		}
+	},
+		metric.Of("atoll_group_primary_serving", "1 while the group's primary is live and serving. A group without nodes has no series. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.Serving) }),
+		metric.Of("atoll_group_namespaces", "Namespaces that the group owns. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.namespaces) }),
+		metric.Of("atoll_group_free_bytes", "The least free disk space among the group's live members. Reported by the metadata leader.", func(s groupSize) float64 { return float64(s.FreeBytes) }),
+		metric.Of("atoll_group_draining", "1 while the group takes no new namespaces. Reported by the metadata leader.", func(s groupSize) float64 { return metric.Bool(s.draining) }),
 	)
 }
 

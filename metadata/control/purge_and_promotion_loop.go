@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -71,14 +70,16 @@ type slowClock struct {
 
 // graceOver returns the deleted namespaces whose grace period has expired both by the leader's clock and by the clock
 // of every live data node. A purge can't be undone, so a leader whose clock runs ahead must not decide alone. It
-// returns none while a live node has not reported yet, or while a primary is down, because only a primary can purge
-// rows. slow is set if a node's clock delays a namespace by more than clockSkewMax.
+// returns none while a live node has not reported yet. It skips the namespaces of a group whose primary is down, because
+// only a primary can purge rows. slow is set if a node's clock delays a namespace by more than clockSkewMax.
 func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uint64, slow slowClock) {
+	down := map[string]bool{}
 	for _, r := range reports {
-		if !r.Live && r.NodeId != state.GroupOf(r.NodeId).GetPrimary() {
+		if !r.Live {
+			down[r.NodeId] = true
 			continue
 		}
-		if !r.Live || r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED {
+		if r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED {
 			return nil, slowClock{}
 		}
 		if t, reported := r.clock(); reported && now.Sub(t) > slow.by {
@@ -86,6 +87,9 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 		}
 	}
 	for namespace := range state.Due() {
+		if namespace.PurgeAtMs <= now.UnixMilli() && down[state.GroupWith(namespace).GetPrimary()] {
+			continue
+		}
 		late := now.Sub(time.UnixMilli(namespace.PurgeAtMs))
 		if late < slow.by && late > clockSkewMax {
 			return ids, slow
@@ -235,7 +239,7 @@ func purged(state *raftfsm.State, r Report) []uint64 {
 // may still hold rows, and nothing would ever delete the rows of a forgotten namespace.
 func droppable(state *raftfsm.State) []uint64 {
 	for group := range state.Groups() {
-		if empty := group.Primary == "" && group.Id != placement.FirstGroup; !empty && state.Node(group.Primary) == nil {
+		if !raftfsm.Vacant(group) && state.Node(group.Primary) == nil {
 			return nil
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -12,6 +13,9 @@ import (
 const namesMax = 3 // the most namespace names in one message
 
 func (f *finder) checkGroup(g *atollpb.Group) {
+	if raftfsm.Vacant(g) { // It owns nothing, so no client is affected.
+		return
+	}
 	subject := fmt.Sprintf("group %d", g.Id)
 	withPrimary := f.checkPrimary(subject, g)
 	r, ok := group.RecordOf(g)

@@ -53,10 +53,9 @@ func (f *finder) uses() map[uint64]namespaceUse {
 		if !f.current(id) {
 			continue
 		}
-		primary := f.State.GroupOf(id).GetPrimary() == id
 		for _, u := range r.NamespaceUses {
 			sum := all[u.NamespaceId]
-			if primary {
+			if f.State.GroupWith(f.State.Namespace(u.NamespaceId)).GetPrimary() == id {
 				sum.keys, sum.bytes = u.Keys, u.Bytes
 			}
 			sum.connections += uint64(u.Connections)
@@ -84,7 +83,7 @@ func (f *finder) checkNamespaces() {
 		}
 		r := f.reports[g.Primary]
 		for _, id := range r.ImportingNamespaces {
-			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && f.State.GroupWith(n).GetId() == g.Id {
 				f.checkImport(n.Name, millis(r.Health.GetImportIdleMs()[id]), uses[id])
 			}
 		}

@@ -25,13 +25,23 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		}
 		return a.print(list.Groups, groupTable(list.Groups...))
 	})
-	return cli.Group("group", "Inspect and configure replication groups, and change their primaries", list, groupStatus(p), groupUpdate(p), groupPromote(p))
+	return cli.Group("group", "Create, inspect and configure replication groups, and change their primaries",
+		groupCreate(p), list, groupStatus(p), groupUpdate(p), groupPromote(p), groupRemove(p))
 }
 
 func groupTable(list ...adminapi.Group) *cli.Table {
 	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING"}}
+	// A cluster that doesn't use placement prints the same columns as older releases.
+	placed := slices.ContainsFunc(list, func(g adminapi.Group) bool { return g.ID > 1 || g.Draining || len(g.Labels) > 0 })
+	if placed {
+		t.Header = append(t.Header, "DRAINING", "LABELS")
+	}
 	for _, g := range list {
-		t.Add(g.ID, g.Primary, g.Replicas, g.Epoch, promoting(g))
+		row := []any{g.ID, g.Primary, g.Replicas, g.Epoch, promoting(g)}
+		if placed {
+			row = append(row, g.Draining, labelsText(g.Labels))
+		}
+		t.Add(row...)
 	}
 	return t
 }
@@ -222,6 +232,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 	var members uint32
 	var failover string
 	var after time.Duration
+	var settings settingFlags
 	c := adminCommand(p, "update ID", "Change a group's settings", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
 		id, err := groupID(args)
 		if err != nil {
@@ -231,19 +242,30 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		if in.Failover, err = optionalOnOff("--failover", failover); err != nil {
 			return err
 		}
+		if len(settings.labels) > 0 {
+			var parsed adminapi.UpdateNamespace
+			if err := settings.update(&parsed); err != nil {
+				return err
+			}
+			in.Labels = &parsed.Labels
+		}
 		if in == (adminapi.UpdateGroup{}) {
-			return errors.New("nothing to change: give --min-insync, --failover or --failover-after")
+			return errors.New("nothing to change: give --min-insync, --failover or --failover-after, or --label")
 		}
 		out, err := a.client.UpdateGroup(ctx, id, in, a.options()...)
 		if err != nil {
 			return err
 		}
 		a.warnLagging(out.Change)
+		if in == (adminapi.UpdateGroup{Labels: in.Labels}) {
+			return a.print(out, groupTable(out.Group))
+		}
 		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group}))
 	})
 	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
 	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group promote changes the primary, which then needs no lease to answer)")
 	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover; it can only be increased")
+	c.Flags().StringArrayVar(&settings.labels, "label", nil, "set a label, KEY=VALUE, or remove it, KEY-; may be repeated")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")
 	config.SetBounds(c.Flags(), "failover-after", "1ms", "1h")
 	return c

@@ -59,6 +59,7 @@ func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *c
 		}
 		t.Add(row...)
 	}
+	addGroupColumn(t, list, func(n adminapi.Node) uint32 { return n.Group })
 	return t
 }
 

@@ -16,7 +16,7 @@ import (
 func nodeInvite(p *cli.Program) *cobra.Command {
 	var role, nodeID string
 	var ttl time.Duration
-	var uses uint32
+	var uses, group uint32
 	var quiet bool
 	c := adminCommand(p, "invite", "Create a join token for new nodes; it is shown only once", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
@@ -26,7 +26,7 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 			if uses < 1 {
 				return errors.New("--uses: expected 1 to 100")
 			}
-			in := adminapi.CreateInvite{Role: role, TTLMs: ttl.Milliseconds(), Uses: uses, NodeID: nodeID}
+			in := adminapi.CreateInvite{Role: role, TTLMs: ttl.Milliseconds(), Uses: uses, NodeID: nodeID, Group: group}
 			out, err := a.client.CreateInvite(ctx, in, cli.WithNewKey())
 			if err != nil {
 				return err
@@ -43,6 +43,7 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 	config.AddDuration(flags, &ttl, "ttl", time.Hour, "lifetime of the token, at most a year")
 	flags.Uint32Var(&uses, "uses", 1, "how many nodes may use it, at most 100")
 	flags.StringVar(&nodeID, "for", "", "restrict the token to this node id, which may replace a node that has lost its disk or key")
+	addGroupFlag(flags, &group, "id of the group that the data nodes join (default: their --group, or group 1)")
 	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the token")
 	return c
 }
@@ -57,6 +58,7 @@ func nodeInvites(p *cli.Program) *cobra.Command {
 		for _, i := range list {
 			t.Add(i.ID, i.Role, i.NodeID, i.Uses, i.UsesMax, i.CreatedAt, i.ExpiresAt)
 		}
+		addGroupColumn(t, list, func(i adminapi.Invite) uint32 { return i.Group })
 		return a.print(list, t)
 	})
 }

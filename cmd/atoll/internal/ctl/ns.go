@@ -29,6 +29,7 @@ func namespaceTable(list ...adminapi.Namespace) *cli.Table {
 	for _, n := range list {
 		t.Add(n.Name, n.ID, stateText(n), n.Durability, n.CreatedAt)
 	}
+	addGroupColumn(t, list, func(n adminapi.Namespace) uint32 { return n.Group })
 	return t
 }
 
@@ -131,12 +132,17 @@ func nsCreate(p *cli.Program) *cobra.Command {
 	var token firstTokenFlags
 	var settings settingFlags
 	var durability string
-	var ignoreSelect bool
+	var ignoreSelect, clusterMode bool
+	var group uint32
+	var selector []string
 	c := adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
-			in := adminapi.CreateNamespace{Name: args[0], Durability: durability, IgnoreSelect: ignoreSelect}
+			in := adminapi.CreateNamespace{Name: args[0], Durability: durability, IgnoreSelect: ignoreSelect, Group: group, ClusterMode: clusterMode}
 			err := settings.create(&in)
 			if err != nil {
+				return err
+			}
+			if in.GroupSelector, err = parseLabels("--group-selector", selector); err != nil {
 				return err
 			}
 			if in.Token, err = token.request(a); err != nil {
@@ -153,6 +159,9 @@ func nsCreate(p *cli.Program) *cobra.Command {
 	settings.add(c.Flags())
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
 	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
+	c.Flags().BoolVar(&clusterMode, "cluster-mode", false, "clients see a Redis Cluster with one shard")
+	addGroupFlag(c.Flags(), &group, "id of the group that is to own the namespace (default: the group with the most room)")
+	c.Flags().StringArrayVar(&selector, "group-selector", nil, "choose among the groups with this label, KEY=VALUE; may be repeated")
 	return c
 }
 
@@ -220,7 +229,7 @@ func nsShow(p *cli.Program) *cobra.Command {
 
 func nsUpdate(p *cli.Program) *cobra.Command {
 	var settings settingFlags
-	var durability, readOnly, notify, ignoreSelect string
+	var durability, readOnly, notify, ignoreSelect, clusterMode string
 	var c *cobra.Command
 	c = adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
@@ -235,11 +244,14 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 			if in.IgnoreSelect, err = optionalOnOff("--ignore-select", ignoreSelect); err != nil {
 				return err
 			}
+			if in.ClusterMode, err = optionalOnOff("--cluster-mode", clusterMode); err != nil {
+				return err
+			}
 			if c.Flags().Changed("notify-events") {
 				in.NotifyEvents = &notify
 			}
-			if durability+readOnly+ignoreSelect+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
-				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events or --read-only")
+			if durability+readOnly+ignoreSelect+clusterMode+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
+				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events or --read-only, or --cluster-mode")
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})
@@ -247,6 +259,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp)
 	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
 	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
+	c.Flags().StringVar(&clusterMode, "cluster-mode", "", "on (clients see a Redis Cluster with one shard) or off")
 	c.Flags().StringVar(&notify, "notify-events", "", "keyspace events to publish, in the letters of Redis' notify-keyspace-events; '' for none")
 	return c
 }

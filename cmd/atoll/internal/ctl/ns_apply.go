@@ -76,6 +76,8 @@ func nsApply(p *cli.Program) *cobra.Command {
     eviction: noeviction   # as Redis' maxmemory-policy; any other policy needs a hard limit on bytes or keys
     notify-events: Ex   # as Redis' notify-keyspace-events
     ignore-select: false   # true: SELECT changes nothing, as in Kvrocks
+    cluster-mode: false    # true: clients see a Redis Cluster with one shard
+    group: 1            # or group-selector: {disk: nvme}; places a new namespace, and must match an existing one
     read-only: false
     suspended: false
     tokens:
@@ -124,6 +126,9 @@ func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error)
 	}
 	have, err := a.listNamespaces(ctx)
 	if err != nil {
+		return nil, err
+	}
+	if err := a.checkOwners(ctx, want, have); err != nil {
 		return nil, err
 	}
 	existing, err := a.loadClusterTokens(ctx, want, have, f.prune)
@@ -244,6 +249,14 @@ func (d namespaceSpec) creation() applyStep {
 		in.Eviction = s.update.Eviction
 	}
 	in.IgnoreSelect = d.IgnoreSelect != nil && *d.IgnoreSelect
+	in.ClusterMode = d.ClusterMode != nil && *d.ClusterMode
+	if d.Group != nil {
+		in.Group = *d.Group
+		s.notef("group: %d", in.Group)
+	}
+	if in.GroupSelector = d.GroupSelector; len(in.GroupSelector) > 0 {
+		s.notef("group-selector: %s", labelsText(in.GroupSelector))
+	}
 	if d.Limits != nil {
 		in.Limits = map[string]adminapi.SetLimit{}
 		for name, limit := range *d.Limits {
@@ -304,6 +317,10 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	if d.IgnoreSelect != nil && *d.IgnoreSelect != n.IgnoreSelect {
 		s.update.IgnoreSelect = d.IgnoreSelect
 		s.notef("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
+	}
+	if d.ClusterMode != nil && *d.ClusterMode != n.ClusterMode {
+		s.update.ClusterMode = d.ClusterMode
+		s.notef("cluster-mode: %t -> %t", n.ClusterMode, *d.ClusterMode)
 	}
 	if len(s.Changes) == 0 {
 		s.update = nil

@@ -35,9 +35,14 @@ type namespaceSpec struct {
 	Eviction     string             `yaml:"eviction,omitempty"`
 	Notify       *string            `yaml:"notify-events,omitempty"`
 	IgnoreSelect *bool              `yaml:"ignore-select,omitempty"`
+	ClusterMode  *bool              `yaml:"cluster-mode,omitempty"`
 	ReadOnly     *bool              `yaml:"read-only,omitempty"`
 	Suspended    *bool              `yaml:"suspended,omitempty"`
 	Tokens       *[]tokenSpec       `yaml:"tokens,omitempty"`
+
+	// Group and GroupSelector place a new namespace. For an existing namespace they must agree with its owner.
+	Group         *uint32           `yaml:"group,omitempty"`
+	GroupSelector map[string]string `yaml:"group-selector,omitempty"`
 
 	location string // file name and line, for error messages
 	dir      string // directory of the file, for relative paths
@@ -213,7 +218,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	}
 	return namespaceSpec{
 		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
-		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), Tokens: &list,
+		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), ClusterMode: &n.ClusterMode, Tokens: &list,
 	}
 }
 
@@ -233,8 +238,13 @@ func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace
 		return err
 	}
 	d := manifest{Namespaces: []namespaceSpec{}}
+	severalGroups := slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Group > 1 })
 	for _, n := range list {
-		d.Namespaces = append(d.Namespaces, specOf(n, tokens[n.Name], time.Now()))
+		spec := specOf(n, tokens[n.Name], time.Now())
+		if severalGroups {
+			spec.Group = &n.Group
+		}
+		d.Namespaces = append(d.Namespaces, spec)
 	}
 	return writeManifest(a.Stdout, d)
 }

@@ -189,6 +189,12 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	if n.IgnoreSelect {
 		t.Add("ignore-select", true)
 	}
+	if n.ClusterMode {
+		t.Add("cluster-mode", true)
+	}
+	if n.Group > 1 {
+		t.Add("group", n.Group)
+	}
 	if n.Eviction != "" {
 		t.Add("eviction", n.Eviction)
 	}

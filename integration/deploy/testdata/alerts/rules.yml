@@ -9,6 +9,23 @@ tests:
       - {series: 'atoll_control_primary_serving{instance="meta-1:9379"}', values: '1x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="AtollNoPrimary"}', eval_time: 5m}
+  - name: group 1 has one primary, group 2 has two, and group 3 has none
+    interval: 1m
+    input_series:
+      - {series: 'atoll_replication_primary{instance="a1:9379"}', values: '1x10'}
+      - {series: 'atoll_replication_group{instance="a1:9379"}', values: '1x10'}
+      - {series: 'atoll_replication_primary{instance="b1:9379"}', values: '1x10'}
+      - {series: 'atoll_replication_group{instance="b1:9379"}', values: '2x10'}
+      - {series: 'atoll_replication_primary{instance="b2:9379"}', values: '1x10'}
+      - {series: 'atoll_replication_group{instance="b2:9379"}', values: '2x10'}
+      - {series: 'atoll_group_primary_serving{group="1",instance="meta-1:9379"}', values: '1x10'}
+      - {series: 'atoll_group_primary_serving{group="3",instance="meta-1:9379"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname=~"AtollTwoPrimaries|AtollGroupNoPrimary"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollTwoPrimaries",alertstate="firing",group="2",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="AtollGroupNoPrimary",alertstate="firing",group="3",severity="critical"}', value: 1}
   - name: the primary is down
     interval: 1m
     input_series:
