@@ -3,10 +3,13 @@ package command_test
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/tidwall/redcon"
 )
 
@@ -70,5 +73,44 @@ func TestOtherGroupsCommandsAreRefused(t *testing.T) {
 	}
 	if now := b.Node.Data.Applied().Index; now != written {
 		t.Errorf("the log has grown from %d to %d", written, now)
+	}
+}
+
+// A pipeline that meets a seal waits, and goes on when the move is aborted or switched.
+func TestCommandsAreHeldAtASeal(t *testing.T) {
+	for _, outcome := range []string{"abort", "switch", "timeout"} {
+		t.Run(outcome, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: 10 * time.Second})
+				s := b.Session(t, commandtest.AWriteSecret)
+				s.AllowHandoff()
+				setPlacement(t, b, commandtest.AID, &atollpb.Placement{Move: &atollpb.Move{Id: 101, Target: 2}})
+				if err := b.Node.Data.SetCopy(commandtest.AID, 101, placement.Copy{}, placement.Copy{SealedBy: 101, History: "h"}); err != nil {
+					t.Fatal(err)
+				}
+				done := make(chan string, 1)
+				go func() {
+					done <- b.Pipeline(t, s, []string{"MULTI"}, []string{"GET", "k"}, []string{"EXEC"}, []string{"DBSIZE"})
+				}()
+				time.Sleep(time.Second) // The clock is fake.
+				want := "+OK\r\n+QUEUED\r\n"
+				switch outcome {
+				case "abort":
+					setPlacement(t, b, commandtest.AID, nil)
+					want += "*1\r\n$-1\r\n:0\r\n"
+				case "switch":
+					setPlacement(t, b, commandtest.AID, &atollpb.Placement{Owner: 2, PlacedBy: 101})
+				default:
+					const refusal = "TRYAGAIN the namespace is being moved to another group, nothing was executed\r\n"
+					want += "-EXECABORT Transaction discarded because of: " + refusal + "-" + refusal
+				}
+				if got := <-done; got != want {
+					t.Errorf("got %q, want %q", got, want)
+				}
+				if h := s.TakeHandoff(); (h != nil) != (outcome == "switch") || h != nil && (len(h.Commands) != 3 || h.Session.GetQueued() != 1) {
+					t.Errorf("the handoff is %+v", h)
+				}
+			})
+		})
 	}
 }

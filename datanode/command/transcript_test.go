@@ -20,6 +20,7 @@ type memoryServer struct {
 	tb      testing.TB
 	bench   *commandtest.Bench
 	session *command.Session
+	remote  compare.Conn // If set, commands take this connection instead of session.
 }
 
 func newMemoryServer(tb testing.TB, limits datatype.Limits) *memoryServer {
@@ -42,6 +43,9 @@ func (m *memoryServer) store() *store.Store { return m.bench.Node.Data }
 
 // Do implements compare.Conn.
 func (m *memoryServer) Do(commands ...[]string) ([]compare.Value, error) {
+	if m.remote != nil {
+		return m.remote.Do(commands...)
+	}
 	out := m.bench.Pipeline(m.tb, m.session, commands...)
 	r := bufio.NewReader(strings.NewReader(out))
 	var replies []compare.Value

@@ -61,6 +61,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("fair", testSpeedFair)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("group", testSpeedGroup)
+	t.Run("handoff", testSpeedHandoff)
 	t.Run("import", testSpeedImport)
 }
 

@@ -1,0 +1,99 @@
+package handoff
+
+import (
+	"bytes"
+	"errors"
+	"net"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+	"google.golang.org/protobuf/proto"
+)
+
+// TestReceive checks which requests reach the executor, and what the sender learns about the others.
+func TestReceive(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		change func(*atollpb.HandoffRequest)
+		want   string // Part of the sender's error, or empty if the session is taken.
+		final  bool   // The client gets the error.
+	}{
+		{"valid", func(*atollpb.HandoffRequest) {}, "", false},
+		{"other version", func(r *atollpb.HandoffRequest) { r.WireVersion++ }, "wire_version", false},
+		{"other cluster", func(r *atollpb.HandoffRequest) { r.ClusterId = "other" }, "cluster_id", false},
+		{"other node", func(r *atollpb.HandoffRequest) { r.ToNodeId = "other" }, "to_node_id", false},
+		{"view that never comes", func(r *atollpb.HandoffRequest) { r.MinRevision++ }, " ", false},
+		{"oversized", func(r *atollpb.HandoffRequest) { r.Session.Name = strings.Repeat("n", messageBytesMax) }, " ", false},
+		{"unknown database", func(r *atollpb.HandoffRequest) { r.Session.Db = 16 }, "malformed", false},
+		{"replaced secret", func(r *atollpb.HandoffRequest) { r.Session.TokenHash = commandtest.Hash("old") }, "NOAUTH", true},
+		{"admin token", func(r *atollpb.HandoffRequest) {
+			r.Session.TokenId, r.Session.TokenHash = "t-admin", commandtest.Hash(commandtest.AdminSecret)
+		}, "NOAUTH", true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				b := commandtest.New(t)
+				s, session := New(Config{NodeID: commandtest.NodeID, Views: b.Node.Views}), b.Session(t, "")
+				request := &atollpb.HandoffRequest{
+					WireVersion: rpc.WireVersion, ClusterId: "cluster", ToNodeId: commandtest.NodeID, MinRevision: b.Node.Views.Revision(),
+					Session: &atollpb.HandoffSession{TokenId: "t-a-rw", TokenHash: commandtest.Hash(commandtest.AWriteSecret), Proxies: 1, Protocol: 2},
+				}
+				c.change(request)
+				near, far := net.Pipe()
+				var receiver sync.WaitGroup
+				receiver.Go(func() {
+					defer far.Close()
+					_, _ = s.Receive(t.Context(), far, func(v *tenant.View, state *atollpb.HandoffSession) error {
+						return b.Executor.Resume(session, v, state)
+					})
+				})
+				err := s.exchange(t.Context(), near, request)
+				receiver.Wait()
+				_, final := errors.AsType[command.Error](err)
+				if taken := c.want == ""; session.Authenticated() != taken || (err == nil) != taken || final != c.final || !taken && !strings.Contains(err.Error(), c.want) {
+					t.Errorf("authenticated: %v, error: %v", session.Authenticated(), err)
+				}
+			})
+		})
+	}
+}
+
+// The receiver may not know of a revocation yet, so the proxy itself must stop the client's next bytes (P3).
+func TestLinkStopsAtARevocation(t *testing.T) {
+	b := commandtest.New(t)
+	near, far := net.Pipe()
+	link := New(Config{Views: b.Node.Views}).newLink(near, "node-2", *b.Session(t, commandtest.AWriteSecret).Grant())
+	f := commandtest.FullView(b.Node.Views.Revision() + 1)
+	f.Tokens = f.Tokens[:1]
+	b.Install(t, f)
+	_ = far.Close() // A write that passes the check fails with another error.
+	if _, err := link.Write([]byte("PING\r\n")); !errors.Is(err, errRevoked) {
+		t.Errorf("the write got %v", err)
+	}
+}
+
+func FuzzReadMessage(f *testing.F) {
+	var seed bytes.Buffer
+	if err := writeMessage(&seed, &atollpb.HandoffRequest{ToNodeId: "n", Session: &atollpb.HandoffSession{Db: 3}}); err != nil {
+		f.Fatal(err)
+	}
+	f.Add(seed.Bytes())
+	f.Add([]byte{255, 255, 255, 255})
+	f.Fuzz(func(t *testing.T, b []byte) {
+		var first, second atollpb.HandoffRequest
+		if readMessage(bytes.NewReader(b), &first) != nil {
+			return
+		}
+		var again bytes.Buffer
+		if err := errors.Join(writeMessage(&again, &first), readMessage(&again, &second)); err != nil || !proto.Equal(&first, &second) {
+			t.Errorf("%v became %v: %v", &first, &second, err)
+		}
+	})
+}
