@@ -2,6 +2,7 @@ package placement
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -81,4 +82,16 @@ func Adopt(a Admission, c Copy) (next Copy, wipe, ok bool) {
 // CopyOf returns the Copy in a node's report.
 func CopyOf(r *atollpb.CopyReport) Copy {
 	return Copy{Phase: Phase(r.Phase), Move: r.Move, SealedBy: r.SealedBy, History: r.History}
+}
+
+// LeftBehind returns, by group, the copies that were sealed by a move that was switched, and are still listed.
+func LeftBehind(p *atollpb.Placement, history string) map[uint32]Copy {
+	copies, movedBy := map[uint32]Copy{}, p.GetPlacedBy()
+	for _, past := range slices.Backward(p.GetPast()) {
+		if s := StaleIn(p, past.Group); s.GetMove() == movedBy && s != nil && !s.AnyHistory {
+			copies[past.Group] = Copy{Move: past.PlacedBy, SealedBy: movedBy, History: history}
+		}
+		movedBy = past.PlacedBy
+	}
+	return copies
 }

@@ -48,7 +48,7 @@ func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
 	case c.History == a.History && max(c.Move, c.SealedBy) >= move:
 		return c, errors.New("the transfer was interrupted, and has to start again")
-	case c.History != a.History && c.Phase == Complete && c != Copy{}:
+	case c.History != a.History && Whole(c) && !m.AnyHistory:
 		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first", a.Group)
 	}
 	return Copy{Phase: Incoming, Move: move, History: a.History}, nil

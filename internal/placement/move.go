@@ -93,6 +93,7 @@ func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*at
 	}
 	next := clone(p)
 	next.Move = &atollpb.Move{Id: at.Revision, Target: p.Request.Target, SourceEpoch: sourceEpoch, TargetEpoch: targetEpoch, BegunMs: at.TimeMs}
+	next.Move.AnyHistory = StaleIn(p, next.Move.Target).GetAnyHistory()
 	next.Request.Attempts++
 	setState(next, Running, at)
 	unlist(next, next.Move.Target)
@@ -150,7 +151,7 @@ func End(p *atollpb.Placement, state atollpb.MoveState, reason string, at Moment
 	}
 	next := clone(p)
 	if m := p.Move; m != nil {
-		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: at.TimeMs})
+		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: at.TimeMs, AnyHistory: m.AnyHistory})
 	}
 	next.Move, next.Request.Error = nil, reason
 	setState(next, state, at)

@@ -1,0 +1,285 @@
+package placement
+
+import (
+	"fmt"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// step is an event. It leaves the world unchanged if it can't happen.
+type step struct {
+	name string
+	do   func(*world)
+}
+
+func allSteps(replicas bool) []step {
+	steps := []step{
+		{"a move opens", (*world).open},
+		{"the move is aborted", func(w *world) {
+			w.change(Abort(w.now.placement, w.now.placement.GetMove().GetId(), "", w.moment()))
+		}},
+		{"the operator assigns the namespace", (*world).assign},
+	}
+	for back := range uint64(6) {
+		steps = append(steps, step{fmt.Sprintf("the metadata is restored from %d revisions ago", back), func(w *world) { w.restore(back) }})
+	}
+	for i := range 2 {
+		steps = append(steps, step{"a request to switch arrives", func(w *world) {
+			if a := w.switches[i]; w.current(a) {
+				w.change(Switch(w.now.placement, a.move, a.by, 0, w.moment()))
+			}
+		}}, step{"a report of a drop arrives", func(w *world) {
+			if a := w.drops[i]; w.current(a) {
+				w.change(Unlist(w.now.placement, a.by.Group, a.move), nil)
+			}
+		}})
+	}
+	for g := range 2 {
+		add := func(name string, do func(*world, int)) {
+			steps = append(steps, step{fmt.Sprintf("group %d %s", g+1, name), func(w *world) { do(w, g) }})
+		}
+		add("learns the next view", func(w *world, g int) { w.learn(&w.groups[g].primary) })
+		add("executes a write", (*world).write)
+		add("replicates its log", (*world).replicate)
+		add("seals", (*world).seal)
+		add("has a deposed primary that seals", (*world).sealDeposed)
+		add("clears its seal", (*world).unseal)
+		add("begins to receive", (*world).begin)
+		add("completes its copy", (*world).arrive)
+		add("asks for the switch", (*world).askSwitch)
+		add("drops its copy", (*world).drop)
+		add("adopts its copy", (*world).adopt)
+		add("restarts in its epoch", (*world).restart)
+		add("opens after the lease has ended", func(w *world, g int) { w.groups[g].leased = false })
+		add("fails over and keeps its tail", func(w *world, g int) { w.failover(g, w.groups[g].primary.rows, &w.left.failovers) })
+		add("fails over and loses its tail", func(w *world, g int) { w.failover(g, w.groups[g].replicated, &w.left.failovers) })
+		add("is forced to promote its replica", (*world).force)
+		if replicas {
+			add("has a replica that learns the next view", func(w *world, g int) { w.learn(&w.groups[g].replica) })
+			add("has a replica that applies the log", (*world).apply)
+		}
+	}
+	return steps
+}
+
+func (w *world) open() {
+	p, owner := w.now.placement, Owner(w.now.placement)
+	if w.left.moves == 0 || p.GetMove() != nil {
+		return
+	}
+	// The controller opens no move while the owner reports that it refuses the namespace.
+	if g := int(owner - 1); Stray(w.now.admission(g), w.groups[g].primary.rows.Copy) {
+		return
+	}
+	w.left.moves--
+	if !Moving(p) {
+		p, _ = Request(p, &atollpb.MoveRequest{Target: 3 - owner}, w.moment())
+	}
+	w.change(Open(p, w.now.epochs[owner-1], w.now.epochs[2-owner], w.moment()))
+}
+
+func (w *world) learn(n *node) { n.view = w.now.at(n.view.revision + 1) }
+
+// commit appends a change of the Copy to the primary's log. Only a complete copy keeps its rows.
+func (n *node) commit(c Copy) {
+	if n.rows.Copy == c {
+		return
+	}
+	n.rows.Copy, n.rows.needs = c, n.view.revision
+	if c.Phase != Complete {
+		n.rows.writes = 0
+	}
+}
+
+func (w *world) write(g int) {
+	if me := &w.groups[g]; w.left.writes > 0 && !me.leased && me.primary.serves(g) {
+		me.primary.rows.writes |= 1 << w.left.writes
+		me.pending |= 1 << w.left.writes
+		w.left.writes--
+	}
+}
+
+func (w *world) replicate(g int) {
+	me := &w.groups[g]
+	w.acked |= me.pending
+	me.replicated, me.pending = me.primary.rows, 0
+}
+
+func (w *world) apply(g int) {
+	if me := &w.groups[g]; me.replica.view.revision >= me.replicated.needs {
+		me.replica.rows = me.replicated
+	}
+}
+
+// seal commits the seal on the primary's disk alone, and sends the end of the log.
+func (w *world) seal(g int) {
+	if me := &w.groups[g]; !me.leased {
+		w.sealOn(&me.primary, g)
+	}
+}
+
+func (w *world) sealDeposed(g int) {
+	if me := &w.groups[g]; me.leased {
+		w.sealOn(&me.deposed, g)
+	}
+}
+
+func (w *world) sealOn(n *node, g int) {
+	move := n.view.placement.GetMove().GetId()
+	if c, err := Seal(n.view.admission(g), n.view.epochs[g], move, n.rows.Copy); err == nil {
+		n.commit(c)
+		send(&w.ends, end{move, n.rows.writes})
+	}
+}
+
+func (w *world) unseal(g int) {
+	n := &w.groups[g].primary
+	if c, ok := Unseal(n.view.admission(g), n.rows.Copy); ok {
+		n.commit(c)
+	}
+}
+
+func (w *world) begin(g int) {
+	me := &w.groups[g]
+	n, move := &me.primary, me.primary.view.placement.GetMove().GetId()
+	if c, err := Begin(n.view.admission(g), n.view.epochs[g], move, n.rows.Copy); err == nil {
+		n.commit(c)
+		me.receiving = move
+	}
+}
+
+func (w *world) arrive(g int) {
+	me := &w.groups[g]
+	for _, e := range w.ends {
+		if c := me.primary.rows.Copy; c.Phase == Incoming && c.Move == e.move && me.receiving == e.move {
+			me.primary.commit(Arrive(c))
+			me.primary.rows.writes = e.writes
+		}
+	}
+}
+
+func (w *world) askSwitch(g int) {
+	me := &w.groups[g]
+	durable := me.replicated.Copy
+	if me.receiving != 0 && durable.Phase == Complete && durable.Move == me.receiving {
+		send(&w.switches, ask{me.receiving, Caller{groupID(g), me.primary.view.epochs[g]}, durable.History})
+	}
+}
+
+func (w *world) drop(g int) {
+	me := &w.groups[g]
+	n := &me.primary
+	if c, due := Drop(n.view.admission(g), n.rows.Copy, 0, true); due != nil {
+		n.commit(c)
+		if me.replicated == n.rows {
+			send(&w.drops, ask{due.Move, Caller{groupID(g), n.view.epochs[g]}, n.view.history})
+		}
+	}
+}
+
+func (w *world) adopt(g int) {
+	n := &w.groups[g].primary
+	if c, wipe, ok := Adopt(n.view.admission(g), n.rows.Copy); ok {
+		if n.commit(c); wipe {
+			n.rows.writes = 0
+		}
+	}
+}
+
+func (w *world) restart(g int) {
+	w.groups[g].receiving = 0
+}
+
+// failover begins a new epoch, whose primary has the rows r, and reports whether it has.
+func (w *world) failover(g int, r rows, left *int8) bool {
+	me := &w.groups[g]
+	losesSeal := r.Copy != me.primary.rows.Copy && r.SealedBy == 0 && r.Phase == Complete
+	if *left == 0 || me.leased || losesSeal && w.now.history != "h1" {
+		return false
+	}
+	*left--
+	f := w.now.facts
+	f.epochs[g] = w.now.revision + 1
+	w.decide(NewEpoch(w.now.placement, groupID(g), w.moment()), f)
+	w.sealLost = w.sealLost || losesSeal
+	// An epoch is a revision, so its primary knows everything before it.
+	me.deposed, me.leased, me.primary, me.pending, me.receiving = me.primary, true, node{r, w.now}, 0, 0
+	return true
+}
+
+// force promotes a replica that may lack acknowledged writes, or even the arrival of the copy.
+func (w *world) force(g int) {
+	me := &w.groups[g]
+	if !w.failover(g, me.replica.rows, &w.left.forced) {
+		return
+	}
+	me.replicated, me.leased, w.accepted = me.replica.rows, false, true
+	switch {
+	case w.now.history != "h1": // The metadata doesn't know which group has served what.
+		w.acked &= me.replica.rows.writes | 1
+	case Owner(w.now.placement) == groupID(g):
+		// The operator gives up what the group has written. That doesn't excuse serving without what a move brought.
+		w.acked &= me.replica.rows.writes | w.now.brought
+	}
+}
+
+// restore replaces the metadata with an older record under a new history. The groups' primaries begin new epochs.
+func (w *world) restore(back uint64) {
+	if w.left.restores == 0 || back >= w.now.revision || w.sealLost {
+		return
+	}
+	// The restore takes a while, in which the groups replicate their logs.
+	for g := range w.groups {
+		w.replicate(g)
+	}
+	w.left.restores--
+	old := w.now.at(w.now.revision - back)
+	f := w.now.facts
+	f.history, f.brought = fmt.Sprint("h", w.now.revision+1), old.brought
+	w.decide(End(old.placement, Cancelled, "", w.moment()), f)
+}
+
+// assign gives a namespace that its owner refuses to the group with the newest complete copy, as control.PlanAssignment
+// recommends once every primary has reported on the present record.
+func (w *world) assign() {
+	owner := int(Owner(w.now.placement) - 1)
+	a, c := w.now.admission(owner), [2]rows{w.groups[0].primary.rows, w.groups[1].primary.rows}
+	for _, me := range w.groups {
+		if me.primary.view != w.now || me.leased || me.replicated != me.primary.rows {
+			return
+		}
+	}
+	if _, _, adopting := Adopt(a, c[owner].Copy); adopting || !Stray(a, c[owner].Copy) {
+		return
+	}
+	to, other := owner, 1-owner
+	if Whole(c[other].Copy) && (!Whole(c[to].Copy) || Newer(c[other].Copy, c[to].Copy)) {
+		to, other = other, to
+	}
+	if w.acked&^c[to].writes != 0 {
+		if !w.accepted && !w.arrivedInVain(c[to].Move) {
+			w.wrong = "the copy that counts as the newest lacks an acknowledged write"
+		}
+		w.acked, w.accepted = w.acked&c[to].writes, true
+	}
+	p := Assign(w.now.placement, groupID(to), !Whole(c[to].Copy), w.moment())
+	w.change(Discard(p, []uint32{groupID(other)}, 0, w.moment()), nil)
+	w.accepted = true // The owner refuses the namespace until it has adopted its copy.
+	// Commands that were admitted before the disaster have ended by the time an operator acts.
+	f := w.now.facts
+	f.epochs = [2]uint64{w.now.revision + 1, w.now.revision + 1}
+	w.decide(w.now.placement, f)
+	for g := range w.groups {
+		w.groups[g].primary.view = w.now
+	}
+}
+
+// arrivedInVain reports whether a move was never switched. Restored metadata can't tell its copy from the owner's.
+func (w *world) arrivedInVain(move uint64) bool {
+	for r := w.now; r != nil; r = r.previous {
+		if r.placement.GetPlacedBy() == move {
+			return false
+		}
+	}
+	return true
+}
