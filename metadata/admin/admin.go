@@ -137,6 +137,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerLost(h)
 	a.registerFlushed(h)
 	a.registerRestores(h)
+	a.registerMoves(h)
 	a.registerInvites(h)
 	a.registerGroups(h)
 	a.registerCluster(h)

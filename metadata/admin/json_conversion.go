@@ -87,7 +87,7 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 		ID: n.Id, Name: n.Name, State: stateWord(n), Durability: durabilityWord(n.Durability),
 		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
-		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), ClusterMode: n.ClusterMode,
+		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), ClusterMode: n.ClusterMode, Move: moveJSON(n, nil),
 	}
 	if n.Eviction.Evicts() {
 		out.Eviction = n.Eviction.Name()

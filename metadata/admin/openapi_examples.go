@@ -49,12 +49,18 @@ func addExample(content map[string]*huma.MediaType, value any) {
 	}
 }
 
+func exampleMove(state string) adminapi.Move {
+	at := time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC)
+	return adminapi.Move{Namespace: "acme", NamespaceID: 42, Revision: 57, From: 1, To: 2, State: state, BytesPerSecond: 20 << 20, Force: true, RequestedAt: at, ChangedAt: at}
+}
+
 // examples returns the example of every operation, by operation id. All examples use the same few records.
 func examples() map[string]example {
 	r := newExampleRecords()
 	change := adminapi.Change{Revision: 57}
 	late := adminapi.Change{Revision: 57, LaggingNodes: []string{"data-2"}, UnreachableNodes: []string{"data-2"}}
 	created := adminapi.CreatedNamespace{Change: change, Namespace: r.bare, Token: &r.created}
+	move, cancelled := exampleMove(adminapi.MoveQueued), exampleMove(adminapi.MoveCancelled)
 	health := adminapi.Health{Status: "ok"}
 	return map[string]example{
 		"create-namespace": {adminapi.CreateNamespace{
@@ -76,6 +82,12 @@ func examples() map[string]example {
 		"list-flushes":            {nil, r.flushed},
 		"unflush-namespace":       {adminapi.Unflush{Flush: 8812}, r.flushed},
 		"purge-namespace":         {nil, adminapi.DeletedNamespaceReply{Change: change, Namespace: &r.tombstone}},
+
+		"move-namespace":   {adminapi.MoveNamespace{To: 2, BytesPerSecond: move.BytesPerSecond, Force: true}, adminapi.MoveReply{Change: change, Move: move, Bytes: 48 << 20}},
+		"get-move":         {nil, move},
+		"cancel-move":      {nil, adminapi.MoveReply{Change: change, Move: cancelled}},
+		"list-moves":       {nil, adminapi.MoveList{Revision: 57, Moves: []adminapi.Move{move}}},
+		"assign-namespace": {adminapi.AssignNamespace{To: 1, BeginEmpty: true, Force: true}, adminapi.AssignedNamespace{Change: change, Group: 1}},
 
 		"create-token":    {r.asked, adminapi.CreatedTokenReply{Change: change, Token: r.created}},
 		"list-tokens":     {nil, adminapi.TokenList{Revision: 57, Tokens: []adminapi.Token{r.token}}},

@@ -179,6 +179,8 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 		id = token.ID
 	case op.OperationID == "restore-lost-writes":
 		w.must(&raftfsm.CreateNamespace{Name: "acme-lost"})
+	case slices.Contains(op.Tags, "Moves"):
+		w.prepareMove(op.OperationID)
 	case strings.Contains(path, "backups"):
 		w.scheduleBackups()
 	case op.OperationID == "create-namespace":

@@ -22,7 +22,7 @@ type reading struct {
 // failovers, only the leader reports values.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
-	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), inSync(controller), failovers(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
+	return []prometheus.Collector{clocks(controller), groups(controller), groupSizes(controller), inSync(controller), failovers(controller), moves(controller), backups(controller), groupBackups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
 		if _, ok := c.lead(); !ok {
 			return

@@ -17,6 +17,7 @@ type Namespace struct {
 	Eviction         string            `json:"eviction,omitempty" doc:"which keys are deleted to stay within the hard limits on bytes and keys, as in Redis' maxmemory-policy; absent for noeviction" example:"allkeys-lru"`
 	Group            uint32            `json:"group,omitempty" doc:"id of the group that owns the namespace; absent only in replies of releases that have a single group" example:"1"`
 	ClusterMode      bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
+	Move             *Move             `json:"move,omitempty" doc:"the latest move to another group that was requested"`
 	CreatedAt        time.Time         `json:"created_at"`
 	ModifiedAt       time.Time         `json:"modified_at"`
 	ModifiedRevision uint64            `json:"modified_revision" doc:"revision of the last change; enclosed in quotes, it is the ETag"`

@@ -62,6 +62,7 @@ func Find(in Input) []adminapi.ClusterProblem {
 	}
 	f.checkBackups()
 	f.checkNamespaces()
+	f.checkMoves()
 
 	order := map[string]int{}
 	for i, k := range Kinds() {

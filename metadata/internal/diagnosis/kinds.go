@@ -13,6 +13,7 @@ var (
 	damaged            = Kind{"data_damaged", adminapi.SeverityCritical}
 	directoryLost      = Kind{"directory_lost", adminapi.SeverityCritical}
 	copiesDiffer       = Kind{"copies_differ", adminapi.SeverityCritical}
+	namespaceRefused   = Kind{"namespace_refused", adminapi.SeverityCritical}
 	metadataDiskFull   = Kind{"metadata_disk_full", adminapi.SeverityCritical}
 	certificateExpired = Kind{"certificate_expired", adminapi.SeverityCritical}
 
@@ -37,6 +38,8 @@ var (
 	backupUnprunable   = Kind{"backup_unprunable", adminapi.SeverityWarning}
 	namespaceAtLimit   = Kind{"namespace_at_limit", adminapi.SeverityWarning}
 	importStalled      = Kind{"import_stalled", adminapi.SeverityWarning}
+	moveFailed         = Kind{"move_failed", adminapi.SeverityWarning}
+	strayCopy          = Kind{"stray_copy", adminapi.SeverityWarning}
 	certificateExpires = Kind{"certificate_expires", adminapi.SeverityWarning}
 	authorityRotation  = Kind{"authority_rotation_open", adminapi.SeverityWarning}
 	twoMetadataNodes   = Kind{"two_metadata_nodes", adminapi.SeverityWarning}
@@ -46,10 +49,10 @@ var (
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
 func Kinds() []Kind {
 	return []Kind{
-		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, metadataDiskFull, certificateExpired,
+		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, importStalled,
-		certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
+		moveFailed, strayCopy, certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
 	}
 }

@@ -21,7 +21,8 @@ import (
 // NamespaceCommand builds the "atoll ns" command.
 func NamespaceCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("ns", "Manage namespaces", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsSuspend(p),
-		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p))
+		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p),
+		nsMove(p), nsMoves(p), nsAssign(p))
 }
 
 func namespaceTable(list ...adminapi.Namespace) *cli.Table {

@@ -1,0 +1,228 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	movePoll = 100 * time.Millisecond
+	// moveUnreadableMax is how long a command keeps waiting for a move whose state it can't read, as during an election.
+	moveUnreadableMax = 30 * time.Second
+)
+
+// moveFlags are the flags of "atoll ns move".
+type moveFlags struct {
+	to                            uint32
+	rate                          string
+	force, noWait, dryRun, cancel bool
+}
+
+func nsMove(p *cli.Program) *cobra.Command {
+	var f moveFlags
+	c := untimedAdminCommand(p, "move NAME", "Move a namespace to another group while clients use it", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error { return a.move(ctx, args[0], f) })
+	c.Long = c.Short + `.
+
+The data is copied in the background. Clients then see one short pause, and continue in the new group. An attempt that a
+failure interrupts is repeated.
+
+The command waits, and fails unless the namespace has moved. The move continues if the command is interrupted: ns moves
+shows its progress.`
+	c.Flags().Uint32Var(&f.to, "to", 0, "id of the target group")
+	c.Flags().StringVar(&f.rate, "rate", "", "most bytes to copy per second, such as 20MiB; at least 64KiB (default: the source node's)")
+	c.Flags().BoolVar(&f.force, "force", false, "accept a target with fewer in-sync members than the source's min-insync")
+	c.Flags().BoolVar(&f.noWait, "no-wait", false, "return once the move is queued")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "check the request and change nothing")
+	c.Flags().BoolVar(&f.cancel, "cancel", false, "cancel the namespace's move, or dismiss a failed one")
+	return c
+}
+
+func (f moveFlags) request() (in adminapi.MoveNamespace, err error) {
+	switch {
+	case f.cancel && (f.to != 0 || f.rate != "" || f.force || f.noWait):
+		return in, errors.New("--cancel can't be combined with --to, --rate, --force or --no-wait")
+	case !f.cancel && f.to == 0:
+		return in, errors.New("--to is missing: give the id of the target group, as atoll group list shows it")
+	}
+	in.To, in.Force = f.to, f.force
+	if f.rate != "" {
+		rate, err := config.ParseSize(f.rate)
+		if err != nil {
+			return in, fmt.Errorf("--rate: %w", err)
+		}
+		in.BytesPerSecond = uint64(rate)
+	}
+	return in, nil
+}
+
+func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
+	in, err := f.request()
+	if err != nil {
+		return err
+	}
+	options := a.options()
+	if f.dryRun {
+		options = []adminapi.Option{adminapi.DryRun()}
+	}
+	out, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.MoveReply, error) {
+		if f.cancel {
+			return a.client.CancelMove(ctx, name, options...)
+		}
+		return a.client.MoveNamespace(ctx, name, in, options...)
+	})
+	switch {
+	case errors.Is(err, adminapi.ErrMaybe):
+		return fmt.Errorf("%w: see atoll ns moves --all", err)
+	case err != nil:
+		return err
+	case f.dryRun && f.cancel:
+		return a.print(out, cli.Row([]string{"NAMESPACE", "WOULD STAY IN"}, out.Move.Namespace, out.Move.From))
+	case f.dryRun:
+		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, out.Move.Namespace, out.Move.From, out.Move.To, config.FormatSize(int64(out.Bytes))))
+	case f.cancel || f.noWait:
+		return a.print(out, moveTable(out.Move))
+	}
+	moves := []adminapi.Move{out.Move}
+	err = a.awaitMoves(ctx, moves)
+	out.Move = moves[0]
+	return errors.Join(err, a.print(out, moveTable(out.Move)))
+}
+
+// awaitMoves waits until the moves have ended, and updates them in place. It fails unless all of them are done.
+func (a *adminCall) awaitMoves(ctx context.Context, moves []adminapi.Move) error {
+	var latest atomic.Pointer[cli.Progress]
+	latest.Store(new(cli.Progress))
+	defer a.ShowProgress(ctx, func() cli.Progress { return *latest.Load() })()
+	var failed []error
+	for i := range moves {
+		m, read := &moves[i], time.Now()
+		for pause := time.Duration(0); !m.Ended(); pause = movePoll {
+			progress := moveProgress(*m)
+			if len(moves) > 1 {
+				progress.Text = fmt.Sprintf("%s (%d of %d): %s", m.Namespace, i+1, len(moves), progress.Text)
+			}
+			latest.Store(&progress)
+			if !retry.Sleep(ctx, pause) {
+				return fmt.Errorf("the move continues in the background: see atoll ns moves: %w", ctx.Err())
+			}
+			now, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Move, error) { return a.client.Move(ctx, m.Namespace) })
+			switch {
+			case cli.HasCode(err, adminapi.CodeNotFound), err == nil && now.Revision != m.Revision:
+				m.State, m.Error = "unknown", "the namespace was deleted, renamed or asked to move again: see atoll ns moves --all"
+			case err == nil:
+				*m, read = now, time.Now()
+			case time.Since(read) > moveUnreadableMax:
+				return fmt.Errorf("the move continues, but its progress can't be read: see atoll ns moves: %w", err)
+			}
+		}
+		if m.State != adminapi.MoveDone {
+			failed = append(failed, moveError(*m))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+func moveError(m adminapi.Move) error {
+	text := fmt.Sprintf("the move of %q to group %d has ended in the state %s", m.Namespace, m.To, m.State)
+	if m.Error != "" {
+		text += ": " + m.Error
+	}
+	return errors.New(text)
+}
+
+func moveProgress(m adminapi.Move) cli.Progress {
+	p := cli.Progress{Text: m.State}
+	if m.Progress != nil {
+		p = cli.Progress{Text: m.Progress.Phase, Done: int64(min(m.Progress.BytesCopied, m.Progress.BytesExpected)), Total: int64(m.Progress.BytesExpected)}
+	}
+	if m.Error != "" {
+		p.Text += " (retrying: " + m.Error + ")"
+	}
+	return p
+}
+
+func moveTable(moves ...adminapi.Move) *cli.Table {
+	t := &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "STATE", "ATTEMPTS", "DETAIL"}}
+	for _, m := range moves {
+		detail := m.Error
+		switch p := m.Progress; {
+		case p != nil:
+			detail = fmt.Sprintf("%s: %s of about %s", p.Phase, config.FormatSize(int64(p.BytesCopied)), config.FormatSize(int64(p.BytesExpected)))
+		case m.State == adminapi.MoveDone:
+			detail = fmt.Sprintf("took %v", m.ChangedAt.Sub(m.RequestedAt))
+		}
+		t.Add(m.Namespace, m.From, m.To, m.State, m.Attempts, detail)
+	}
+	return t
+}
+
+func nsMoves(p *cli.Program) *cobra.Command {
+	var all bool
+	c := adminCommand(p, "moves", "List the moves that are queued, running or have failed", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		var options []adminapi.Option
+		if all {
+			options = append(options, adminapi.AllMoves())
+		}
+		moves, err := a.client.Moves(ctx, options...)
+		if err != nil {
+			return err
+		}
+		return a.print(moves, moveTable(moves...))
+	})
+	c.Flags().BoolVar(&all, "all", false, "list each namespace's latest move, also if it is done or cancelled")
+	return c
+}
+
+func nsAssign(p *cli.Program) *cobra.Command {
+	var in adminapi.AssignNamespace
+	var dryRun bool
+	c := adminCommand(p, "assign NAME", "Choose the group whose copy of a namespace counts, after a disaster", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			if in.To == 0 {
+				return errors.New("--to is missing: atoll status names the group with the newest copy")
+			}
+			options := a.options()
+			if dryRun {
+				options = []adminapi.Option{adminapi.DryRun()}
+			}
+			out, err := a.client.AssignNamespace(ctx, args[0], in, options...)
+			if err != nil {
+				return err
+			}
+			a.warnLagging(out.Change)
+			data, discarded := "its copy", ""
+			if out.Empty {
+				data = "no complete copy"
+			}
+			if out.DropAt != nil {
+				discarded = fmt.Sprintf("groups %v, at %s", out.Discarded, config.FormatTime(*out.DropAt))
+			}
+			if dryRun {
+				fmt.Fprintln(a.Stderr, "atoll: dry run: nothing was changed")
+			}
+			return a.print(out, cli.Row([]string{"NAMESPACE", "GROUP", "DATA", "COPIES TO DROP"}, args[0], out.Group, data, discarded))
+		})
+	c.Long = c.Short + `.
+
+A group refuses a namespace whose data it lacks, which can happen after the metadata was restored from a backup, or
+after a promotion with --accept-loss. atoll status then names the group with the newest complete copy.
+
+No data is copied. The other groups' copies are dropped after the delete grace, and at least a day. If the group serves
+the namespace already, that is all that happens.`
+	c.Flags().Uint32Var(&in.To, "to", 0, "id of the group that is to own the namespace")
+	c.Flags().BoolVar(&in.BeginEmpty, "begin-empty", false, "if the group has no complete copy, start the namespace without keys")
+	c.Flags().BoolVar(&in.Force, "force", false, "go ahead although another group has, or may have, a newer copy")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "check the request and change nothing")
+	return c
+}

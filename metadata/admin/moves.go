@@ -1,0 +1,244 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// discardGraceMin is the least time for which the copies that an assignment discards are kept, because an operator
+// chose among them, possibly without knowing all of them.
+const discardGraceMin = 24 * time.Hour
+
+func (a *api) registerMoves(h huma.API) {
+	const one = "/v1/namespaces/{name}"
+	register(h, http.MethodPost, one+"/move", "move-namespace", "Move a namespace to another group", a.moveNamespace)
+	register(h, http.MethodGet, one+"/move", "get-move", "Show a namespace's latest move", a.getMove)
+	register(h, http.MethodDelete, one+"/move", "cancel-move", "Cancel a namespace's move", a.cancelMove)
+	register(h, http.MethodGet, "/v1/moves", "list-moves", "List the moves that are queued, running or have failed", a.listMoves)
+	register(h, http.MethodPost, one+"/assign", "assign-namespace", "Assign a namespace that no group serves to a group", a.assignNamespace)
+}
+
+type moveInput struct {
+	NamespaceInput
+	ChangeParams
+	TrialParams
+	Body adminapi.MoveNamespace
+}
+
+func (a *api) moveNamespace(ctx context.Context, in *moveInput) (*reply[adminapi.MoveReply], error) {
+	id, err := namespaceToChange(ctx, in.Name, in.ChangeParams)
+	if err != nil {
+		return nil, err
+	}
+	command := &raftfsm.RequestMoves{Moves: []raftfsm.MoveOrder{{NamespaceID: id, Target: in.Body.To}}, BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force}
+	var out adminapi.MoveReply
+	if !a.isRetry(ctx, in.ChangeParams) {
+		if _, err := namespaceNamed(ctx, in.Name); err != nil {
+			return nil, err
+		}
+		if out.Bytes, err = a.checkMoves(ctx, command); err != nil {
+			return nil, err
+		}
+	}
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
+	if err != nil {
+		return nil, err
+	}
+	return a.moveReply(ctx, out, result.NamespaceID, result, in.ChangeParams)
+}
+
+// isRetry reports whether the request has been applied before. Its checks against the nodes' reports no longer hold then.
+func (a *api) isRetry(ctx context.Context, p ChangeParams) bool {
+	o := a.options(ctx, p)
+	_, known := callerOf(ctx).state.Recall(o.RequestID, o.Digest)
+	return known
+}
+
+// checkMoves refuses moves that the state machine would refuse, or that the data nodes rule out. It returns the size of
+// the namespaces in bytes.
+func (a *api) checkMoves(ctx context.Context, c *raftfsm.RequestMoves) (size uint64, err error) {
+	state := callerOf(ctx).state
+	if _, _, refusal := state.Try(c, a.Now().UnixMilli()); refusal != nil {
+		return 0, a.explainUpgradePending(ctx, a.problem(refusal))
+	}
+	var ids []uint64
+	for _, m := range c.Moves {
+		ids = append(ids, m.NamespaceID)
+	}
+	reports, err := a.Control.UsesOf(ctx, ids)
+	if err != nil {
+		return 0, a.problem(err)
+	}
+	restores := map[uint32]*atollpb.RestoreResponse{} // by source group
+	for _, m := range c.Moves {
+		n := state.Namespace(m.NamespaceID)
+		source := state.GroupWith(n)
+		request := &atollpb.MoveRequest{Target: m.Target, Force: c.Force}
+		if err := control.CheckMove(state, reports, n, request, []uint64{n.Id}); err != nil {
+			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: %v", n.Name, source.Id, err)
+		}
+		if restores[source.Id] == nil {
+			if restores[source.Id], err = a.askRestore(ctx, source, &atollpb.RestoreRequest{Op: atollpb.RestoreOp_RESTORE_OP_SHOW}); err != nil {
+				return 0, err
+			}
+		}
+		if r := restores[source.Id]; r.State == atollpb.RestoreState_RESTORE_STATE_RUNNING && r.TargetId == n.Id {
+			return 0, newProblem(adminapi.CodePrecondition, "namespace %q stays in group %d: restore %s is writing to it; wait for that, or stop it", n.Name, source.Id, r.Id)
+		}
+		size += control.NamespaceBytes(state, reports, n)
+	}
+	return size, nil
+}
+
+func (a *api) moveReply(ctx context.Context, out adminapi.MoveReply, id uint64, result raftfsm.Result, p ChangeParams) (*reply[adminapi.MoveReply], error) {
+	state, err := a.stateAt(ctx, result.Revision)
+	if err != nil {
+		return nil, err
+	}
+	move := moveJSON(state.Namespace(id), nil)
+	if move == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "the change was made at revision %d, and the namespace has been deleted since", result.Revision)
+	}
+	out.Move, out.Change = *move, a.change(ctx, result, p)
+	return &reply[adminapi.MoveReply]{out}, nil
+}
+
+type cancelMoveInput struct {
+	NamespaceInput
+	ChangeParams
+	TrialParams
+}
+
+func (a *api) cancelMove(ctx context.Context, in *cancelMoveInput) (*reply[adminapi.MoveReply], error) {
+	n, err := namespaceNamed(ctx, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	ctx, result, err := a.proposeOrDryRun(ctx, &raftfsm.CancelMoves{NamespaceIDs: []uint64{n.Id}}, in.ChangeParams, in.TrialParams)
+	if err != nil {
+		return nil, err
+	}
+	return a.moveReply(ctx, adminapi.MoveReply{}, n.Id, result, in.ChangeParams)
+}
+
+func (a *api) getMove(ctx context.Context, in *NamespaceInput) (*reply[adminapi.Move], error) {
+	n, err := namespaceNamed(ctx, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	reports, err := a.Control.Reports(ctx)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	move := moveJSON(n, reports)
+	if move == nil {
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q has never been asked to move", n.Name)
+	}
+	return &reply[adminapi.Move]{*move}, nil
+}
+
+type listMovesInput struct {
+	PageParams
+	All bool `query:"all" doc:"if true, include each namespace's latest move also if it is done or cancelled"`
+}
+
+func (a *api) listMoves(ctx context.Context, in *listMovesInput) (*reply[adminapi.MoveList], error) {
+	after, err := in.number()
+	if err != nil {
+		return nil, err
+	}
+	reports, err := a.Control.Reports(ctx)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	state := callerOf(ctx).state
+	found := slices.AppendSeq(slices.Collect(state.Moving()), state.MovesIn(placement.Failed))
+	if in.All {
+		found = slices.AppendSeq(slices.AppendSeq(found, state.MovesIn(placement.Done)), state.MovesIn(placement.Cancelled))
+	}
+	found = slices.DeleteFunc(found, func(n *atollpb.Namespace) bool {
+		return n.Id <= after || n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE
+	})
+	slices.SortFunc(found, func(a, b *atollpb.Namespace) int { return cmp.Compare(a.Id, b.Id) })
+	out := adminapi.MoveList{Revision: state.Revision()}
+	out.Moves, out.Next = paginate(slices.Values(found), in.Limit,
+		func(n *atollpb.Namespace) (adminapi.Move, bool) { return *moveJSON(n, reports), true },
+		func(m adminapi.Move) string { return strconv.FormatUint(m.NamespaceID, 10) })
+	return &reply[adminapi.MoveList]{out}, nil
+}
+
+// moveJSON describes a namespace's latest move. It returns nil if there is none.
+func moveJSON(n *atollpb.Namespace, reports []control.Report) *adminapi.Move {
+	r := n.GetPlacement().GetRequest()
+	if r == nil {
+		return nil
+	}
+	out := &adminapi.Move{
+		Namespace: n.Name, NamespaceID: n.Id, Revision: r.Revision, From: r.Source, To: r.Target, State: word(r.State.String(), "MOVE_STATE_"),
+		Attempts: r.Attempts, Error: r.Error, Reason: r.Reason, BytesPerSecond: r.BytesPerSecond, Force: r.Force, PauseMs: r.PauseMs,
+		RequestedAt: timeOf(r.RequestedMs), ChangedAt: timeOf(r.ChangedMs),
+	}
+	var both atollpb.MoveProgress // Each primary knows a part.
+	for _, report := range reports {
+		for _, p := range report.Moves {
+			if report.Live && p.NamespaceId == n.Id && p.MoveId == n.Placement.Move.GetId() {
+				both.Phase, both.LagBytes = max(both.Phase, p.Phase), max(both.LagBytes, p.LagBytes)
+				both.BytesCopied, both.BytesExpected = max(both.BytesCopied, p.BytesCopied), max(both.BytesExpected, p.BytesExpected)
+			}
+		}
+	}
+	if both.Phase != atollpb.MovePhase_MOVE_PHASE_UNSPECIFIED {
+		out.Progress = &adminapi.MoveProgress{
+			Phase: word(both.Phase.String(), "MOVE_PHASE_"), BytesCopied: both.BytesCopied, BytesExpected: both.BytesExpected, LagBytes: both.LagBytes,
+		}
+	}
+	return out
+}
+
+type assignInput struct {
+	NamespaceInput
+	ChangeParams
+	TrialParams
+	Body adminapi.AssignNamespace
+}
+
+func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[adminapi.AssignedNamespace], error) {
+	n, err := namespaceNamed(ctx, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	out, command := adminapi.AssignedNamespace{Group: in.Body.To}, &raftfsm.AssignNamespace{ID: n.Id}
+	if !a.isRetry(ctx, in.ChangeParams) {
+		reports, err := a.Control.ReportsNow(ctx)
+		if err != nil {
+			return nil, a.problem(err)
+		}
+		state := callerOf(ctx).state
+		copies := control.CopiesOf(state, reports, n)
+		if command, err = control.PlanAssignment(state, n, copies, in.Body.To, in.Body.BeginEmpty, in.Body.Force); err != nil {
+			return nil, newProblem(adminapi.CodePrecondition, "namespace %q was not assigned: %v", n.Name, err)
+		}
+		command.DropAtMs = a.Now().Add(max(a.DeleteGrace, discardGraceMin)).UnixMilli()
+		if out.Empty, out.Discarded = !placement.Whole(copies.ByGroup[in.Body.To]), command.Discard; len(out.Discarded) > 0 {
+			out.DropAt = new(timeOf(command.DropAtMs))
+		}
+	}
+	ctx, result, err := a.proposeOrDryRun(ctx, command, in.ChangeParams, in.TrialParams)
+	if err != nil {
+		return nil, err
+	}
+	out.Change = a.change(ctx, result, in.ChangeParams)
+	return &reply[adminapi.AssignedNamespace]{out}, nil
+}
