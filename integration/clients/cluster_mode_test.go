@@ -140,7 +140,11 @@ func clusterFollowers(t *testing.T, seed, token string) []follower {
 // clusterClients connects go-redis and rueidis. Only their timeouts differ from the defaults.
 func clusterClients(t *testing.T, seed, token string) (*redis.ClusterClient, rueidis.Client) {
 	t.Helper()
-	goRedis := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait})
+	options := &redis.ClusterOptions{Addrs: []string{seed}, Password: token, ReadTimeout: cluster.ReadyWait}
+	if *sentinelFailovers > 0 { // A refused connection doesn't make go-redis ask for the slots again.
+		options.ClusterStateReloadInterval = time.Second
+	}
+	goRedis := redis.NewClusterClient(options)
 	t.Cleanup(func() { _ = goRedis.Close() })
 	rueidisClient, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{seed}, Password: token, ConnWriteTimeout: cluster.ReadyWait})
 	cluster.Must(t, err)
