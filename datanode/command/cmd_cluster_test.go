@@ -170,6 +170,12 @@ func TestClusterModeAsRedis(t *testing.T) {
 	}
 }
 
+func TestClusterModeWhileLoading(t *testing.T) {
+	c := clusterNode(t, nodeA, 1)
+	c.bench.Node.SetLoading(true)
+	converse(t, c, nodeA, [][2]string{{"MULTI", "OK"}, {"GET a", "(error) LOADING Atoll is loading the dataset in memory"}, {"DISCARD", "OK"}})
+}
+
 // TestClusterModeIsPerNamespace checks that other namespaces and admins see no Redis Cluster.
 func TestClusterModeIsPerNamespace(t *testing.T) {
 	b := commandtest.New(t)

@@ -18,7 +18,7 @@ type candidate struct {
 	session          *Session
 	args             [][]byte
 	store            *store.Store // The store that the batch will use.
-	handle           StoreHandle  // The batch's handle. Only route uses it.
+	handle           StoreHandle  // Nil while the node is loading, and for a script's command.
 	primary          bool
 	writeRefusal     Error    // The result of storeWriteRefusal; empty if the store accepts writes.
 	cmd              *command // Set by checkKnown.
@@ -154,7 +154,7 @@ func checkPrimary(c *candidate) string {
 			return refusal
 		}
 	}
-	if c.session.ns.clusterMode {
+	if c.session.ns.clusterMode && c.handle != nil {
 		if refusal := c.route(); refusal != "" || c.forward || c.session.outsideShard(c.handle) {
 			return refusal
 		}
