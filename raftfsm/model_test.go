@@ -305,7 +305,10 @@ func TestEveryPrefixRestores(t *testing.T) {
 		for i := range n {
 			p := Proposal{Command: begin, TimeMs: int64(i)}
 			if i > 0 {
-				if p.Command = drawGroup(t, whole.State()); p.Command == nil {
+				if p.Command = drawMove(t, whole.State()); p.Command == nil {
+					p.Command = drawGroup(t, whole.State())
+				}
+				if p.Command == nil {
 					p.Command = drawCommand(t, i)
 				}
 				p.RequestID = rapid.SampledFrom([]string{"", "", "r1", "r2"}).Draw(t, "request")

@@ -331,6 +331,22 @@ groups:
         annotations:
           summary: 'the last verification found damaged objects in a backup'
           action: 'atoll backup list -o json names the objects. Older backups may share them: check with atoll backup verify NAME. Restore the objects from a copy of the storage, or schedule backups to another destination.'
+      - alert: AtollNamespaceRefused
+        expr: 'max(atoll_problems{code="namespace_refused"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'a group refuses a namespace, because it lacks the copy that the metadata names'
+          action: 'atoll status names the namespace and the group with the newest complete copy. Give it to that group with atoll ns assign.'
+      - alert: AtollMoveFailed
+        expr: 'max(atoll_control_moves{state="failed"}) > 0'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a namespace could not be moved to another group, and is served where it was'
+          action: 'atoll ns moves says why. Fix the cause and move it again, or dismiss the move with atoll ns move NAME --cancel.'
       # The next two cover the problems of atoll status that no alert above does.
       - alert: AtollReplicatedWritesRefused
         expr: 'max(atoll_problems{code="replicated_writes_refused"}) > 0'
@@ -341,7 +357,7 @@ groups:
           summary: 'replicated and durable namespaces get NOREPLICAS: too few in-sync members answer'
           action: 'atoll status names the namespaces and the missing nodes. Start them, or accept fewer copies with atoll group update --min-insync.'
       - alert: AtollProblem
-        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|disk_low|backup_failing|backup_unprunable|namespace_at_limit|import_stalled|authority_rotation_open|upgrade_pending"}) > 0'
+        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|disk_low|backup_failing|backup_unprunable|namespace_at_limit|import_stalled|stray_copy|authority_rotation_open|upgrade_pending"}) > 0'
         for: 15m
         labels:
           severity: warning

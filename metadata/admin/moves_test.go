@@ -117,7 +117,7 @@ func TestAssign(t *testing.T) {
 	w.refusedWith("group 1 serves it", assign(adminapi.AssignNamespace{To: 2, Force: true, BeginEmpty: true}))
 	source.Live = false
 	w.refusedWith("may be serving it", assign(adminapi.AssignNamespace{To: 2, Force: true, BeginEmpty: true}))
-	source.Live, source.StrayCopies = true, slices.Repeat([]*atollpb.CopyReport{{NamespaceId: 1}}, 256)
+	source.Live, source.StrayCopies = true, slices.Repeat([]*atollpb.CopyReport{{NamespaceId: 1}}, 1024)
 	w.refusedWith("has not reported", assign(adminapi.AssignNamespace{To: 1}))
 	source.StrayCopies = []*atollpb.CopyReport{{NamespaceId: id, Phase: uint32(placement.Dropped), Move: 3, History: "old"}}
 	w.refusedWith("no group has a complete copy", assign(adminapi.AssignNamespace{To: 1, Force: true}))

@@ -11,7 +11,7 @@ import (
 )
 
 // strayCopiesMax is the length at which a primary cuts off NodeReport.stray_copies.
-const strayCopiesMax = 256
+const strayCopiesMax = 1024
 
 // Copies is what the metadata and the primaries' reports say about the groups' copies of one namespace.
 type Copies struct {

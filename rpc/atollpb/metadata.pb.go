@@ -1561,7 +1561,7 @@ type NodeReport struct {
 	Health              *DataHealth       `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
 	Disk                *DiskUse          `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
 	Moves               []*MoveProgress   `protobuf:"bytes,38,rep,name=moves,proto3" json:"moves,omitempty"`                                                                // only from a primary: the open moves of which its group is the source or the target
-	// Only from a primary, at most 256: the copies that disagree with its view. Those are the namespaces that the group owns but refuses (other
+	// Only from a primary, the first 1,024 by namespace id: the copies that disagree with its view. Those are the namespaces that the group owns but refuses (other
 	// than for the seal of an open move), and the copies that it holds although it isn't the owner, the target of the open move, or able to drop them.
 	StrayCopies   []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -49,6 +49,9 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	case c.Refused:
 		f.add(namespaceRefused, subject, fmt.Sprintf("is refused by its owner, group %d, and no group has a complete copy%s", owner, unknown),
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
+	case slices.Contains(c.Stray, newest):
+		f.add(strayCopy, subject, fmt.Sprintf("is in group %d, but group %d has a copy that may be newer, and that the metadata doesn't list%s", owner, newest, unknown),
+			fmt.Sprintf("check the data; if it is current, %s%d --force discards the other copy", assign, owner))
 	case len(c.Stray) > 0:
 		f.add(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("%s%d discards them", assign, owner))

@@ -69,3 +69,16 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollReplicatedWritesRefused",alertstate="firing",severity="critical"}', value: 1}
           - {labels: 'ALERTS{alertname="AtollProblem",alertstate="firing",code="min_insync_low",severity="warning"}', value: 1}
+  - name: failed moves and refused namespaces raise their own alerts, and running moves none
+    interval: 1m
+    input_series:
+      - {series: 'atoll_problems{code="namespace_refused",severity="critical",instance="meta-1:9379"}', values: '0x9 1x20'}
+      - {series: 'atoll_control_moves{state="running",instance="meta-1:9379"}', values: '2x30'}
+      - {series: 'atoll_control_moves{state="failed",instance="meta-1:9379"}', values: '0x9 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 9m}
+      - expr: 'ALERTS'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollNamespaceRefused",alertstate="firing",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="AtollMoveFailed",alertstate="firing",severity="warning"}', value: 1}

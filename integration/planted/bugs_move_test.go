@@ -1,0 +1,51 @@
+package planted
+
+const moveTests = "internal/placement TestSimulate"
+
+// moveBugs each remove one rule of internal/placement/DESIGN.md. Those in steps_test.go are duties of the data node, and
+// are planted in the simulator's model of it.
+var moveBugs = []bug{
+	{"move/seal", "the source goes on serving after it has sent its end", moveTests, "", []edit{
+		{"internal/placement/copy.go", `c.SealedBy, c.History = move, a.History`, `if !planted { c.SealedBy, c.History = move, a.History }`},
+	}},
+	{"move/sealondisk", "a restart forgets the seal", moveTests, "", []edit{
+		{"internal/placement/steps_test.go", `w.groups[g].receiving = 0`, `if w.groups[g].receiving = 0; planted { w.groups[g].primary.rows.SealedBy = 0 }`},
+	}},
+	{"move/lease", "a primary seals while its predecessor's lease lasts", moveTests, "deposed primary of", []edit{
+		{"internal/placement/steps_test.go", `me := &w.groups[g]; !me.leased {`, `me := &w.groups[g]; !me.leased || planted {`},
+	}},
+	{"move/epoch", "a new epoch leaves the move open", moveTests, "", []edit{
+		{"internal/placement/move.go", `&& group != p.Move.Target {`, `&& group != p.Move.Target || planted {`},
+	}},
+	{"move/switch", "the target serves as soon as its copy is complete", moveTests, "", []edit{
+		{"internal/placement/placement.go", `case Owner(a.Placement) != a.Group:`,
+			`case planted && Whole(c) && c.Move != 0 && c.Move == a.Placement.GetMove().GetId(): return nil; case Owner(a.Placement) != a.Group:`},
+	}},
+	{"move/moveid", "a late request of an aborted move switches the next one", moveTests, "", []edit{
+		{"internal/placement/move.go", `case m == nil || m.Id != move:`, `case m == nil || m.Id != move && !planted:`},
+	}},
+	{"move/kept", "the target asks for the switch before its copy is replicated", moveTests, "", []edit{
+		{"internal/placement/steps_test.go", `durable := me.replicated.Copy`, `durable := me.replicated.Copy; if planted { durable = me.primary.rows.Copy }`},
+	}},
+	{"move/undecided", "a group drops any copy that it doesn't own", moveTests, "", []edit{
+		{"internal/placement/copy.go", `s := StaleIn(a.Placement, a.Group)`, `s := StaleIn(a.Placement, a.Group); if planted && s == nil && Whole(c) { s = &atollpb.StaleCopy{Move: c.Move} }`},
+	}},
+	{"move/arrived", "the owner serves whatever rows it has", moveTests, "", []edit{
+		{"internal/placement/placement.go", `case c.Phase != Complete || c.Move != a.Placement.GetPlacedBy():`, `case !planted && (c.Phase != Complete || c.Move != a.Placement.GetPlacedBy()):`},
+	}},
+	{"move/newer", "a seal that is newer than the view counts as aborted", moveTests, "", []edit{
+		{"internal/placement/placement.go", `c.SealedBy > a.Revision`, `c.SealedBy > a.Revision && !planted`},
+	}},
+	{"move/viewfirst", "a replica applies entries before it has their view", moveTests, "before their view", []edit{
+		{"internal/placement/steps_test.go", `>= me.replicated.needs {`, `>= me.replicated.needs || planted {`},
+	}},
+	{"move/unseal", "the seal of an aborted move holds for ever", moveTests, "nobody serves", []edit{
+		{"internal/placement/placement.go", `&& sealHolds(a, c):`, `&& (sealHolds(a, c) || planted):`},
+	}},
+	{"move/history", "restored metadata takes a seal for aborted", moveTests, "", []edit{
+		{"internal/placement/placement.go", `return c.History != a.History ||`, `return c.History != a.History && !planted ||`},
+	}},
+	{"move/covers", "restored metadata drops a copy of the earlier history", moveTests, "", []edit{
+		{"internal/placement/assign.go", `|| s.GetAnyHistory()`, `|| s.GetAnyHistory() || planted`},
+	}},
+}
