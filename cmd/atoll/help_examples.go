@@ -57,6 +57,8 @@ func examples() map[string]string {
 		"node remove":       "atoll node remove data-2",
 		"node replace-data": "atoll node replace-data --data-dir /var/lib/atoll",
 		"group create":      "atoll group create --label disk=nvme",
+		"group drain":       "atoll group drain 2 --dry-run\natoll group drain 2\natoll group drain 2 --undo",
+		"cluster balance":   "atoll cluster balance --dry-run\natoll cluster balance --moves-max 10 --rate 20MiB",
 		"group remove":      "atoll group remove 2",
 		"group list":        "atoll group list",
 		"group status":      "atoll group status\natoll group status 1",

@@ -39,7 +39,8 @@ var layers = []layer{
 	{"metadata/consensus", []string{"raftfsm", "rpc/..."}},
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
 	{"metadata/control", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
-	{"metadata/admin", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control"}},
+	{"metadata/internal/balance", nil},
+	{"metadata/admin", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/balance"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // format3Writes returns a write of each data type that needs format version 3.
@@ -15,7 +16,7 @@ func format3Writes() [][]any {
 	return [][]any{{"JSON.SET", "document", "$", `{"a":1}`}, {"BF.ADD", "filter", "item"}}
 }
 
-// refusesFormat3 checks that eviction policies and the new data types are refused while the upgrade waits for some nodes.
+// refusesFormat3 checks that groups, eviction policies and the new data types are refused while the upgrade waits for some nodes.
 // at is an upgraded metadata node.
 func (m *mixed) refusesFormat3(at *cluster.Process, waitsFor []string) {
 	m.t.Helper()
@@ -23,6 +24,11 @@ func (m *mixed) refusesFormat3(at *cluster.Process, waitsFor []string) {
 		_, stderr, err := at.CLI(strings.Fields(command + " --eviction allkeys-lru --limit keys=100")...)
 		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 3 || !strings.Contains(stderr, "it waits for "+strings.Join(waitsFor, ", ")) {
 			m.t.Errorf("%s with an eviction policy: %v, %q", command, err, stderr)
+		}
+	}
+	for _, command := range []string{"group create", "ns update tenant --cluster-mode on"} {
+		if _, stderr, err := at.CLI(strings.Fields(command)...); err == nil || !strings.Contains(stderr, "it waits for "+strings.Join(waitsFor, ", ")) {
+			m.t.Errorf("%s: %v, %q", command, err, stderr)
 		}
 	}
 	// This may warn about a data node that is down.
@@ -68,5 +74,14 @@ func (m *mixed) offersFormat3() {
 				m.t.Errorf("%s on data-%d: %v", write[0], i, err)
 			}
 		}
+	}
+	// The upgraded cluster is group 1, and can get a second group.
+	admin := m.meta[0].Admin()
+	tenant, err := admin.Namespace(m.t.Context(), "tenant")
+	cluster.Must(m.t, err)
+	second, err := admin.CreateGroup(m.t.Context(), adminapi.CreateGroup{})
+	cluster.Must(m.t, err)
+	if tenant.Group != 1 || second.Group.ID != 2 {
+		m.t.Errorf("the tenant is in group %d, and the new group is %d", tenant.Group, second.Group.ID)
 	}
 }

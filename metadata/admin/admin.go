@@ -138,6 +138,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerFlushed(h)
 	a.registerRestores(h)
 	a.registerMoves(h)
+	a.registerMovePlans(h)
 	a.registerInvites(h)
 	a.registerGroups(h)
 	a.registerCluster(h)

@@ -46,8 +46,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 		return nil, err
 	}
 	command.Tokens = made.list()
-	o := a.options(ctx, in.ChangeParams)
-	if _, retry := callerOf(ctx).state.Recall(o.RequestID, o.Digest); !retry {
+	if !a.isRetry(ctx, in.ChangeParams) {
 		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, in.Body.Group, labelsOf(in.Body.GroupSelector)); err != nil {
 			return nil, a.problem(err)
 		}

@@ -183,10 +183,10 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 		w.prepareMove(op.OperationID)
 	case strings.Contains(path, "backups"):
 		w.scheduleBackups()
-	case op.OperationID == "create-namespace":
+	case op.OperationID == "create-namespace", op.OperationID == "balance-cluster":
 		w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
-	case op.OperationID == "remove-group":
-		w.must(&raftfsm.CreateGroup{})
+	case op.OperationID == "remove-group", op.OperationID == "drain-group":
+		w.must(&raftfsm.CreateGroup{Labels: []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
 		id = "2"
 	case strings.Contains(path, "groups"):
 		w.addInSync("data-2")

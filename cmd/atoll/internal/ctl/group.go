@@ -26,7 +26,7 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		return a.print(list.Groups, groupTable(list.Groups...))
 	})
 	return cli.Group("group", "Create, inspect and configure replication groups, and change their primaries",
-		groupCreate(p), list, groupStatus(p), groupUpdate(p), groupPromote(p), groupRemove(p))
+		groupCreate(p), list, groupStatus(p), groupUpdate(p), groupPromote(p), groupDrain(p), groupRemove(p))
 }
 
 func groupTable(list ...adminapi.Group) *cli.Table {

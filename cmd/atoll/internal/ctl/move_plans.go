@@ -1,0 +1,159 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const planHelp = `The metadata service runs the moves a few at a time, also if this command is interrupted or the metadata leader
+changes. The command waits for them, and fails unless all are done. ns moves shows their progress, and ns move --cancel
+cancels one.`
+
+// planFlags are the flags of the commands that plan moves.
+type planFlags struct {
+	in             adminapi.PlanMoves
+	selector       []string
+	rate           string
+	noWait, dryRun bool
+}
+
+func (f *planFlags) add(flags *pflag.FlagSet, selectorHelp string) {
+	flags.StringArrayVar(&f.selector, "group-selector", nil, selectorHelp+" with this label, KEY=VALUE; may be repeated")
+	flags.Uint32Var(&f.in.MovesMax, "moves-max", 0, "most moves to queue (default: 1024)")
+	config.SetBounds(flags, "moves-max", "1", "1024")
+	flags.StringVar(&f.rate, "rate", "", "most bytes that each move copies per second, such as 20MiB; at least 64KiB (default: the source node's)")
+	flags.BoolVar(&f.in.Force, "force", false, "accept targets with fewer in-sync members than the source's min-insync")
+	flags.BoolVar(&f.noWait, "no-wait", false, "return once the moves are queued")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print the plan and change nothing")
+}
+
+func groupDrain(p *cli.Program) *cobra.Command {
+	var f planFlags
+	var undo bool
+	var c *cobra.Command
+	c = untimedAdminCommand(p, "drain ID", "Move a group's namespaces to other groups, and place no new ones in it", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			id, err := groupID(args)
+			if err != nil {
+				return err
+			}
+			if !undo {
+				return a.runPlan(ctx, f, func(ctx context.Context, in adminapi.PlanMoves, o ...adminapi.Option) (adminapi.MovePlan, error) {
+					return a.client.DrainGroup(ctx, id, in, o...)
+				})
+			}
+			for _, name := range []string{"group-selector", "moves-max", "rate", "force", "no-wait", "dry-run"} {
+				if c.Flags().Changed(name) {
+					return fmt.Errorf("--undo and --%s can't be combined", name)
+				}
+			}
+			ctx, cancel := a.withTimeout(ctx)
+			defer cancel()
+			out, err := a.client.UpdateGroup(ctx, id, adminapi.UpdateGroup{Draining: new(false)}, cli.WithNewKey())
+			if err != nil {
+				return err
+			}
+			return a.print(out, groupTable(out.Group))
+		})
+	c.Long = c.Short + `.
+
+The largest namespace goes first, each to the least used group that has room. The default namespace stays in group 1,
+and deleted namespaces stay where they are until they are purged.
+
+` + planHelp
+	f.add(c.Flags(), "move only to groups")
+	c.Flags().BoolVar(&undo, "undo", false, "let the group take namespaces again; queued moves go on")
+	return c
+}
+
+func clusterBalance(p *cli.Program) *cobra.Command {
+	var f planFlags
+	c := untimedAdminCommand(p, "balance", "Move namespaces to even out the groups' bytes and load", cobra.NoArgs, nil,
+		func(ctx context.Context, a *adminCall, _ []string) error { return a.runPlan(ctx, f, a.client.Balance) })
+	c.Long = c.Short + `.
+
+A group's share of the bytes follows the size of its disks, and all groups have the same share of the commands per
+second. Namespaces leave the groups that are more than 10% above either share. Draining groups take no part.
+
+` + planHelp
+	f.add(c.Flags(), "balance only the groups")
+	return c
+}
+
+// runPlan requests a plan, prints it, and waits for its moves.
+func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.Context, adminapi.PlanMoves, ...adminapi.Option) (adminapi.MovePlan, error)) (err error) {
+	if f.in.GroupSelector, err = parseLabels("--group-selector", f.selector); err != nil {
+		return err
+	}
+	if f.rate != "" {
+		rate, err := config.ParseSize(f.rate)
+		if err != nil {
+			return fmt.Errorf("--rate: %w", err)
+		}
+		f.in.BytesPerSecond = uint64(rate)
+	}
+	option := cli.WithNewKey()
+	if f.dryRun {
+		option = adminapi.DryRun()
+	}
+	plan, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.MovePlan, error) { return send(ctx, f.in, option) })
+	if err != nil {
+		return err
+	}
+	if !a.StructuredOutput() {
+		if err := a.printPlan(plan); err != nil {
+			return err
+		}
+	}
+	if !f.dryRun && !f.noWait {
+		moves := make([]adminapi.Move, len(plan.Moves))
+		for i, m := range plan.Moves {
+			moves[i] = m.Move
+		}
+		err = a.awaitMoves(ctx, moves)
+		for i, m := range moves {
+			plan.Moves[i].Move = m
+		}
+	}
+	if a.StructuredOutput() {
+		err = errors.Join(err, a.print(plan, nil))
+	}
+	return errors.Join(err, skippedError(plan.Skipped))
+}
+
+func (a *adminCall) printPlan(plan adminapi.MovePlan) error {
+	if len(plan.Moves) == 0 {
+		_, err := fmt.Fprintln(a.Stdout, "no moves")
+		return err
+	}
+	t := &cli.Table{Header: []string{"NAMESPACE", "FROM", "TO", "BYTES", "COMMANDS/S", "REASON"}}
+	for _, m := range plan.Moves {
+		t.Add(m.Namespace, m.From, m.To, cli.ByteSize(m.Bytes), m.CommandsPerSecond, m.Reason)
+	}
+	return a.print(nil, t)
+}
+
+// skippedError names the first few namespaces or groups that a plan has left out. It returns nil if there are none.
+func skippedError(skipped []adminapi.Skipped) error {
+	const namedMax = 10
+	var all []error
+	for _, s := range skipped[:min(len(skipped), namedMax)] {
+		if s.Namespace == "" {
+			all = append(all, fmt.Errorf("group %d was left out: %s", s.Group, s.Reason))
+		} else {
+			all = append(all, fmt.Errorf("namespace %q stays in group %d: %s", s.Namespace, s.Group, s.Reason))
+		}
+	}
+	if len(skipped) > namedMax {
+		all = append(all, fmt.Errorf("%d more were left out: -o json lists all", len(skipped)-namedMax))
+	}
+	return errors.Join(all...)
+}

@@ -1,0 +1,206 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/balance"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// usagePage is the number of namespaces whose usage is fetched in one call, which keeps the leader's reply small.
+const usagePage = 5000
+
+func (a *api) registerMovePlans(h huma.API) {
+	register(h, http.MethodPost, "/v1/groups/{id}/drain", "drain-group", "Stop placing namespaces in a group, and move its namespaces to other groups", a.drainGroup)
+	register(h, http.MethodPost, "/v1/cluster/balance", "balance-cluster", "Move namespaces to even out the groups' bytes and load", a.balanceCluster)
+}
+
+// PlanInput is a request to plan and queue moves.
+type PlanInput struct {
+	ChangeParams
+	TrialParams
+	Body adminapi.PlanMoves
+}
+
+type drainGroupInput struct {
+	GroupInput
+	PlanInput
+}
+
+// movePlan is the planner's input and output.
+type movePlan struct {
+	namespaces []balance.Namespace // Ordered by id.
+	command    *raftfsm.RequestMoves
+	skipped    []adminapi.Skipped
+}
+
+func (a *api) balanceCluster(ctx context.Context, in *PlanInput) (*reply[adminapi.MovePlan], error) {
+	plan, err := a.planMoves(ctx, 0, in)
+	if err != nil {
+		return nil, err
+	}
+	return a.queueMoves(ctx, 0, plan, in)
+}
+
+func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[adminapi.MovePlan], error) {
+	g, err := in.groupOf(callerOf(ctx).state)
+	if err != nil {
+		return nil, err
+	}
+	plan, err := a.planMoves(ctx, g.Id, &in.PlanInput)
+	if err != nil {
+		return nil, err
+	}
+	if len(plan.command.Moves) == 0 && len(plan.skipped) > 0 && !g.Draining {
+		first := plan.skipped[0]
+		return nil, newProblem(adminapi.CodePrecondition, "group %d is unchanged, because none of its namespaces can move; %q: %s", g.Id, first.Namespace, first.Reason)
+	}
+	if !g.Draining && !in.DryRun && !a.isRetry(ctx, in.ChangeParams) {
+		// The idempotency key is for the moves. This command can be repeated without one.
+		_, state, err := a.proposeAndRead(ctx, &raftfsm.ConfigureGroup{GroupID: g.Id, Draining: raftfsm.On}, ChangeParams{})
+		if err != nil {
+			return nil, err
+		}
+		// Plan again, because the group may have received a namespace in the meantime.
+		caller := callerOf(ctx)
+		caller.state = state
+		ctx = context.WithValue(ctx, callerKey{}, caller)
+		if plan, err = a.planMoves(ctx, g.Id, &in.PlanInput); err != nil {
+			return nil, err
+		}
+	}
+	return a.queueMoves(ctx, g.Id, plan, &in.PlanInput)
+}
+
+// planMoves plans the drain of a group, or the balance of the cluster if drained is 0. It checks the moves, and changes
+// nothing.
+func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*movePlan, error) {
+	state, selector := callerOf(ctx).state, labelsOf(in.Body.GroupSelector)
+	if !slices.ContainsFunc(slices.Collect(state.Groups()), func(g *atollpb.Group) bool { return raftfsm.GroupHasLabels(g, selector) }) {
+		return nil, newProblem(adminapi.CodePrecondition, "no group has the labels of group_selector: see atoll group list")
+	}
+	reports, err := a.Control.Reports(ctx)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force}}
+	if plan.namespaces, err = a.namespaceLoads(ctx, state); err != nil {
+		return nil, err
+	}
+	groups, down := plannable(state, reports, selector, drained, in.Body.Force)
+	movesMax := cmp.Or(int(in.Body.MovesMax), raftfsm.MovesMax)
+	var moves []balance.Move
+	if drained == 0 {
+		moves, plan.skipped = balance.Balance(groups, plan.namespaces, movesMax), down
+	} else {
+		moves = balance.Drain(drained, groups, plan.namespaces, movesMax)
+	}
+	for _, m := range moves {
+		if m.To == 0 {
+			plan.skipped = append(plan.skipped, adminapi.Skipped{Group: m.Group, Namespace: state.Namespace(m.ID).Name, Reason: m.Reason})
+		} else {
+			plan.command.Moves = append(plan.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
+		}
+	}
+	for n := range state.Moving() {
+		if n.Placement.Request.Target == drained {
+			plan.skipped = append(plan.skipped, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it is being moved to this group: cancel that move, or drain the group again"})
+		}
+	}
+	if !a.isRetry(ctx, in.ChangeParams) {
+		_, err = a.checkMoves(ctx, plan.command)
+	}
+	return plan, err
+}
+
+// plannable returns the groups that take part in a plan, and those that would if their primary were serving.
+func plannable(state *raftfsm.State, reports []control.Report, selector []raftfsm.SetLabel, drained uint32, force bool) (groups []balance.Group, down []adminapi.Skipped) {
+	for g := range state.Groups() {
+		if g.Id == drained || g.Draining || raftfsm.Vacant(g) || !raftfsm.GroupHasLabels(g, selector) {
+			continue
+		}
+		room := control.RoomOf(g, reports)
+		// A group with a full disk refuses writes, but needs its namespaces moved away most of all.
+		if !room.Serving && !room.Full {
+			down = append(down, adminapi.Skipped{Group: g.Id, Reason: fmt.Sprintf("its primary, node %q, is not serving", g.Primary)})
+			continue
+		}
+		groups = append(groups, balance.Group{
+			ID: g.Id, FreeBytes: room.FreeBytes, CapacityBytes: room.CapacityBytes,
+			Accepts: func(source uint32) bool {
+				return !room.Full && placement.CheckGroups(state.Group(source), g, force) == nil
+			},
+		})
+	}
+	return groups, down
+}
+
+// namespaceLoads returns the active namespaces with their reported usage, ordered by id.
+func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balance.Namespace, error) {
+	var list []balance.Namespace
+	var ids []uint64
+	for n := range state.AllNamespaces() {
+		if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			continue
+		}
+		one := balance.Namespace{ID: n.Id, Group: placement.Owner(n.Placement), Pinned: n.Id == state.Cluster().DefaultNamespaceId}
+		if placement.Moving(n.Placement) {
+			one.Group, one.Pinned = n.Placement.Request.Target, true
+		}
+		list, ids = append(list, one), append(ids, n.Id)
+	}
+	for page := range slices.Chunk(ids, usagePage) {
+		reports, err := a.Control.UsesOf(ctx, page)
+		if err != nil {
+			return nil, a.problem(err)
+		}
+		for _, r := range reports {
+			for _, use := range r.NamespaceUses {
+				i, found := slices.BinarySearch(ids, use.NamespaceId)
+				owner := state.GroupWith(state.Namespace(use.NamespaceId))
+				if !found || !r.Live || !raftfsm.HasMember(owner, r.NodeId) {
+					continue
+				}
+				if list[i].Load += use.CommandsPerSecond; r.NodeId == owner.Primary {
+					list[i].Bytes = use.Bytes
+				}
+			}
+		}
+	}
+	return list, nil
+}
+
+// queueMoves proposes a plan's moves. It builds the response from the state, so that a retry lists the moves of the
+// original request.
+func (a *api) queueMoves(ctx context.Context, drained uint32, plan *movePlan, in *PlanInput) (*reply[adminapi.MovePlan], error) {
+	ctx, result, err := a.proposeOrDryRun(ctx, plan.command, in.ChangeParams, in.TrialParams)
+	if err != nil {
+		return nil, err
+	}
+	state, err := a.stateAt(ctx, result.Revision)
+	if err != nil {
+		return nil, err
+	}
+	// A command without moves returns the revision of the previous change, which may be another request for moves.
+	queued := len(plan.command.Moves) > 0 || result.Repeated
+	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: plan.skipped}
+	for _, usage := range plan.namespaces {
+		n := state.Namespace(usage.ID)
+		p := n.GetPlacement()
+		if queued && p.GetRequest().GetRevision() == result.Revision || placement.Moving(p) && placement.Owner(p) == drained {
+			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
+		}
+	}
+	out.Change = a.change(ctx, result, in.ChangeParams)
+	return &reply[adminapi.MovePlan]{out}, nil
+}

@@ -1,0 +1,201 @@
+// Package balance plans which namespaces move to which groups, to drain a group or to even out the cluster. Its
+// functions are pure, and the same input gives the same plan.
+//
+// Each group has a fair share of two resources. Its share of the cluster's bytes is proportional to the size of its
+// disks, and all groups have the same share of the commands per second. A group's utilization is the larger of the two
+// ratios of use to share, so 1 is even.
+//
+// Finding the best assignment is bin packing, and moves are expensive, so the planner is greedy. It takes the group with
+// the highest utilization, and picks the one move that most lowers the higher utilization of source and target. A
+// namespace moves at most once in a plan, and a move must bring a clear gain, so repeated plans don't move a namespace
+// back and forth.
+package balance
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+const (
+	// tolerance is the utilization up to which a group counts as balanced.
+	tolerance = 1.1
+	// gainMin is the least fraction by which a move must lower the utilization of its source, for each share of bytes or
+	// load that it moves. It rules out moves that only swap the roles of two groups.
+	gainMin = 0.1
+	// Fair shares are at least this large, so that a nearly empty or idle cluster counts as balanced.
+	fairBytesMin = 1 << 20
+	fairLoadMin  = 100
+	// roomFactor is how many times its size a namespace needs in free space. For a while, the target has the rows both
+	// in its log and in its tables.
+	roomFactor = 2
+)
+
+// Group is a group that takes part in a plan.
+type Group struct {
+	ID            uint32
+	FreeBytes     uint64
+	CapacityBytes uint64 // 0 if unknown. All groups then have equal shares.
+	// Accepts reports whether namespaces of the source group may move to this group.
+	Accepts func(source uint32) bool
+}
+
+// Namespace is a namespace with its usage.
+type Namespace struct {
+	ID     uint64
+	Group  uint32 // The owner, or the target if the namespace is moving already.
+	Bytes  uint64
+	Load   uint64 // Commands per second.
+	Pinned bool   // It counts towards its group's usage, but can't be moved.
+}
+
+// Move is a planned move. To is 0 if the namespace has to stay, and Reason then says why.
+type Move struct {
+	Namespace
+	To     uint32
+	Reason string
+}
+
+// group is a Group with its usage after the moves that have been planned so far.
+type group struct {
+	Group
+	bytes, load         float64
+	fairBytes, fairLoad float64
+	movable             []Namespace
+}
+
+// utilization returns the group's utilization if n were added (sign 1) or removed (sign -1).
+func (g *group) utilization(n Namespace, sign float64) float64 {
+	return max((g.bytes+sign*float64(n.Bytes))/g.fairBytes, (g.load+sign*float64(n.Load))/g.fairLoad)
+}
+
+func (g *group) present() float64 { return g.utilization(Namespace{}, 0) }
+
+func (g *group) fits(n Namespace) bool {
+	return g.CapacityBytes == 0 || g.FreeBytes/roomFactor >= n.Bytes
+}
+
+// take adds a namespace to the group. The source's disk gains nothing, because it keeps its copy for a while.
+func (g *group) take(n Namespace) {
+	g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
+	g.FreeBytes -= min(g.FreeBytes, roomFactor*n.Bytes)
+}
+
+// model sums the usage of each group, and divides the total into fair shares. The namespaces of the group with the id
+// drained count towards the total too. Those of any other group that is not listed are ignored.
+func model(groups []Group, namespaces []Namespace, drained uint32) []*group {
+	var all []*group
+	var bytes, load, capacity float64
+	byID, sized := map[uint32]*group{}, true
+	for _, g := range groups {
+		byID[g.ID] = &group{Group: g}
+		all = append(all, byID[g.ID])
+		capacity, sized = capacity+float64(g.CapacityBytes), sized && g.CapacityBytes > 0
+	}
+	for _, n := range namespaces {
+		g := byID[n.Group]
+		if g != nil || n.Group == drained {
+			bytes, load = bytes+float64(n.Bytes), load+float64(n.Load)
+		}
+		if g == nil {
+			continue
+		}
+		g.bytes, g.load = g.bytes+float64(n.Bytes), g.load+float64(n.Load)
+		if !n.Pinned {
+			g.movable = append(g.movable, n)
+		}
+	}
+	for _, g := range all {
+		share := 1 / float64(len(all))
+		g.fairLoad = max(load*share, fairLoadMin)
+		if sized {
+			share = float64(g.CapacityBytes) / capacity
+		}
+		g.fairBytes = max(bytes*share, fairBytesMin)
+	}
+	return all
+}
+
+// Drain plans at most movesMax moves that empty the source group, largest namespace first. targets must not include the
+// source. The result has one element for each of the source's namespaces that is not pinned.
+func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int) []Move {
+	all := slices.DeleteFunc(model(targets, namespaces, source), func(g *group) bool { return !g.Accepts(source) })
+	leaving := slices.DeleteFunc(slices.Clone(namespaces), func(n Namespace) bool { return n.Group != source || n.Pinned })
+	slices.SortStableFunc(leaving, func(a, b Namespace) int { return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Load, a.Load)) })
+	var plan []Move
+	received := map[uint32]int{} // Spreads namespaces that are empty and idle.
+	for _, n := range leaving {
+		var best *group
+		for _, g := range all {
+			if g.fits(n) && (best == nil || cmp.Or(cmp.Compare(g.utilization(n, 1), best.utilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
+				best = g
+			}
+		}
+		switch {
+		case len(all) == 0:
+			plan = append(plan, Move{n, 0, "no other group can take it: each is draining, not serving, lacks the selector's labels, or has too few in-sync members"})
+		case best == nil:
+			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has %d bytes free, twice its size", roomFactor*n.Bytes)})
+		case movesMax == 0:
+			plan = append(plan, Move{n, 0, "the plan has its maximum number of moves: drain the group again"})
+		default:
+			best.take(n)
+			received[best.ID]++
+			movesMax--
+			plan = append(plan, Move{n, best.ID, fmt.Sprintf("group %d is draining, and group %d is the least used one with room", source, best.ID)})
+		}
+	}
+	return plan
+}
+
+// Balance plans at most movesMax moves that even out the groups.
+func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
+	all := model(groups, namespaces, 0)
+	sources := slices.Clone(all)
+	var plan []Move
+	for len(plan) < movesMax && len(sources) > 0 {
+		source := slices.MaxFunc(sources, func(a, b *group) int { return cmp.Compare(a.present(), b.present()) })
+		if source.present() <= tolerance {
+			break
+		}
+		i, target := bestMove(source, all)
+		if target == nil { // For example, one namespace is larger than a fair share.
+			sources = slices.DeleteFunc(sources, func(g *group) bool { return g == source })
+			continue
+		}
+		n := source.movable[i]
+		plan = append(plan, Move{n, target.ID, reason(source, target)})
+		source.movable = slices.Delete(source.movable, i, i+1)
+		source.bytes, source.load = source.bytes-float64(n.Bytes), source.load-float64(n.Load)
+		target.take(n)
+	}
+	return plan
+}
+
+// bestMove returns the index of the source's namespace to move, and its target. The target is nil if no move helps.
+func bestMove(source *group, all []*group) (index int, target *group) {
+	targets := slices.DeleteFunc(slices.Clone(all), func(g *group) bool { return g == source || !g.Accepts(source.ID) })
+	// Trying only the least used targets keeps a plan for 100 groups and 100,000 namespaces quick.
+	slices.SortStableFunc(targets, func(a, b *group) int { return cmp.Compare(a.present(), b.present()) })
+	targets = targets[:min(len(targets), 4)]
+	before := source.present()
+	best := before
+	for i, n := range source.movable {
+		left := source.utilization(n, -1)
+		moved := max(float64(n.Bytes)/source.fairBytes, float64(n.Load)/source.fairLoad)
+		for _, g := range targets {
+			if after := max(left, g.utilization(n, 1)); after < best && before-after >= gainMin*moved && g.fits(n) {
+				index, target, best = i, g, after
+			}
+		}
+	}
+	return index, target
+}
+
+func reason(source, target *group) string {
+	what, from, to := "bytes", source.bytes/source.fairBytes, target.bytes/target.fairBytes
+	if source.load/source.fairLoad > from {
+		what, from, to = "commands", source.load/source.fairLoad, target.load/target.fairLoad
+	}
+	return fmt.Sprintf("group %d has %.0f%% of its share of %s, and group %d has %.0f%%", source.ID, 100*from, what, target.ID, 100*to)
+}

@@ -1,0 +1,128 @@
+package balance
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+const gib = 1 << 30
+
+// disks returns groups 1, 2 and so on, with empty disks of these sizes in GiB.
+func disks(sizes ...uint64) (groups []Group) {
+	for i, size := range sizes {
+		groups = append(groups, Group{ID: uint32(i + 1), FreeBytes: size * gib, CapacityBytes: size * gib, Accepts: func(uint32) bool { return true }})
+	}
+	return groups
+}
+
+// inFirst returns namespaces 1, 2 and so on in group 1, with these sizes in GiB.
+func inFirst(sizes ...uint64) (list []Namespace) {
+	for i, size := range sizes {
+		list = append(list, Namespace{ID: uint64(i + 1), Group: 1, Bytes: size * gib})
+	}
+	return list
+}
+
+func text(plan []Move) string {
+	var parts []string
+	for _, m := range plan {
+		parts = append(parts, fmt.Sprintf("%d>%d", m.ID, m.To))
+	}
+	return strings.Join(parts, " ")
+}
+
+func TestBalance(t *testing.T) {
+	refusing := disks(100, 100)
+	refusing[1].Accepts = func(uint32) bool { return false }
+	full := disks(100, 100)
+	full[1].FreeBytes = 3 * gib
+	for _, tt := range []struct {
+		name       string
+		groups     []Group
+		namespaces []Namespace
+		want       string
+	}{
+		{"the fewest moves", disks(100, 100), inFirst(1, 1, 4, 2), "3>2"},
+		{"shares follow the disks", disks(100, 300), inFirst(1, 1, 1, 1), "1>2 2>2 3>2"},
+		{"one namespace can't be split", disks(100, 100), inFirst(9), ""},
+		{"a nearly empty cluster", disks(100, 100), []Namespace{{1, 1, 1000, 5, false}, {2, 1, 1000, 5, false}}, ""},
+		{"by load", disks(100, 100), []Namespace{{1, 1, 0, 900, false}, {2, 1, 0, 800, false}, {3, 2, 0, 100, false}}, "2>2"},
+		{"pinned", disks(100, 100), []Namespace{{1, 1, gib, 0, true}, {2, 1, gib, 0, false}}, "2>2"},
+		{"the target refuses", refusing, inFirst(1, 1), ""},
+		{"the target has little room", full, inFirst(2, 2, 1, 1), "3>2"},
+	} {
+		if got := text(Balance(tt.groups, tt.namespaces, 10)); got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+func TestDrain(t *testing.T) {
+	for _, tt := range []struct {
+		name       string
+		targets    []Group
+		namespaces []Namespace
+		movesMax   int
+		want       string
+	}{
+		{"largest first", disks(1, 100, 100)[1:], inFirst(1, 3, 2), 9, "2>2 3>3 1>3"},
+		{"empty namespaces are spread", disks(1, 100, 100)[1:], inFirst(0, 0), 9, "1>2 2>3"},
+		{"what doesn't fit stays", disks(1, 10)[1:], inFirst(6, 4, 2, 1), 9, "1>0 2>2 3>0 4>2"},
+		{"no target", nil, inFirst(1), 9, "1>0"},
+		{"the maximum", disks(1, 100)[1:], inFirst(2, 1), 1, "1>2 2>0"},
+	} {
+		if got := text(Drain(1, tt.targets, tt.namespaces, tt.movesMax)); got != tt.want {
+			t.Errorf("%s: got %q, want %q", tt.name, got, tt.want)
+		}
+	}
+}
+
+// Each plan moves a namespace at most once and never raises the highest utilization, and repeated plans come to rest.
+func TestBalanceSettles(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		groups := disks(rapid.SliceOfN(rapid.Uint64Range(100, 1000), 2, 6).Draw(t, "disks")...)
+		namespaces := inFirst(rapid.SliceOfN(rapid.Uint64Range(0, 20), 0, 30).Draw(t, "sizes")...)
+		for i := range namespaces {
+			namespaces[i].Group = rapid.Uint32Range(1, uint32(len(groups))).Draw(t, "group")
+			namespaces[i].Load = rapid.Uint64Range(0, 5000).Draw(t, "load")
+		}
+		highest := func() (most float64) {
+			for _, g := range model(groups, namespaces, 0) {
+				most = max(most, g.present())
+			}
+			return most
+		}
+		for range 30 {
+			before, plan := highest(), Balance(groups, namespaces, 1000)
+			if len(plan) == 0 {
+				return
+			}
+			for i, m := range plan {
+				if slices.ContainsFunc(plan[:i], func(earlier Move) bool { return earlier.ID == m.ID }) {
+					t.Fatalf("namespace %d moves twice: %s", m.ID, text(plan))
+				}
+				namespaces[m.ID-1].Group = m.To
+			}
+			if after := highest(); after > before {
+				t.Fatalf("%s raises the utilization from %f to %f", text(plan), before, after)
+			}
+		}
+		t.Fatal("the plans don't end")
+	})
+}
+
+// BenchmarkBalance plans for 100,000 namespaces in 90 groups, beside 10 new groups.
+func BenchmarkBalance(b *testing.B) {
+	groups := disks(slices.Repeat([]uint64{4000}, 100)...)
+	var namespaces []Namespace
+	for i := range uint64(100_000) {
+		namespaces = append(namespaces, Namespace{ID: i, Group: uint32(i%90 + 1), Bytes: i % 997 << 20, Load: i % 89})
+	}
+	for b.Loop() {
+		Balance(groups, namespaces, 1024)
+	}
+}

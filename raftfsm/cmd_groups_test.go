@@ -1,0 +1,112 @@
+package raftfsm
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/rpc"
+)
+
+// joins returns the registration of a node that asks for a group.
+func joins(id string, group uint32) *RegisterNode {
+	c := register(id)
+	c.Group, c.Boot, c.FormatVersion = group, "boot", rpc.FormatNewest
+	return c
+}
+
+// withSecondGroup returns a cluster with node a in group 1, and node b in group 2.
+func withSecondGroup(t *testing.T) *machine {
+	m := newMachine(t)
+	start := initCluster()
+	start.FormatVersion = rpc.FormatNewest
+	m.do(start)
+	m.do(&CreateGroup{})
+	m.do(joins("a", 0))
+	m.do(joins("b", 2))
+	return m
+}
+
+func TestGroupsNeedFormat3(t *testing.T) {
+	for _, c := range []Command{
+		&CreateGroup{}, &RemoveGroup{ID: 2}, &RegisterNode{Group: 2}, &CreateInvite{Group: 2}, &CreateNamespace{Group: 2},
+		&CreateNamespace{ClusterMode: true}, &UpdateNamespace{ClusterMode: On}, &ConfigureGroup{Draining: On},
+	} {
+		if _, err := newCodec().encode(Proposal{Command: c}, GroupsFormat-1); !errors.Is(err, &Error{Code: CodeUpgradePending}) {
+			t.Errorf("%T%+v: %v", c, c, err)
+		}
+	}
+}
+
+func TestNodeStaysInItsGroup(t *testing.T) {
+	m := withSecondGroup(t)
+	m.do(joins("b", 0))
+	m.refused(CodePrecondition, joins("b", 1))
+	m.refused(CodePrecondition, joins("a", 2))
+	m.refused(CodePrecondition, joins("c", 3)) // As after a restore of metadata from before group 3.
+	if s := m.State(); s.GroupOf("b").Id != 2 || len(s.Group(1).Replicas) > 0 || s.Node("c") != nil {
+		t.Errorf("the groups are %v", slices.Collect(s.Groups()))
+	}
+}
+
+// Data that is newer than the metadata blocks new epochs only in its own group.
+func TestNewerDataOfAnotherGroup(t *testing.T) {
+	m := withSecondGroup(t)
+	newer := joins("c", 2)
+	newer.HasData, newer.DataHistoryID, newer.DataEpoch = true, "later", m.do(&CreateNamespace{Name: "x"}).Revision
+	m.do(newer)
+	tx := m.State().begin(m.db, 100, 1)
+	defer tx.txn.Abort()
+	if first, second := tx.goesWithout(tx.Group(1), "a", 0), tx.goesWithout(tx.Group(2), "b", 0); first != nil || second == nil {
+		t.Errorf("group 1: %v; group 2: %v", first, second)
+	}
+}
+
+func TestPlacementOfNewNamespaces(t *testing.T) {
+	m := withSecondGroup(t)
+	first, second := m.do(&CreateNamespace{Name: "first", Group: 1}), m.do(&CreateNamespace{Name: "second", Group: 2})
+	if s := m.State(); s.Namespace(first.NamespaceID).Placement != nil || s.GroupWith(s.Namespace(second.NamespaceID)).Id != 2 {
+		t.Errorf("the namespaces are %v", slices.Collect(s.AllNamespaces()))
+	}
+	m.do(&ConfigureGroup{GroupID: 2, Draining: On})
+	m.refused(CodePrecondition, &CreateNamespace{Name: "third", Group: 2})
+}
+
+func TestRemoveGroup(t *testing.T) {
+	m := withSecondGroup(t)
+	refused := func(why string) {
+		t.Helper()
+		for _, c := range []Command{&RemoveGroup{ID: 2}, &RemoveNode{ID: "b"}} {
+			if err := m.refused(CodePrecondition, c); !strings.Contains(err.Message, why) {
+				t.Errorf("%T: got %q, want %q", c, err, why)
+			}
+		}
+	}
+	moving := m.do(&CreateNamespace{Name: "moving"}).NamespaceID
+	m.do(&RequestMoves{Moves: []MoveOrder{{NamespaceID: moving, Target: 2}}})
+	refused("is being moved to group 2")
+	m.do(&CancelMoves{NamespaceIDs: []uint64{moving}})
+
+	owned := m.do(&CreateNamespace{Name: "owned", Group: 2}).NamespaceID
+	refused(`owns namespace "owned"`)
+	m.do(&DeleteNamespace{ID: owned, PurgeAtMs: 1 << 50})
+	refused("can still be undeleted")
+	m.do(&PurgeNamespace{ID: owned})
+
+	old := m.State().Group(2)
+	m.do(&RemoveNode{ID: "b"})
+	back := joins("b", 2)
+	back.HasData, back.DataHistoryID, back.DataEpoch = true, old.HistoryId, old.Epoch
+	m.refused(CodePrecondition, back)
+
+	before := m.State().Revision()
+	m.do(&RemoveGroup{ID: 2})
+	if deltas, _ := m.Feed().Since(before); len(deltas) != 1 || !slices.Equal(deltas[0].RemovedGroups, []uint32{2}) {
+		t.Errorf("the feed has %v", deltas)
+	}
+	m.refused(CodeInvalid, &CreateGroup{ID: 2})
+	if m.do(&CreateGroup{}); m.State().Group(3) == nil {
+		t.Error("the next group is not group 3")
+	}
+}
