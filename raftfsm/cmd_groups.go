@@ -151,7 +151,7 @@ func (r reader) groupToJoin(nodeID string, requested uint32) (*atollpb.Group, *E
 	group := r.Group(id)
 	if group == nil {
 		return nil, refuse(CodePrecondition, "group",
-			"node %q is set to join group %d, which doesn't exist: create the group first (atoll group create), or, if the metadata was restored from before the group existed, restore a newer backup", nodeID, id)
+			"node %q is set to join group %d, which doesn't exist: for a new node, create the group first (atoll group create); if the node has data and the metadata was restored, restore a backup that has the group", nodeID, id)
 	}
 	return group, nil
 }

@@ -50,6 +50,20 @@ func TestNodeStaysInItsGroup(t *testing.T) {
 	}
 }
 
+// After a restore of older metadata, a new group can get the id of a forgotten one. The nodes of the forgotten group
+// have the only copy of its data, so they must not be told to discard it.
+func TestDataOfAForgottenGroupIsKept(t *testing.T) {
+	m := withSecondGroup(t)
+	old := joins("old", 3)
+	old.HasData, old.DataHistoryID, old.DataEpoch = true, "forgotten", m.State().Revision()
+	for _, c := range []Command{&CreateGroup{}, joins("new", 3)} {
+		m.do(c)
+		if err := m.refused(CodePrecondition, old); strings.Contains(err.Message, "--discard-data") {
+			t.Errorf("after %T: %v", c, err)
+		}
+	}
+}
+
 // Data that is newer than the metadata blocks new epochs only in its own group.
 func TestNewerDataOfAnotherGroup(t *testing.T) {
 	m := withSecondGroup(t)

@@ -132,11 +132,14 @@ func (c *RegisterNode) validateData(t *txn, group *atollpb.Group) *Error {
 	if len(group.Epochs) > 0 {
 		began = group.Epochs[0].Epoch
 	} else if group.Id != firstGroup {
-		began = max(group.Epoch, group.CreatedRevision) // The group has had no node since this revision.
+		began = group.Epoch // The revision at which its last node was removed, or 0.
 	}
 	switch {
 	case !c.HasData || knowsHistory(group, c.DataHistoryID):
 		return nil
+	case c.DataEpoch < group.CreatedRevision: // The restored metadata has given the id of the node's group to a new group.
+		return refuse(CodePrecondition, "data_epoch",
+			"node %q holds data from before group %d was created, so the metadata was restored from a backup that lacks the node's group: keep its data directory, and restore a newer backup", c.NodeID, group.Id)
 	case c.DataEpoch <= began:
 		return refuse(CodePrecondition, "data_history_id",
 			"node %q holds data of another history (%q): start it with --discard-data to throw that data away", c.NodeID, c.DataHistoryID)
