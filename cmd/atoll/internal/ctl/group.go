@@ -250,7 +250,7 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 			in.Labels = &parsed.Labels
 		}
 		if in == (adminapi.UpdateGroup{}) {
-			return errors.New("nothing to change: give --min-insync, --failover or --failover-after, or --label")
+			return errors.New("nothing to change: give --min-insync, --failover, --failover-after or --label")
 		}
 		out, err := a.client.UpdateGroup(ctx, id, in, a.options()...)
 		if err != nil {

@@ -252,7 +252,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 				in.NotifyEvents = &notify
 			}
 			if durability+readOnly+ignoreSelect+clusterMode+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
-				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events or --read-only, or --cluster-mode")
+				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events, --read-only or --cluster-mode")
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})

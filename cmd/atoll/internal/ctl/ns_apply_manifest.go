@@ -218,7 +218,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	}
 	return namespaceSpec{
 		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
-		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), ClusterMode: &n.ClusterMode, Tokens: &list,
+		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), ClusterMode: &n.ClusterMode, Group: new(max(n.Group, 1)), Tokens: &list,
 	}
 }
 
@@ -241,8 +241,8 @@ func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace
 	severalGroups := slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Group > 1 })
 	for _, n := range list {
 		spec := specOf(n, tokens[n.Name], time.Now())
-		if severalGroups {
-			spec.Group = &n.Group
+		if !severalGroups {
+			spec.Group = nil
 		}
 		d.Namespaces = append(d.Namespaces, spec)
 	}
