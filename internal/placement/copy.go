@@ -66,7 +66,11 @@ func Arrive(c Copy) Copy {
 // A group without any rows commits a Copy too. It keeps a delayed Begin of the aborted move from succeeding.
 func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atollpb.StaleCopy) {
 	s := StaleIn(a.Placement, a.Group)
-	if s == nil || Owner(a.Placement) == a.Group || nowMs < s.DropAtMs && !diskLow {
+	if s == nil || Owner(a.Placement) == a.Group {
+		return c, nil
+	}
+	// Only a copy that the group has served gets a grace period. The rows of an aborted attempt go at once.
+	if served := c.Phase == Complete && c.Move != s.Move; served && nowMs < s.DropAtMs && !diskLow {
 		return c, nil
 	}
 	if Covers(s, a.History, c) || c.Phase == Dropped && c.History != a.History {

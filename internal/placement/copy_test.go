@@ -42,6 +42,7 @@ func TestDrop(t *testing.T) {
 	}{
 		{"during the grace period", sealed, 99, false, false, false},
 		{"after it", sealed, 100, false, true, true},
+		{"rows of the aborted attempt", Copy{Phase: Incoming, Move: 10, History: "h"}, 99, false, true, true},
 		{"low disk", sealed, 99, true, true, true},
 		{"written by a later move", Copy{Move: 12, History: "h"}, 100, false, true, false},
 		{"another history", Copy{SealedBy: 10, History: "old"}, 100, true, true, false},

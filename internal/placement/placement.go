@@ -47,7 +47,7 @@ type Copy struct {
 	Move     uint64 // The move that brought the rows here, or 0 if the namespace was created here.
 	SealedBy uint64 // The move that has stopped the group from executing commands, or 0.
 	// History is the ID of the metadata history to which the move IDs belong. After the metadata has been restored from
-	// a backup, the same revisions name other events.
+	// a backup, the namespace's record may be older than the copy.
 	History string
 }
 

@@ -377,6 +377,25 @@ func TestMetadataDownAfterSeal(t *testing.T) {
 	})
 }
 
+// lateLease is the commit waiter of a primary that gets its lease at a given time.
+type lateLease time.Time
+
+func (l lateLease) Kept(uint64, store.Durability) bool { return !time.Now().Before(time.Time(l)) }
+func (lateLease) Takes() (now, soon bool)              { return true, true }
+func (lateLease) Appending(uint64)                     {}
+func (lateLease) Keep(uint64, store.Durability) error  { return nil }
+
+func TestMoveWaitsForLeases(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		c.nodes[2].store.KeptBy(lateLease(time.Now().Add(3 * time.Second)))
+		c.nodes[1].store.KeptBy(lateLease(time.Now().Add(6 * time.Second)))
+		c.open(0)
+		if c.awaitEnd(); placement.Owner(c.record()) != 2 {
+			t.Errorf("the first attempt failed: %v", c.record())
+		}
+	})
+}
+
 func TestTargetDiskFull(t *testing.T) {
 	runCluster(t, func(_ *testing.T, c *testCluster) {
 		c.nodes[2].disk.free.Store(testReserve - 1)

@@ -60,8 +60,11 @@ func (w *Worker) startSending(ctx context.Context, id uint64, a placement.Admiss
 	w.sending[id] = s
 	w.senders.Go(func() {
 		defer w.track(&s.transfer)()
-		if err := s.run(ctx, a.Placement.Move.Target); ctx.Err() == nil {
-			s.abort(ctx, err)
+		// Close the stream only after the abort. Otherwise the target may report the broken stream as the reason first.
+		attempt, fail := context.WithCancelCause(ctx)
+		defer fail(nil)
+		if err := s.run(attempt, fail, a.Placement.Move.Target); ctx.Err() == nil {
+			s.abort(ctx, cmp.Or(context.Cause(attempt), err))
 		}
 	})
 }
@@ -71,11 +74,9 @@ func (w *Worker) stopSending(id uint64) {
 	delete(w.sending, id)
 }
 
-// run transfers the namespace, and waits until ctx ends because the view shows the switch. It always returns an error.
-func (s *sender) run(ctx context.Context, target uint32) (err error) {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	defer func() { err = cmp.Or(context.Cause(ctx), err) }()
+// run transfers the namespace, and waits until ctx ends because the view shows the switch. At a timeout it calls fail,
+// which ends ctx too.
+func (s *sender) run(ctx context.Context, fail context.CancelCauseFunc, target uint32) (err error) {
 	deadline := func(d time.Duration, what string) *time.Timer {
 		d = s.worker.cfg.TimeoutScale.Of(d)
 		return time.AfterFunc(d, func() { fail(fmt.Errorf("%s within %v", what, d)) })
@@ -97,6 +98,9 @@ func (s *sender) run(ctx context.Context, target uint32) (err error) {
 	if err := s.copyRows(ctx, first); err != nil {
 		return err
 	}
+	if err := whenConfirmed(ctx, s.holdsLease); err != nil {
+		return err
+	}
 	if err := s.catchUp(ctx); err != nil {
 		return err
 	}
@@ -105,6 +109,14 @@ func (s *sender) run(ctx context.Context, target uint32) (err error) {
 		return err
 	}
 	<-ctx.Done()
+	return ctx.Err()
+}
+
+// holdsLease returns the error that a seal would get now for lack of a lease.
+func (s *sender) holdsLease() error {
+	if !s.primary.store.IsSettled(0, store.Async) {
+		return store.ErrPrimaryUnconfirmed
+	}
 	return nil
 }
 

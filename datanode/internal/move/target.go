@@ -13,6 +13,9 @@ import (
 	"google.golang.org/grpc/status"
 )
 
+// sourceAbortWait is how long the target waits, after the stream has ended, before it asks for the abort itself.
+const sourceAbortWait = 200 * time.Millisecond
+
 // Receive serves the target's side of a transfer.
 func (w *Worker) Receive(stream atollpb.Replication_MoveServer) error {
 	first, err := stream.Recv()
@@ -33,8 +36,8 @@ func (w *Worker) Receive(stream atollpb.Replication_MoveServer) error {
 	}
 	defer w.track(t)()
 	if err := t.receive(stream, incoming); err != nil {
-		// The source asks for the abort too, but it may be dead. A source that has seen the move end closes the stream.
-		if t.open() {
+		// The source asks for the abort too, but it may be dead.
+		if t.open() && !t.awaitEnd(stream.Context()) {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(stream.Context()), w.cfg.TimeoutScale.Of(sealTimeout))
 			defer cancel()
 			t.abort(ctx, fmt.Errorf("node %s of the target group: %w", w.cfg.NodeID, err))
@@ -60,7 +63,7 @@ func (w *Worker) begin(ctx context.Context, h *atollpb.MoveHello) (t *transfer, 
 	}
 	c := p.store.Copy(id)
 	if incoming, err = placement.Begin(a, p.epoch, h.GetMoveId(), c); err == nil {
-		err = p.store.SetCopy(id, a.Revision, c, incoming)
+		err = whenConfirmed(ctx, func() error { return p.store.SetCopy(id, a.Revision, c, incoming) })
 	}
 	return &transfer{worker: w, primary: p, namespace: id, move: h.GetMoveId(), history: a.History}, incoming, err
 }
@@ -71,9 +74,25 @@ func (t *transfer) open() bool {
 	return a.History == t.history && a.Placement.GetMove().GetId() == t.move
 }
 
+// awaitEnd gives a source that has closed the stream the time to abort the move with its own reason, such as a timeout.
+// It reports whether the move has ended.
+func (t *transfer) awaitEnd(stream context.Context) bool {
+	if stream.Err() == nil {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(stream), sourceAbortWait)
+	defer cancel()
+	for range t.worker.cfg.Views.Updates(ctx) {
+		if !t.open() {
+			return true
+		}
+	}
+	return false
+}
+
 // receive acknowledges the first frame, and handles the others until the move is switched.
 func (t *transfer) receive(stream atollpb.Replication_MoveServer, incoming placement.Copy) error {
-	s := t.primary.store
+	s, ctx := t.primary.store, stream.Context()
 	for err := stream.Send(&atollpb.MoveAck{}); ; {
 		if err != nil {
 			return err
@@ -84,15 +103,15 @@ func (t *transfer) receive(stream atollpb.Replication_MoveServer, incoming place
 		}
 		switch k := f.GetKind().(type) {
 		case *atollpb.MoveFrame_Batch:
-			err = s.WriteBatch(t.namespace, t.move, k.Batch)
+			err = whenConfirmed(ctx, func() error { return s.WriteBatch(t.namespace, t.move, k.Batch) })
 			t.update(func() { t.copied += uint64(len(k.Batch)) })
 		case *atollpb.MoveFrame_Sync:
 			t.update(func() { t.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
-			if err = s.SyncBatches(t.namespace, t.move); err == nil {
+			if err = whenConfirmed(ctx, func() error { return s.SyncBatches(t.namespace, t.move) }); err == nil {
 				err = stream.Send(&atollpb.MoveAck{})
 			}
 		case *atollpb.MoveFrame_EndPauseMs:
-			if err = t.arrive(stream.Context(), incoming, time.Duration(k.EndPauseMs)*time.Millisecond); err == nil {
+			if err = t.arrive(ctx, incoming, time.Duration(k.EndPauseMs)*time.Millisecond); err == nil {
 				_ = stream.Send(&atollpb.MoveAck{}) // The source may have seen the switch, and closed the stream.
 			}
 			return err

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -47,6 +48,16 @@ func (t *transfer) update(f func()) {
 	t.worker.mu.Lock()
 	defer t.worker.mu.Unlock()
 	f()
+}
+
+// whenConfirmed calls write until it doesn't fail for lack of a lease, or ctx ends. A new primary waits for its
+// predecessor's lease to end, and that must not use up a move's attempts.
+func whenConfirmed(ctx context.Context, write func() error) error {
+	for backoff := (retry.Backoff{Min: 5 * time.Millisecond, Max: 100 * time.Millisecond}); ; {
+		if err := write(); !errors.Is(err, store.ErrPrimaryUnconfirmed) || !backoff.Wait(ctx) {
+			return err
+		}
+	}
 }
 
 // abort asks the metadata service to end the attempt. The controller then decides whether to try again.
