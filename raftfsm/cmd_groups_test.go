@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"pgregory.net/rapid"
+
 	"github.com/atolldb/atoll/rpc"
 )
 
@@ -123,4 +125,22 @@ func TestRemoveGroup(t *testing.T) {
 	if m.do(&CreateGroup{}); m.State().Group(3) == nil {
 		t.Error("the next group is not group 3")
 	}
+}
+
+// drawGroups draws a command about groups in a sixth of the cases, and nil otherwise.
+func drawGroups(t *rapid.T) Command {
+	id := rapid.Uint32Range(0, 3)
+	switch rapid.IntRange(1, 30).Draw(t, "groups") {
+	case 1:
+		return &CreateGroup{ID: id.Draw(t, "group"), Labels: []SetLabel{{Key: rapid.SampledFrom([]string{"disk", "!"}).Draw(t, "key")}}}
+	case 2:
+		return &RemoveGroup{ID: id.Draw(t, "group")}
+	case 3:
+		return &ConfigureGroup{GroupID: id.Draw(t, "group"), Draining: Switch(rapid.IntRange(1, 3).Draw(t, "draining"))}
+	case 4:
+		return joins(rapid.SampledFrom([]string{"n1", "n2", "n3"}).Draw(t, "node"), id.Draw(t, "group"))
+	case 5:
+		return &CreateNamespace{Name: rapid.SampledFrom([]string{"a", "b"}).Draw(t, "name"), Group: id.Draw(t, "group"), ClusterMode: true}
+	}
+	return nil
 }

@@ -34,6 +34,9 @@ func drawCommand(t *rapid.T, i int) Command {
 	if c := drawSettings(t, newToken, ref); c != nil {
 		return c
 	}
+	if c := drawGroups(t); c != nil {
+		return c
+	}
 	if c := drawEnrolment(t); c != nil {
 		return c
 	}
