@@ -17,7 +17,8 @@ import (
 // remembers the names per namespace, or per host for clients without a token. Per connection would not be enough:
 // go-redis, for example, asks on one connection and subscribes on another.
 //
-// A namespace's subscribers get the events of the group that owns it. To them, a move looks like a failover.
+// A namespace's subscribers get the events of the group that owns it. On the Sentinel port, a move looks like a
+// failover. On a data port, a move closes the subscribers' connections.
 
 const (
 	// requestedNamesMax is how many of the most recent names are remembered per namespace or host. requestedNameBytesMax is the
