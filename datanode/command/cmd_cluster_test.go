@@ -251,6 +251,23 @@ func TestClusterModeTransactionAcrossMove(t *testing.T) {
 	}
 }
 
+// TestClusterModeTrackingAcrossMove checks that a move empties a client's cache once, and leaves its connection open.
+func TestClusterModeTrackingAcrossMove(t *testing.T) {
+	c := clusterNode(t, nodeA, 1)
+	answer(t, c, "HELLO", "3")
+	converse(t, c, nodeA, [][2]string{{"CLIENT TRACKING ON", "OK"}, {"GET a", "(nil)"}})
+	f := inClusterMode(withSecondGroup(groupOf(102, nodeA, nodeA, nodeB), 2))
+	f.Namespaces[1].Placement.PlacedBy = 102
+	v := c.bench.Install(t, f)
+	for _, want := range []string{">2 $10 invalidate _", ""} {
+		c.bench.Executor.FollowMoves(v, nil, true)
+		if got := heard(c.session); got != want {
+			t.Errorf("the client is told %q, want %q", got, want)
+		}
+	}
+	same(t, c, "GET a", "(error) MOVED 15495 "+otherPrimary)
+}
+
 // TestClusterModeHoldsRedirect checks that the target of a move doesn't send a client back to the source while the
 // view with the switch is on its way, and that it redirects if no such view comes.
 func TestClusterModeHoldsRedirect(t *testing.T) {

@@ -92,7 +92,7 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 		c.Fail(errHandoffAdmin)
 	case s.multi.running || !c.ex.leavesFor(s, v, &g):
 		return true
-	case s.boundToNode():
+	case s.boundToNode(false):
 		c.Fail(errHandoffBound)
 	default:
 		s.handoff.wanted = g
@@ -108,7 +108,7 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.args
 	}
-	if s.handoff.proxies >= proxiesMax || s.boundToNode() || s.replconf.functions {
+	if s.handoff.proxies >= proxiesMax || s.boundToNode(false) || s.replconf.functions {
 		e.stats.handoffs.closed.Add(1)
 		s.conn.closing = true
 		return

@@ -33,6 +33,7 @@ type namespaceState struct {
 	hub         hub
 	masterNames requestedNames
 	tracking    tracking
+	placedBy    atomic.Uint64 // The last move that followMove has seen.
 
 	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
 	marked     atomic.Bool // The namespace is already scheduled for the next usage report.

@@ -72,7 +72,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	if !entered && movedSince(&p.admission, ns) {
 		s.writes = sessionWrites{}
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
-		s.conn.closing = s.conn.closing || s.boundToNode()
+		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode)
 	}
 	if ns.Placement != p.admission.Placement {
 		p.holdEnded = time.Time{}
@@ -83,8 +83,11 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 
 // boundToNode reports whether the session receives messages or a stream from this node, and so can't follow its
 // namespace without missing some. Any goroutine may call it.
-func (s *Session) boundToNode() bool {
-	return !s.Peer.Sentinel && (s.Watches() || s.tracking.mode() != nil || s.place.exporting.Load())
+//
+// In cluster mode a client tracks keys on each node separately, so followMove only has to empty its cache. Closing the
+// connection would fail the writes of clients that always track, such as rueidis.
+func (s *Session) boundToNode(clusterMode bool) bool {
+	return !s.Peer.Sentinel && (s.Watches() || s.tracking.mode() != nil && !clusterMode || s.place.exporting.Load())
 }
 
 // checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.
@@ -226,6 +229,9 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 {
 		return
 	}
+	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
+		e.invalidateAll(st)
+	}
 	sessions := st.members()
 	if st.blocked.total.Load() > 0 {
 		sessions = append(sessions, e.forwardedSessions.all()...)
@@ -237,7 +243,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		s.info.mu.Unlock()
 		switch w := s.block.waiter.Load(); {
 		case !moved:
-		case s.boundToNode():
+		case s.boundToNode(ns.ClusterMode):
 			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
 			e.stats.handoffs.closed.Add(1)
 			s.Close()
