@@ -1,0 +1,165 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// moveAndWait moves a namespace, and waits until the metadata names the new owner.
+func moveAndWait(meta *cluster.Process, name string, to uint32) {
+	meta.T.Helper()
+	meta.MustCLI("ns", "move", name, "--to", strconv.Itoa(int(to)))
+	meta.Until("seeing the new owner", func(ctx context.Context) error {
+		ns, err := meta.Admin().Namespace(ctx, name)
+		if err == nil && ns.Group != to {
+			err = fmt.Errorf("the namespace is in group %d", ns.Group)
+		}
+		return err
+	})
+}
+
+// TestClientsAtAMove has each kind of client on the source's primary and on its replica while the namespace moves.
+func TestClientsAtAMove(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 2, 2)
+	groups[0].AwaitInSync()
+	groups[1].AwaitInSync()
+	token := groups[0].CreateNamespace("acme")
+	var checks []func(target rawSession)
+	for i, p := range groups[0].Nodes {
+		checks = append(checks, waitingClients(t, p, token, strconv.Itoa(i)))
+	}
+	openSession(t, groups[0].Primary(), token).await("INFO clients", "total_blocking_keys:4")
+
+	var load sync.WaitGroup
+	var stop atomic.Bool
+	defer load.Wait()
+	defer stop.Store(true)
+	for i, p := range groups[0].Nodes {
+		for kind, commands := range map[string]string{
+			"single": "INCR %s\r\n", "pipeline": strings.Repeat("INCR %[1]s\r\n", 200), "transaction": "MULTI\r\nINCR %s\r\nEXEC\r\n",
+			"script": "EVAL \"return redis.call('INCR', KEYS[1])\" 1 %s\r\n",
+		} {
+			s := openSession(t, p, token)
+			s.expect("SELECT 5", "OK")
+			load.Go(func() { countUp(s, fmt.Sprintf(commands, kind+strconv.Itoa(i)), &stop) })
+		}
+	}
+	moveAndWait(groups[0].Meta, "acme", 2)
+	target := openSession(t, groups[1].Primary(), token)
+	for _, check := range checks {
+		check(target)
+	}
+	watcher := openSession(t, groups[1].Primary(), token)
+	watcher.expect("WATCH k", "OK")
+	moveAndWait(groups[0].Meta, "acme", 1)
+	watcher.expect("MULTI", "OK", "EXEC", "(nil)")
+}
+
+// countUp repeats commands that increment one counter. Every increment must return the next number.
+func countUp(s rawSession, commands string, stop *atomic.Bool) {
+	for n, last := 0, false; !last; {
+		last = stop.Load()
+		s.send(commands)
+		for range strings.Count(commands, "\n") {
+			words, err := s.Reply()
+			if err == nil && (words[0] == "OK" || words[0] == "QUEUED") {
+				continue
+			}
+			if n++; err != nil || words[0] != strconv.Itoa(n) {
+				s.t.Errorf("%.40q: increment %d got %q, %v", commands, n, words, err)
+				return
+			}
+		}
+	}
+}
+
+// waitingClients opens connections that are in the middle of something. The result checks them after a move.
+func waitingClients(t *testing.T, p *cluster.Process, token, suffix string) func(target rawSession) {
+	open := func(pairs ...string) rawSession {
+		s := openSession(t, p, token)
+		s.expect(pairs...)
+		return s
+	}
+	idle := open("SELECT 2", "OK", "CLIENT SETNAME idle", "OK", "SET k two", "OK")
+	multi, watch := open("MULTI", "OK", "SET lost 1", "QUEUED"), open("WATCH k", "OK")
+	closed := []rawSession{open("SUBSCRIBE news", "subscribe"), open("HELLO 3", "proto", "CLIENT TRACKING ON", "OK"), open("MONITOR", "OK")}
+	pop, read := open(), open("XADD stream"+suffix+" 1-1 f old", "1-1")
+	pop.send("BLPOP jobs" + suffix + " 0\r\nPING\r\n")
+	read.send("XREAD BLOCK 0 STREAMS stream" + suffix + " $\r\n")
+	return func(target rawSession) {
+		target.expect("RPUSH jobs"+suffix+" one", "1", "XADD stream"+suffix+" 2-1 f new", "2-1")
+		if got := pop.read() + "," + pop.read() + "," + read.read(); got != "jobs"+suffix+" one,PONG,stream"+suffix+" 2-1 f new" {
+			t.Errorf("the blocked clients got %q", got)
+		}
+		for _, s := range closed {
+			if _, err := io.Copy(io.Discard, s.Reader); errors.Is(err, os.ErrDeadlineExceeded) { // A monitor first gets the load's commands.
+				t.Error("a connection that receives messages is still open")
+			}
+		}
+		idle.expect("GET k", "two", "CLIENT GETNAME", "idle", "INFO namespace", "connection_proxies:1")
+		multi.expect("SET lost 2", "QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN", "EXISTS lost", "0")
+		watch.expect("MULTI", "OK", "SET lost 3", "QUEUED", "EXEC", "(nil)", "MULTI", "OK", "EXISTS lost", "QUEUED", "EXEC", "0")
+	}
+}
+
+func TestTranscriptsThroughAnotherGroup(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 1, 1)
+	meta := groups[0].Meta
+	openSession(t, groups[1].Nodes[0], meta.AdminToken()).expect("CONFIG SET slowlog-log-slower-than -1", "OK")
+	const dir = "../datanode/command/testdata/transcript"
+	t.Run("handoff", func(t *testing.T) {
+		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
+			return compare.NewConn(openSession(t, groups[0].Nodes[0], groups[1].CreateNamespace(filepath.Base(t.Name()))).Conn)
+		})
+	})
+	t.Run("moves", func(t *testing.T) {
+		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
+			name := filepath.Base(t.Name())
+			if !slices.Contains([]string{"string", "hash", "list", "set", "zset", "stream"}, name) {
+				t.Skip("only the data types' transcripts: scripts, statistics and open transactions don't move")
+			}
+			name = "moving-" + name
+			s := openSession(t, groups[0].Nodes[0], groups[0].CreateNamespace(name))
+			return &movingConn{Conn: compare.NewConn(s.Conn), meta: meta, name: name}
+		})
+	})
+}
+
+// movingConn moves its namespace away before the second pipeline, and back before the fourth. A third move would close
+// the connection.
+type movingConn struct {
+	compare.Conn
+	meta  *cluster.Process
+	name  string
+	calls int
+}
+
+func (c *movingConn) Do(commands ...[]string) ([]compare.Value, error) {
+	switch c.calls++; c.calls {
+	case 2:
+		moveAndWait(c.meta, c.name, 2)
+	case 4:
+		moveAndWait(c.meta, c.name, 1)
+	}
+	return c.Conn.Do(commands...)
+}
