@@ -153,7 +153,10 @@ func (h handoffCluster) testState(t *testing.T) {
 
 	s = openSession(t, h.entry, h.far)
 	s.expect("AUTH "+h.meta.AdminToken(), "use a new connection", "AUTH "+h.near, "OK", "INFO namespace", "connection_proxies:2")
-	s.send("AUTH " + h.far + "\r\n")
+	s.send("INCR last\r\nAUTH " + h.far + "\r\n")
+	if got := s.read() + "," + s.read(); !strings.HasPrefix(got, "1,-TRYAGAIN") {
+		t.Errorf("a pipeline that needs a third proxy got %q", got)
+	}
 	s.expectClosed()
 }
 

@@ -4,13 +4,16 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
 // runWithoutBatch handles the first planned commands if they can't run in a local batch now. There are three such
 // cases: the commands go to the primary, they need no transaction, or they must wait until this replica has applied the
-// session's last write. runWithoutBatch then releases the store handle and returns the number of commands answered. In
-// any other case it does nothing, and handled is false.
+// session's last write or a move's data.
+//
+// runWithoutBatch then releases the store handle and returns the number of commands answered. In any other case it
+// does nothing, and handled is false.
 func (e *Executor) runWithoutBatch(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned, data bool,
 ) (n int, handled bool) {
@@ -25,6 +28,14 @@ func (e *Executor) runWithoutBatch(
 	case s.writes.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		handle.Release()
 		return e.awaitOwnWrite(ctx, s, plan), true
+	case first.kind == kindStandalone && s.countsMissingData(handle, first):
+		handle.Release()
+		if s.retry.gaveUp != "" {
+			s.Out.Error(string(s.retry.gaveUp))
+			return 1, true
+		}
+		s.holdForMove(placement.ErrNotArrived)
+		return 0, true
 	case first.kind == kindStandalone:
 		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
 		return 1, true

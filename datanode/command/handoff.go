@@ -20,6 +20,7 @@ const proxiesMax = 2
 const (
 	errHandoffAdmin = Error("ERR this connection was handed off to another node than the one that the client connected to: use a new connection for an admin token")
 	errHandoffBound = Error("ERR the token's namespace is in another group, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
+	errHandoffEnds  = Error("TRYAGAIN the namespace is in another group, where this connection can't follow, nothing was executed: connect again")
 	errExecMoved    = Error(execAborted + "TRYAGAIN the namespace has moved to another group, nothing was executed")
 )
 
@@ -31,7 +32,12 @@ type Handoff struct {
 	Session *atollpb.HandoffSession
 	// Commands have not been executed. Their arguments may point into the connection's buffer.
 	Commands []redcon.Command
+
+	namespace *namespaceState
 }
+
+// Release stops counting the connection among its namespace's proxies. Call it once, when the connection ends.
+func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
@@ -55,7 +61,8 @@ type handoffStats struct {
 func (s *Session) AllowHandoff() { s.handoff.allowed = true }
 
 // TakeHandoff returns nil unless the last call of Execute has stopped because the session must continue on another
-// node. The caller must then pass it on and call Executor.Detach, or else call RefuseHandoff.
+// node. The caller must then pass it on and call Executor.Detach, or else call RefuseHandoff. In both cases
+// it must release the result.
 func (s *Session) TakeHandoff() *Handoff {
 	h := s.handoff.ready
 	if h != nil {
@@ -94,15 +101,24 @@ func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
 		return true
 	case s.boundToNode(false):
 		c.Fail(errHandoffBound)
+	case c.ex.proxiesAtLimit(v.Namespace(g.NamespaceID)):
+		c.Fail(errLimitConns)
 	default:
 		s.handoff.wanted = g
 	}
 	return false
 }
 
+// proxiesAtLimit reports whether this node proxies as many of a namespace's connections as the namespace may have. The
+// owner's check is not enough: a connection whose AUTH the owner has refused stays a proxy here.
+func (e *Executor) proxiesAtLimit(ns *tenant.Namespace) bool {
+	limit := ns.ConnectionsMax()
+	return limit != 0 && uint64(e.namespaceState(ns.ID).proxies.Load()) >= limit
+}
+
 // prepareHandoff records the session's state and its unexecuted commands for TakeHandoff. If the session can't travel,
-// its connection is closed instead.
-func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
+// its connection is closed instead. partial is true if earlier commands of the pipeline have been answered.
+func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command, partial bool) {
 	grant := s.handoff.wanted
 	s.handoff.wanted = tenant.Grant{}
 	if w := s.block.waiter.Load(); w != nil {
@@ -110,6 +126,12 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
 	}
 	if s.handoff.proxies >= proxiesMax || s.boundToNode(false) || s.replconf.functions {
 		e.stats.handoffs.closed.Add(1)
+		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
+		if partial && !s.multi.open && !s.Silenced() {
+			for range cmds {
+				s.Out.Error(string(errHandoffEnds))
+			}
+		}
 		s.conn.closing = true
 		return
 	}
@@ -121,7 +143,8 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command) {
 		state.Queued = uint32(len(s.multi.cmds))
 		cmds = slices.Concat(s.multi.cmds, cmds)
 	}
-	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds}
+	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds, namespace: e.namespaceState(grant.NamespaceID)}
+	s.handoff.ready.namespace.proxies.Add(1)
 }
 
 // travelState returns the state that the next node needs. The rights of an admin, or of a local client without a token,

@@ -26,6 +26,7 @@ type namespaceState struct {
 
 	blocked     blockedClients
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
+	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
 	long        longScripts

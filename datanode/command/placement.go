@@ -137,6 +137,14 @@ func (sc *scratch) abandon(parts []batchPart) {
 	sc.ctx = Ctx{}
 }
 
+// countsMissingData reports whether a tenant's command without a transaction would report the size of a copy that has
+// not arrived.
+func (s *Session) countsMissingData(handle StoreHandle, p *planned) bool {
+	g := &s.auth.grant
+	return (p.flags&family.FlagCounts != 0 || p.cmd.Name == "info") && g.Valid() && !g.Admin() && !g.Open() && !s.Peer.Sentinel &&
+		errors.Is(placement.Check(s.place.admission, s.namespaceIn(handle.Store()).Copy()), placement.ErrNotArrived)
+}
+
 // holdForMove schedules another attempt at the session's command, which was refused because of a move.
 func (s *Session) holdForMove(err error) {
 	t := &s.retry
@@ -225,6 +233,9 @@ func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
 }
 
 func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
+	if st.count() == 0 && st.blocked.total.Load() == 0 {
+		return
+	}
 	ns := v.Namespace(st.id)
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 {
 		return

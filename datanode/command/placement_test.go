@@ -114,3 +114,31 @@ func TestCommandsAreHeldAtASeal(t *testing.T) {
 		})
 	}
 }
+
+// No command shows a namespace as empty because its data has not arrived (P1).
+func TestMissingDataIsNotServed(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	setPlacement(t, b, commandtest.AID, &atollpb.Placement{Owner: 1, PlacedBy: 101})
+	for _, line := range []string{"GET k", "SET k v", "DBSIZE", "INFO keyspace", "MEMORY STATS", "SYNC"} {
+		expect(t, b, s, line, "-LOADING the namespace's data has not arrived")
+	}
+	expect(t, b, s, "PING", "+PONG")
+}
+
+// One tenant can't fill a node with proxies beyond its limit on connections (P9).
+func TestProxiesCountAgainstTheConnectionLimit(t *testing.T) {
+	b := commandtest.New(t)
+	settle(t, b, func(a *atollpb.Namespace) {
+		a.Placement, a.Limits = &atollpb.Placement{Owner: 2}, &atollpb.Limits{Connections: &atollpb.Limit{Hard: 1}}
+	})
+	first, second := b.Session(t, ""), b.Session(t, "")
+	first.AllowHandoff()
+	second.AllowHandoff()
+	b.Do(t, first, "AUTH", commandtest.AWriteSecret)
+	expect(t, b, second, "AUTH "+commandtest.AWriteSecret, "-LIMIT")
+	first.TakeHandoff().Release()
+	if got := b.Do(t, second, "AUTH", commandtest.AWriteSecret); got != "" || second.TakeHandoff() == nil {
+		t.Errorf("AUTH got %q, and no handoff", got)
+	}
+}

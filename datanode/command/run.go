@@ -47,7 +47,7 @@ import (
 // Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
 // batches if many bytes are buffered, and returns flush's error.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
-	now := e.env.NowMS()
+	now, all := e.env.NowMS(), len(cmds)
 	defer func() {
 		if s.Touch(e.env.Clock()); s.conn.closing || s.conn.drop {
 			e.BeginClose(s)
@@ -64,7 +64,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			break
 		}
 		if s.handoff.wanted.Valid() {
-			e.prepareHandoff(s, cmds)
+			e.prepareHandoff(s, cmds, len(cmds) < all)
 			break
 		}
 		if s.Out.Len() > e.limits.RunBytes/16 {

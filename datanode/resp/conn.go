@@ -414,7 +414,10 @@ func (c *conn) stuck(now time.Time) string {
 // overdue returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
 func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
-	if c.proxying.Load() { // The node that serves the session applies its own timeouts.
+	if c.proxying.Load() { // The serving node applies the other timeouts, but a blocked write would hide its close.
+		if since := c.out.writingSince.Load(); since != 0 && now.Sub(time.UnixMilli(since)) > limits.WriteTimeout {
+			return "it does not read the replies of the node that serves it"
+		}
 		return ""
 	}
 	if c.session.Waiting() && c.gone() {

@@ -44,6 +44,7 @@ const (
 // the client gets errors. In both cases the caller must close the connection.
 func (c *conn) handOff(h *command.Handoff) {
 	s := c.server
+	defer h.Release()
 	c.leaveBarrier()
 	if _, err := c.flushNoWait(); err != nil {
 		return
