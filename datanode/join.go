@@ -29,7 +29,7 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 	}
 	if s := n.member.Store(); s != nil {
 		r.HasData, r.DataHistoryId = true, cmp.Or(s.Applied().History, s.Log().State().History)
-		r.DataEpoch = s.Log().State().LastEpoch
+		r.DataEpoch, r.DataRevision = s.Log().State().LastEpoch, s.Applied().MinRevision
 	}
 	return r
 }

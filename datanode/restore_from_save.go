@@ -23,6 +23,7 @@ import (
 type Save struct {
 	saved       *save.Saved
 	incarnation string
+	group       uint32
 }
 
 // OpenSave verifies every file, block, log entry and row of a save, without changing it. An error names the bad file.
@@ -36,7 +37,11 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err
 	}
-	return &Save{saved, membership.NewIncarnation()}, nil
+	group, err := groupOfSave(saved)
+	if err != nil {
+		return nil, err
+	}
+	return &Save{saved, membership.NewIncarnation(), group}, nil
 }
 
 // AdoptedPrefix, followed by the namespace id, names a namespace that has rows in a save (a snapshot) but no metadata
@@ -86,8 +91,8 @@ func (s *Save) History() string { return s.saved.History() }
 // Incarnation returns the random id of the data directory that Restore creates.
 func (s *Save) Incarnation() string { return s.incarnation }
 
-// Restore fills dir with the data directory of a node that holds the saved data and belongs to the given cluster. dir
-// must exist and be empty. After an error its content is unusable.
+// Restore fills dir with the data directory of a node that holds the saved data and belongs to the given cluster, or
+// to the cluster that it joins if clusterID is empty. dir must exist and be empty. After an error its content is unusable.
 func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error {
 	if err := prepareDir(dir); err != nil {
 		return err

@@ -146,6 +146,9 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 
 func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinRequest) (raftfsm.Result, error) {
 	raft := s.node.consensus
+	if err := raft.State().CheckRestoredData(r.DataHistoryId, max(r.DataRevision, r.DataEpoch)); err != nil {
+		return raftfsm.Result{}, err
+	}
 	return raft.Propose(ctx, &raftfsm.RegisterNode{
 		NodeID: r.NodeId, Incarnation: r.Incarnation, RESPAddr: r.RespAddr, ClusterAddr: r.ClusterAddr, Version: r.Version,
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,

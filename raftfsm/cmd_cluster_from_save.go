@@ -13,8 +13,9 @@ import (
 var ErrView = errors.New("not a whole view of the metadata")
 
 // FromView builds a state from a view: the part of the metadata that data nodes receive and store in their saved
-// snapshots. The state has the view's namespaces, tokens and cluster settings. Nodes and groups belong to the original
-// cluster and are left out. The caller must apply BeginFromSave next, which creates the new cluster's group.
+// snapshots. The state has the view's namespaces, tokens and cluster settings, and its groups other than the
+// first. Nodes belong to the original cluster and are left out. The caller must apply BeginFromSave next, which creates
+// the first group.
 func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	f, err := New()
 	if err != nil {
@@ -36,6 +37,11 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 		}
 		for _, k := range frame.Tokens {
 			t.insert(tableTokens, k)
+		}
+		for _, g := range frame.Groups {
+			if g.Id != firstGroup {
+				t.insert(tableGroups, withoutNodes(g))
+			}
 		}
 	}
 	c := t.Cluster()
@@ -138,6 +144,7 @@ func (c *BeginFromSave) apply(t *txn) (Result, *Error) {
 	cluster.Backups = nil
 	cluster.Authorities = nil // the new cluster creates its own authority
 	t.putCluster(cluster)
+	t.regroup(c.DataHistoryID)
 	// As after a forced promotion, the primary keeps its data, and its log gets a new history id. The primary is named
 	// here so that no other node can become primary by registering first.
 	t.putGroup(&atollpb.Group{

@@ -179,7 +179,7 @@ func GroupHasLabels(group *atollpb.Group, labels []SetLabel) bool {
 // Vacant reports whether a group was added to the cluster and holds no data, because it has no nodes. A group that waits
 // for a node with restored data is not vacant.
 func Vacant(group *atollpb.Group) bool {
-	return group.Id != firstGroup && group.Primary == "" && len(group.PastHistories) == 0
+	return group.Id != firstGroup && group.Primary == "" && group.HistoryId == "" && len(group.PastHistories) == 0
 }
 
 // placeIn returns the placement of a new namespace in a group. It is nil for the first group, so that a cluster with

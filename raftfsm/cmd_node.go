@@ -88,7 +88,7 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	node := t.Node(c.NodeID)
-	if err := c.validateData(t, group); err != nil {
+	if err := cmp.Or(c.validateRestoredData(group), c.validateData(t, group)); err != nil {
 		return Result{}, err
 	}
 	if err := c.validatePrimary(group, node); err != nil {

@@ -2,10 +2,12 @@ package raftfsm
 
 import (
 	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -140,6 +142,52 @@ func TestFromViewIsChecked(t *testing.T) {
 	} {
 		if _, err := FromView(frames); !errors.Is(err, ErrView) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The saved group becomes group 1. The others wait for their own data, and no namespace gets a copy that isn't its own.
+func TestBeginFromSaveOfGroups(t *testing.T) {
+	m := newCluster(t)
+	node := func(group uint32, history string) *RegisterNode {
+		id := fmt.Sprint("n", group)
+		return &RegisterNode{NodeID: id, Group: group, FormatVersion: rpc.FormatNewest, Incarnation: id, RESPAddr: id + ":1", ClusterAddr: id + ":2", NewHistoryID: history}
+	}
+	for group := uint32(1); group <= 3; group++ {
+		if group > 1 {
+			m.do(&CreateGroup{})
+		}
+		m.do(node(group, fmt.Sprint("h", group)))
+		m.do(&CreateNamespace{Name: fmt.Sprint("in", group), Group: group})
+	}
+	for history, want := range map[string][]error{
+		"h1": {nil, placement.ErrOtherGroup, placement.ErrOtherGroup},
+		"h2": {placement.ErrNotArrived, nil, placement.ErrOtherGroup},
+	} {
+		f, err := FromView(slices.Values(viewOf(m.State())))
+		if err != nil {
+			t.Fatal(err)
+		}
+		restored, begin := &machine{FSM: f, t: t, index: m.State().Revision()}, saveCommand()
+		begin.DataHistoryID = history
+		began := restored.do(begin).Revision
+		for i, want := range want {
+			n := restored.State().NamespaceByName(fmt.Sprint("in", i+1))
+			if got := placement.Check(placement.Admission{Group: firstGroup, Placement: n.Placement}, placement.Copy{}); !errors.Is(got, want) {
+				t.Errorf("from %s, group 1 checks %s as %v, want %v", history, n.Name, got, want)
+			}
+		}
+		if s := restored.State(); s.CheckRestoredData("h3", began) == nil || s.CheckRestoredData("h3", began-1) != nil {
+			t.Errorf("from %s, data isn't accepted exactly up to the saved revision", history)
+		}
+		third := node(3, "next")
+		restored.refused(CodePrecondition, third)
+		third.HasData, third.DataHistoryID = true, "h2"
+		restored.refused(CodePrecondition, third)
+		third.DataHistoryID = "h3"
+		restored.do(third)
+		if g := restored.State().Group(3); g.Primary != "n3" || g.HistoryId != "next" || !slices.Contains(g.PastHistories, "h3") {
+			t.Errorf("from %s, group 3 is %v", history, g)
 		}
 	}
 }

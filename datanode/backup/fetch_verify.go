@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -59,6 +60,29 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	}
 	return m, atomicfile.SyncDir(dir)
 }
+
+// ReadFile returns one file of a backup, after verifying it against the manifest. Its errors are those of Fetch.
+func (r *Repo) ReadFile(ctx context.Context, b Backup, name string) ([]byte, error) {
+	m, err := r.Manifest(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(m.Files, func(f File) bool { return f.Name == name })
+	if i < 0 {
+		return nil, &Damaged{b.object, "has no " + name}
+	}
+	var data memoryFile
+	err = r.check(ctx, &m.Files[i], func() (io.WriteCloser, error) {
+		data.Reset()
+		return &data, nil
+	})
+	return data.Bytes(), err
+}
+
+// memoryFile collects a download in memory.
+type memoryFile struct{ bytes.Buffer }
+
+func (*memoryFile) Close() error { return nil }
 
 // saveFile is the metadata file that marks a snapshot directory as complete, so it is written last.
 const saveFile = "save.json"

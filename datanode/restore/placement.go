@@ -69,6 +69,9 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	if errors.Is(err, placement.ErrSealed) {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
 	}
+	if o.view.Namespace(o.source) == nil {
+		reason = "it was moved at about that time or earlier, and the record of its moves was purged with it; restore the cluster's backups to that time, and export it from there"
+	}
 	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", o.group, o.request.GetSource(), o.when(), reason)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/spf13/cobra"
 )
@@ -26,8 +27,9 @@ type Verified struct {
 	Entries    uint64 // The number of log entries.
 	Tables     uint64 // The number of sstables.
 	Rows       uint64
-	Applied    Applied  // The position after replaying the log, or zero if the store can't be opened.
-	Namespaces []uint64 // The IDs of the namespaces that have rows, in ascending order.
+	Applied    Applied                   // The position after replaying the log, or zero if the store can't be opened.
+	Namespaces []uint64                  // The IDs of the namespaces that have rows, in ascending order.
+	Copies     map[uint64]placement.Copy // The state of each namespace that a move has touched, by ID.
 }
 
 // Verify checks the store of a stopped process without modifying it. It runs normal recovery on an overlay filesystem
@@ -139,6 +141,10 @@ func (v *verifier) openAndWalk() (err error) {
 	}
 	if failed == nil {
 		v.replayed, v.sum.Applied = true, s.Applied()
+	}
+	v.sum.Copies = make(map[uint64]placement.Copy)
+	for _, id := range s.Copies() {
+		v.sum.Copies[id] = s.Copy(id)
 	}
 	return v.walk()
 }

@@ -11,7 +11,7 @@ type RestoreNamespace struct {
 	At    *time.Time `json:"at,omitempty" doc:"the point in time to restore; if absent, the current data is copied, which requires into"`
 	Into  string     `json:"into,omitempty" minLength:"1" maxLength:"255" doc:"a new or empty namespace that receives the data; if absent, the namespace's own data is replaced, and the old data stays recoverable as after a flush" example:"acme-copy"`
 	Only  string     `json:"only,omitempty" minLength:"1" maxLength:"1024" doc:"restore only keys that match this KEYS pattern; they overwrite existing keys" example:"user:*"`
-	Group uint32     `json:"group,omitempty" doc:"the group that had the namespace at that time; only needed if the namespace has been renamed or purged since"`
+	Group uint32     `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"the group that had the namespace at that time; only needed if the namespace has been renamed or purged since"`
 }
 
 // The states of a restore.

@@ -469,7 +469,8 @@ type JoinRequest struct {
 	FormatVersion uint64 `protobuf:"varint,12,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the newest that the node can read; 0 means 1. A version below the cluster's is refused
 	// Changes at each reboot, and whenever the disk may have lost unsynced writes without one. See rpc/group.Member.
 	Boot          string `protobuf:"bytes,13,opt,name=boot,proto3" json:"boot,omitempty"`
-	GroupId       uint32 `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"` // the group that the node is configured for, or has joined before; 0: that of its invitation, or 1
+	GroupId       uint32 `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`                // the group that the node is configured for, or has joined before; 0: that of its invitation, or 1
+	DataRevision  uint64 `protobuf:"varint,15,opt,name=data_revision,json=dataRevision,proto3" json:"data_revision,omitempty"` // the metadata revision that the node's data needs
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -598,6 +599,13 @@ func (x *JoinRequest) GetBoot() string {
 func (x *JoinRequest) GetGroupId() uint32 {
 	if x != nil {
 		return x.GroupId
+	}
+	return 0
+}
+
+func (x *JoinRequest) GetDataRevision() uint64 {
+	if x != nil {
+		return x.DataRevision
 	}
 	return 0
 }
@@ -4518,7 +4526,7 @@ var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xbd\x03\n" +
+	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xe2\x03\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4537,7 +4545,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"data_epoch\x18\v \x01(\x04R\tdataEpoch\x12%\n" +
 	"\x0eformat_version\x18\f \x01(\x04R\rformatVersion\x12\x12\n" +
 	"\x04boot\x18\r \x01(\tR\x04boot\x12\x19\n" +
-	"\bgroup_id\x18\x0e \x01(\rR\agroupId\"\xd1\x01\n" +
+	"\bgroup_id\x18\x0e \x01(\rR\agroupId\x12#\n" +
+	"\rdata_revision\x18\x0f \x01(\x04R\fdataRevision\"\xd1\x01\n" +
 	"\fLeaseRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +

@@ -196,6 +196,9 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		if err := search.run(ctx, series); err != nil {
 			return nil, time.Time{}, err
 		}
+		if err := f.compareWithGroups(ctx, &search, toMS); err != nil {
+			return nil, time.Time{}, err
+		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
 		got.Broken = cmp.Or(broken, search.broken, missingTail(r, before, search.atMS, toMS))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })

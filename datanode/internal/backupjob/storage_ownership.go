@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,7 +27,11 @@ const (
 // tryDestination handles a request about a backup destination that is not in the schedule yet. It tests access to the
 // destination, marks the destination as this cluster's, or removes that mark.
 func (b *Scheduler) tryDestination(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	repo, err := openRepo(b.cfg, r.Place, b.node.Member.GroupID())
+	group := b.node.Member.GroupID()
+	if r.Op != atollpb.BackupsOp_BACKUPS_OP_PROBE { // A claim must look for another cluster's backups in the root.
+		group = placement.FirstGroup
+	}
+	repo, err := openRepo(b.cfg, r.Place, group)
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -115,7 +116,9 @@ type Saved struct {
 	man  *manifest
 	view *tenant.View
 
-	unknown *[]uint64 // Set by Verify. It is a pointer so that Saved stays comparable.
+	// Set by Verify. They are pointers so that Saved stays comparable.
+	unknown *[]uint64
+	copies  *map[uint64]placement.Copy
 }
 
 // Open opens the save in dir. It checks the manifest, the view, all file sizes, and the checksums of all files except
@@ -200,6 +203,7 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	if at := got.Applied; at.Index != s.man.To || at.History != s.man.History || at.Epoch != s.man.Epoch {
 		return fmt.Errorf("%s: %w: it ends at entry %d of epoch %d, but its manifest says entry %d of epoch %d", s.dir, ErrDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
 	}
+	s.copies = &got.Copies
 	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil }))
 	return nil
 }
@@ -212,6 +216,9 @@ func (s *Saved) Unknown() []uint64 {
 	}
 	return *s.unknown
 }
+
+// Copy returns the state of a namespace's rows in the save. Verify must have succeeded.
+func (s *Saved) Copy(namespace uint64) placement.Copy { return (*s.copies)[namespace] }
 
 // concernsFile reports whether a finding is about one of the files in the manifest.
 func (s *Saved) concernsFile(found replog.Finding) bool {

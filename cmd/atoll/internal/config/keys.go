@@ -65,7 +65,7 @@ var table = []Key{
 	{Name: "begin-empty", Kind: kindBool, Default: "false", Help: "start a new, empty history if this node is the primary and its disk is empty; the data that it held is lost"},
 	{Name: "join-token", Kind: kindText, secret: true, Help: "join token from atoll node invite, needed the first time a node starts with join; prefer the environment variable or a file, since other users can see command lines"},
 	{Name: "join-token-file", Kind: kindText, Help: "file that contains the join token; used if join-token is not set or is rejected"},
-	{Name: "from", Kind: kindText, Help: "backup destination or save directory (BGSAVE writes them to <data-dir>/data/saves) to restore at the first start on an empty data directory; starts a new cluster with its namespaces, tokens and data, and never modifies the source"},
+	{Name: "from", Kind: kindText, Help: "backup destination or save directory (BGSAVE writes them to <data-dir>/data/saves) to restore at the first start on an empty data directory; atoll server starts a new cluster with its namespaces, tokens and data, and atoll data adds the data of its group to such a cluster; the source is never modified"},
 	{Name: "from-at", Kind: kindText, Help: "point in time to restore from a backup destination, such as 2026-12-22T09:30:00Z; defaults to the end of the archived log"},
 	{Name: "from-accept-loss", Kind: kindBool, Default: "false", Help: "restore from a backup destination even if its archived log has a gap or ends before from-at"},
 	{Name: "delete-grace", Kind: kindDuration, Default: "24h", Min: "0s", max: "8760h", Help: "how long a deleted namespace can be undeleted before its data is purged; 0s purges at once"},

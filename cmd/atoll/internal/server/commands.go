@@ -39,7 +39,7 @@ func MetaCommand(p *cli.Program) *cobra.Command {
 
 // DataCommand builds the "atoll data" command, which runs a data node.
 func DataCommand(p *cli.Program) *cobra.Command {
-	return nodeCommand(p, "data", "Run a data node of the cluster given by --join", config.DataKeys(), false, true)
+	return nodeCommand(p, "data", "Run a data node of the cluster given by --join", config.DataKeys("from", "from-at", "from-accept-loss"), false, true)
 }
 
 func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bool) *cobra.Command {

@@ -58,8 +58,8 @@ type node struct {
 func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	c := n.config
 	var source *restoreJob
-	if meta && data {
-		if source, err = n.openSource(ctx); err != nil {
+	if data {
+		if source, err = n.openSource(ctx, meta); err != nil {
 			return err
 		}
 	}

@@ -23,11 +23,12 @@ import (
 
 // restoreJob builds the data directories of a new cluster's first metadata node and first data node. The source is a
 // save (a local snapshot) or a backup destination. Both directories are built from a single read of the source, so the
-// metadata always matches the data.
+// metadata always matches the data. With group set, it builds only the data directory of that group's first node.
 type restoreJob struct {
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
+	group      uint32 // The group that is added to a restored cluster, or 0. If it is set, meta is the same as data.
 	acceptLoss bool   // Continue even if part of the backup is missing.
 	lossFlag   string // the flag that sets acceptLoss
 
@@ -58,7 +59,9 @@ func isDestination(path string) bool {
 // verified completely. For a backup destination, only the point in time and the access and encryption keys are checked.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 	if isDestination(r.origin.From) {
-		r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime)
+		if r.fetch, err = newFetch(c, r.origin.From, r.origin.PointInTime); err == nil {
+			r.fetch.Group = r.group
+		}
 		return err
 	}
 	if r.origin.PointInTime != "" {
@@ -129,6 +132,9 @@ func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err 
 			return restored, err
 		}
 	}
+	if r.group != 0 {
+		return restored, errors.Join(r.fillGroup(ctx), os.RemoveAll(fetching))
+	}
 	meta, err := r.meta.Sub("meta")
 	if err != nil {
 		return restored, err
@@ -163,6 +169,11 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 }
 
 func (r *restoreJob) report(restored metadata.Restored) {
+	defer r.reportUnserved()
+	if r.group != 0 {
+		r.log.Info("restored the data of a group", "from", r.origin.From, "group", r.group)
+		return
+	}
 	r.log.Info("began a new cluster from a save", "from", r.origin.From, "cluster", restored.ClusterID, "view", restored.BackupRevision, "goes_on_above", restored.Revision,
 		"namespaces", restored.Namespaces, "tokens", restored.Tokens, "admin_token_file", filepath.Join(r.meta.Path, datadir.AdminTokenFile))
 	r.log.Warn("changes after the save are not restored: tokens that were revoked since then are valid here; review ns list and token list")

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -63,7 +64,10 @@ backup fetch does, or a SAVE, and fills two empty data directories. Run it on th
 small --meta-dir to the metadata node's machine. Then start both as the first nodes of a cluster. The data node needs a
 join token, like any later node, and no data is served until it runs.
 
-If the destination is incomplete, nothing is restored and the exit code is 5, unless --accept-loss is given.`
+If the destination is incomplete, nothing is restored and the exit code is 5, unless --accept-loss is given.
+
+If the cluster had several groups, this restores the metadata and group 1. Restore each other group afterwards with
+atoll data --from PLACE --group ID. The exit code is also 5 if a namespace will need atoll ns assign.`
 	flags := c.Flags()
 	flags.StringVar(&metaDir, "meta-dir", "", "data directory of the metadata node; --data-dir is the data node's")
 	flags.StringVar(&metaID, "meta-node-id", "", "id of the metadata node; --node-id is the data node's (default: generated)")
@@ -114,5 +118,12 @@ func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *resto
 	if r.fetch != nil {
 		out["reached_at"] = r.fetched.Reached().UTC()
 	}
-	return p.Print(c, out, t)
+	unserved := r.save.Unserved()
+	if len(unserved) > 0 {
+		out["unserved_namespaces"] = unserved
+	}
+	if err := p.Print(c, out, t); err != nil || !slices.ContainsFunc(unserved, r.needsAssignment) {
+		return err
+	}
+	return fmt.Errorf("%w: the directories are usable, but some namespaces refuse commands until they are assigned to a group; the log names them", cli.ErrIncomplete)
 }

@@ -25,13 +25,14 @@ const atHelp = "point in time to restore, such as 2026-12-22T09:30:00Z or '10 mi
 // BackupFetchCommand builds the "atoll backup fetch" command.
 func BackupFetchCommand(p *cli.Program) *cobra.Command {
 	var name, when string
+	var group uint32
 	c := p.Command("fetch PLACE DIR", "Download a backup into a new directory, for atoll server --from", cobra.ExactArgs(2), storageKeys(),
 		func(ctx context.Context, c *config.Config, args []string) error {
 			fetch, err := newFetch(c, args[0], when)
 			if err != nil {
 				return err
 			}
-			fetch.Name = name
+			fetch.Name, fetch.Group = name, group
 			f, err := runFetch(ctx, p, fetch, args[1])
 			if err != nil {
 				return err
@@ -74,6 +75,7 @@ The exit code is 5 if the directory is usable but incomplete: the log has a gap 
 end of the archive, or there is data of namespaces whose names and tokens weren't backed up.`
 	c.Flags().StringVar(&name, "name", "", "fetch this backup, as named by backup list, without replaying the log after it")
 	c.Flags().StringVar(&when, "at", "", atHelp)
+	c.Flags().Uint32Var(&group, "group", 0, "fetch the backup of this group (default: group 1)")
 	c.MarkFlagsMutuallyExclusive("name", "at")
 	return c
 }

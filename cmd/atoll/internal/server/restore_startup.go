@@ -13,7 +13,7 @@ import (
 
 // openSource checks the source in --from before anything is created. It returns nil if --from is not set, or if the
 // data directory was already restored from that source.
-func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
+func (n *node) openSource(ctx context.Context, meta bool) (*restoreJob, error) {
 	c := n.config
 	if c.Text("from") == "" && c.Text("from-at") != "" {
 		return nil, fmt.Errorf("--from-at (%s) needs --from", config.EnvName("from-at"))
@@ -21,8 +21,9 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	if c.Text("from") == "" {
 		return nil, nil
 	}
-	if len(c.List("join")) > 0 {
-		return nil, config.KeyError("from", errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
+	group, err := groupToRestore(c, meta)
+	if err != nil {
+		return nil, config.KeyError("from", err)
 	}
 	from, needsRestore, err := n.restoreSource()
 	if err != nil {
@@ -34,7 +35,7 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	}
 	r := &restoreJob{
 		program: n.program, log: n.log, origin: datadir.Origin{From: from, PointInTime: c.Text("from-at")},
-		acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
+		group: group, acceptLoss: c.Bool("from-accept-loss"), lossFlag: "--from-accept-loss",
 	}
 	if err := r.open(ctx, c); err != nil {
 		return nil, config.KeyError("from", err)

@@ -1,0 +1,53 @@
+package datanode
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/internal/placement"
+)
+
+// groupOfSave returns the id of the group whose data a save holds.
+func groupOfSave(saved *save.Saved) (uint32, error) {
+	several := false
+	for g := range saved.View().Groups() {
+		if g.HistoryId == saved.History() || slices.Contains(g.PastHistories, saved.History()) {
+			return g.Id, nil
+		}
+		several = several || g.Id != placement.FirstGroup
+	}
+	if several {
+		return 0, fmt.Errorf("the saved metadata doesn't say which group has the log history %s: restore an earlier point in time", saved.History())
+	}
+	return placement.FirstGroup, nil
+}
+
+// Group returns the id of the group whose data the save holds.
+func (s *Save) Group() uint32 { return s.group }
+
+// Unserved is a namespace that can't be served from a save.
+type Unserved struct {
+	Name   string `json:"name"`
+	Group  uint32 `json:"group"` // The owner in the saved metadata.
+	Reason string `json:"reason"`
+}
+
+// Unserved returns, ordered by name, the namespaces of which the save has no copy that can be served. A restored
+// cluster refuses their commands.
+func (s *Save) Unserved() (list []Unserved) {
+	for n := range s.saved.View().Namespaces() {
+		// The restored cluster has a new metadata history, in which every seal holds.
+		err := placement.Check(placement.Admission{Group: s.group, Placement: n.Placement}, s.saved.Copy(n.ID))
+		switch {
+		case errors.Is(err, placement.ErrOtherGroup):
+			list = append(list, Unserved{n.Name, n.Owner(), "its data is in another group"})
+		case errors.Is(err, placement.ErrSealed):
+			list = append(list, Unserved{n.Name, n.Owner(), "it was being moved to another group"})
+		case err != nil:
+			list = append(list, Unserved{n.Name, n.Owner(), "it was moved to this group after the end of the saved data"})
+		}
+	}
+	return list
+}

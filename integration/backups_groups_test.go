@@ -1,0 +1,177 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// backedUpGroups is a cluster of two groups, with one node each, that is backed up to a directory. The namespace "one"
+// is in group 1, "two" is in group 2, and "mover" starts in group 1. The key "k" of each holds the namespace's name.
+type backedUpGroups struct {
+	t      *testing.T
+	meta   *cluster.Process
+	nodes  [2]*cluster.Process
+	place  string
+	tokens map[string]string
+}
+
+func startBackedUpGroups(t *testing.T) *backedUpGroups {
+	first := cluster.StartGroup(t, 0)
+	c := &backedUpGroups{t: t, meta: first.Meta, place: t.TempDir()}
+	c.nodes[0] = first.Join("--backup-log-every", "1s")
+	second := c.meta.AddGroup(t, 0, nil)
+	c.nodes[1] = second.Join("--backup-log-every", "1s")
+	c.meta.AddGroup(t, 0, nil) // A group without nodes has nothing to back up.
+	c.tokens = map[string]string{"one": first.CreateNamespace("one"), "two": second.CreateNamespace("two"), "mover": first.CreateNamespace("mover")}
+	c.set(c.nodes[0], "one", "one")
+	c.set(c.nodes[1], "two", "two")
+	c.set(c.nodes[0], "mover", "mover")
+	c.meta.MustCLI("backup", "schedule", "--to", c.place, "--every", "24h")
+	return c
+}
+
+func (c *backedUpGroups) set(p *cluster.Process, namespace, value string) {
+	c.t.Helper()
+	_, err := p.Do(c.t.Context(), c.tokens[namespace], "SET", "k", value)
+	cluster.Must(c.t, err)
+}
+
+// serves waits until a node serves a namespace, and then checks the first value that it returns.
+func (c *backedUpGroups) serves(p *cluster.Process, namespace, want string) {
+	c.t.Helper()
+	var got any
+	p.Until("serving "+namespace, func(ctx context.Context) (err error) {
+		got, err = p.Do(ctx, c.tokens[namespace], "MGET", "k")
+		return err
+	})
+	if fmt.Sprint(got) != "["+want+"]" {
+		c.t.Errorf("namespace %s has %v, want %s", namespace, got, want)
+	}
+}
+
+// refuses checks that a node doesn't answer a namespace's command. The node may hold the command for a while.
+func (c *backedUpGroups) refuses(p *cluster.Process, namespace string) {
+	c.t.Helper()
+	client := p.Redis(c.tokens[namespace], func(o *redis.Options) { o.ReadTimeout, o.MaxRetries = 500*time.Millisecond, -1 })
+	if got, err := client.MGet(c.t.Context(), "k").Result(); err == nil {
+		c.t.Errorf("namespace %s is served, with %v", namespace, got)
+	}
+}
+
+func (c *backedUpGroups) fails(want string, args ...string) (stdout string) {
+	c.t.Helper()
+	stdout, stderr, err := c.meta.CLI(args...)
+	if err == nil || !strings.Contains(stderr, want) {
+		c.t.Errorf("%v: %v, want a failure with %q\n%s%s", args, err, want, stdout, stderr)
+	}
+	return stdout
+}
+
+// copies runs a restore or a clone into a new namespace, and checks its group and data.
+func (c *backedUpGroups) copies(group uint32, want string, args ...string) {
+	c.t.Helper()
+	var out struct {
+		adminapi.Restore
+		Token adminapi.CreatedToken `json:"token"`
+	}
+	cluster.Must(c.t, json.Unmarshal([]byte(c.meta.MustCLI(append(args, "--output", "json")...)), &out))
+	if n, err := c.meta.Admin().Namespace(c.t.Context(), out.Into); err != nil || n.Group != group {
+		c.t.Fatalf("%v has made %+v, %v", args, n, err)
+	}
+	c.tokens[out.Into] = out.Token.Secret
+	c.serves(c.nodes[group-1], out.Into, want)
+}
+
+// archived waits until both groups have archived everything so far, and returns a copy of the destination.
+func (c *backedUpGroups) archived() string {
+	c.t.Helper()
+	admin := c.meta.Admin()
+	for range 2 { // An upload that ends after the first moment may have begun before it.
+		now := time.Now()
+		c.meta.Until("archiving the logs", func(ctx context.Context) error {
+			all, err := admin.Backups(ctx)
+			if err == nil && (len(all.Groups) != 2 || !all.Groups[0].LogAt.After(now) || !all.Groups[1].LogAt.After(now)) {
+				err = fmt.Errorf("the groups are %+v", all.Groups)
+			}
+			return err
+		})
+	}
+	var dir string
+	c.meta.Until("copying the destination", func(context.Context) error { // A temporary file may vanish during the copy.
+		dir = c.t.TempDir()
+		return os.CopyFS(dir, os.DirFS(c.place))
+	})
+	return dir
+}
+
+// restoreFirstGroup starts a new cluster from a destination, which serves group 1 and not yet group 2.
+func (c *backedUpGroups) restoreFirstGroup(place string) *cluster.Process {
+	p := cluster.StartServer(c.t, "--from", place)
+	c.serves(p, "one", "one")
+	c.refuses(p, "two")
+	p.WaitLog("namespace=two group=2")
+	return p
+}
+
+// One schedule backs up two groups, and the cluster comes back from these backups.
+func TestBackupsOfGroups(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	c := startBackedUpGroups(t)
+	for _, verb := range []string{"run", "show", "verify"} {
+		var list []struct{ Group uint32 }
+		cluster.Must(t, json.Unmarshal([]byte(c.meta.MustCLI("backup", verb, "--output", "json")), &list))
+		if fmt.Sprint(list) != "[{1} {2}]" {
+			t.Errorf("backup %s has covered the groups %v", verb, list)
+		}
+	}
+	second, err := c.meta.Admin().GroupBackups(2).Show(t.Context(), "latest")
+	cluster.Must(t, err)
+	c.meta.MustCLI("backup", "verify", second.Name)
+	c.fails("group 3", "backup", "run", "--group", "3")
+	c.copies(2, "two", "ns", "clone", "two", "clone")
+	c.set(c.nodes[1], "two", "after the backup")
+	place := c.archived()
+	c.tokens["late"] = c.meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: "late", Group: 2})
+	c.set(c.nodes[1], "late", "late")
+	later := c.archived()
+
+	c.nodes[1].Kill()
+	if made := c.fails("group 2", "backup", "run"); !strings.Contains(made, "made by") {
+		t.Errorf("group 1 wasn't backed up while group 2 was down: %s", made)
+	}
+	c.fails("group 2", "backup", "list")
+	c.meta.MustCLI("backup", "list", "--group", "1")
+	c.copies(1, "one", "ns", "clone", "one", "clone-of-one")
+	c.nodes[0].Kill()
+	c.meta.Kill()
+
+	c.fails("so they are empty: late", "backup", "fetch", c.mixed(later, place), t.TempDir(), "--group", "2")
+	p := c.restoreFirstGroup(place)
+	p.JoinData("--group", "2").WaitFailure("waits for its data")
+	p.JoinData("--group", "2", "--from", later).WaitFailure("--from-at")
+	p.JoinData("--group", "3", "--from", filepath.Join(place, "groups", "2")).WaitFailure("no backup")
+	node := p.JoinData("--group", "2", "--from", place)
+	c.serves(node, "two", "after the backup")
+	node.Kill()
+	node.Restart()
+	c.serves(node, "clone", "two")
+	c.serves(p.JoinData("--group", "2"), "two", "after the backup")
+
+	alone := cluster.StartServer(t, "--from", filepath.Join(place, "groups", "2"))
+	c.serves(alone, "two", "after the backup")
+	c.refuses(alone, "one")
+	alone.WaitLog("namespace=one group=1")
+}

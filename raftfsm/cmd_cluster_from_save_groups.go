@@ -1,0 +1,82 @@
+package raftfsm
+
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// A save holds the metadata of the whole cluster, but the data of only one group. That group becomes group 1 of the new
+// cluster. Every other group keeps its id and its namespaces, and waits for a node that was restored from that group's
+// own backup. An empty node must not become its primary, because it would serve those namespaces as empty.
+
+// awaitsData reports whether a group of a restored cluster still waits for a node with its data. Group.Epoch is then
+// the revision at which the restored cluster began.
+func awaitsData(g *atollpb.Group) bool { return g.GetPrimary() == "" && g.GetHistoryId() != "" }
+
+// withoutNodes returns what a restored cluster retains of a saved group's record.
+func withoutNodes(g *atollpb.Group) *atollpb.Group {
+	return &atollpb.Group{
+		Id: g.Id, Labels: g.Labels, Draining: g.Draining, CreatedRevision: g.CreatedRevision, ModifiedRevision: g.ModifiedRevision,
+		HistoryId: g.HistoryId, PastHistories: g.PastHistories,
+	}
+}
+
+// regroup adapts the groups and placements from a save to the new cluster. history identifies the saved data's log.
+// The caller creates group 1.
+func (t *txn) regroup(history string) {
+	saved := uint32(firstGroup)
+	for _, g := range slices.Collect(t.Groups()) {
+		if knowsHistory(g, history) {
+			saved = g.Id
+			t.removeGroup(g)
+			continue
+		}
+		g = clone(g)
+		g.Epoch = t.index
+		t.putGroup(g)
+	}
+	for _, n := range slices.Collect(t.AllNamespaces()) {
+		// Moves, stale copies and past owners belong to the history of the saved cluster.
+		p := &atollpb.Placement{Owner: placement.Owner(n.Placement), PlacedBy: n.Placement.GetPlacedBy()}
+		switch {
+		case n.Placement == nil && saved == firstGroup:
+			continue
+		case p.Owner == saved:
+			p.Owner = firstGroup
+		case p.Owner == firstGroup: // The new group 1 has another group's rows. No copy has arrived by this revision.
+			p.PlacedBy = t.index
+		}
+		n = clone(n)
+		n.Placement = p
+		t.putNamespace(n)
+	}
+}
+
+// validateRestoredData refuses a node that would become the primary of a waiting group without that group's data.
+func (c *RegisterNode) validateRestoredData(group *atollpb.Group) *Error {
+	switch {
+	case !awaitsData(group), c.HasData && knowsHistory(group, c.DataHistoryID), !c.HasData && c.BeginEmpty:
+		return nil
+	case c.HasData:
+		return refuse(CodePrecondition, "data_history_id",
+			"group %d waits for its data after a restore, and node %q has the data of another group or cluster, or of a later time than the metadata", group.Id, c.NodeID)
+	}
+	return refuse(CodePrecondition, "group",
+		"group %d waits for its data after a restore, and node %q is empty: start the group's first node with --from PLACE --group %[1]d, or with --begin-empty to go on without that data", group.Id, c.NodeID)
+}
+
+// CheckRestoredData returns an error if a node brings the data of a waiting group, and that data refers to a revision
+// or an epoch that the restored metadata doesn't have. The restored cluster gives those numbers to other namespaces
+// and moves.
+func (r reader) CheckRestoredData(history string, revision uint64) *Error {
+	for g := range r.Groups() {
+		if awaitsData(g) && knowsHistory(g, history) && revision >= g.Epoch {
+			return refuse(CodePrecondition, "data_revision",
+				"the data of group %d is of revision %d, and the cluster was restored from revision %d: restore the group into an empty directory, with --from-at set to the cluster's point in time",
+				g.Id, revision, g.Epoch-1)
+		}
+	}
+	return nil
+}
