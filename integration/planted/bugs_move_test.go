@@ -28,7 +28,7 @@ var moveBugs = []bug{
 		{"internal/placement/steps_test.go", `durable := me.replicated.Copy`, `durable := me.replicated.Copy; if planted { durable = me.primary.rows.Copy }`},
 	}},
 	{"move/undecided", "a group drops any copy that it doesn't own", moveTests, "", []edit{
-		{"internal/placement/copy.go", `s := StaleIn(a.Placement, a.Group)`, `s := StaleIn(a.Placement, a.Group); if planted && s == nil && Whole(c) { s = &atollpb.StaleCopy{Move: c.Move} }`},
+		{"internal/placement/copy.go", `s := StaleIn(a.Placement, a.Group)`, `s := StaleIn(a.Placement, a.Group); if planted && s == nil && Whole(c) { s = &atollpb.StaleCopy{Move: c.Move}; a.Placement = &atollpb.Placement{Owner: Owner(a.Placement)} }`},
 	}},
 	{"move/arrived", "the owner serves whatever rows it has", moveTests, "", []edit{
 		{"internal/placement/placement.go", `case c.Phase != Complete || c.Move != a.Placement.GetPlacedBy():`, `case !planted && (c.Phase != Complete || c.Move != a.Placement.GetPlacedBy()):`},

@@ -48,7 +48,6 @@ func Assign(p *atollpb.Placement, group uint32, beginEmpty bool, at Moment) *ato
 	next := clone(End(p, Cancelled, "the namespace was assigned to a group", at))
 	place(next, group, at.Revision, at)
 	next.Assignment = &atollpb.Assignment{BeginEmpty: beginEmpty}
-	unlist(next, group)
 	return next
 }
 
@@ -84,11 +83,13 @@ func CopyOf(r *atollpb.CopyReport) Copy {
 	return Copy{Phase: Phase(r.Phase), Move: r.Move, SealedBy: r.SealedBy, History: r.History}
 }
 
-// LeftBehind returns, by group, the copies that were sealed by a move that was switched, and are still listed.
+// LeftBehind returns, by group, the copies that were sealed by a move that was switched, and are still listed. A
+// group drops the rows of an aborted attempt at once, so a past owner's listing stands for its old copy.
 func LeftBehind(p *atollpb.Placement, history string) map[uint32]Copy {
 	copies, movedBy := map[uint32]Copy{}, p.GetPlacedBy()
 	for _, past := range slices.Backward(p.GetPast()) {
-		if s := StaleIn(p, past.Group); s.GetMove() == movedBy && s != nil && !s.AnyHistory {
+		_, later := copies[past.Group]
+		if s := StaleIn(p, past.Group); s != nil && !s.AnyHistory && !later && p.Move.GetTarget() != past.Group {
 			copies[past.Group] = Copy{Move: past.PlacedBy, SealedBy: movedBy, History: history}
 		}
 		movedBy = past.PlacedBy

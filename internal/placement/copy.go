@@ -48,7 +48,7 @@ func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
 	case c.History == a.History && max(c.Move, c.SealedBy) >= move:
 		return c, errors.New("the transfer was interrupted, and has to start again")
-	case c.History != a.History && Whole(c) && !m.AnyHistory:
+	case c.History != a.History && Whole(c) && !Covers(StaleIn(a.Placement, a.Group), a.History, c):
 		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first", a.Group)
 	}
 	return Copy{Phase: Incoming, Move: move, History: a.History}, nil
@@ -66,11 +66,11 @@ func Arrive(c Copy) Copy {
 // A group without any rows commits a Copy too. It keeps a delayed Begin of the aborted move from succeeding.
 func Drop(a Admission, c Copy, nowMs int64, diskLow bool) (next Copy, due *atollpb.StaleCopy) {
 	s := StaleIn(a.Placement, a.Group)
-	if s == nil || Owner(a.Placement) == a.Group {
+	if s == nil || Owner(a.Placement) == a.Group || a.Placement.GetMove().GetTarget() == a.Group {
 		return c, nil
 	}
-	// Only a copy that the group has served gets a grace period. The rows of an aborted attempt go at once.
-	if served := c.Phase == Complete && c.Move != s.Move; served && nowMs < s.DropAtMs && !diskLow {
+	// The grace period is for a copy that has been served, and not for the rows of an aborted attempt.
+	if nowMs < s.DropAtMs && !diskLow && c.Phase == Complete && c.Move != s.Move {
 		return c, nil
 	}
 	if Covers(s, a.History, c) || c.Phase == Dropped && c.History != a.History {

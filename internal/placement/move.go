@@ -85,18 +85,16 @@ func Request(p *atollpb.Placement, r *atollpb.MoveRequest, at Moment) (*atollpb.
 	return next, nil
 }
 
-// Open starts the next attempt of a queued move, between the groups' present epochs. A stale copy in the target is no
-// longer listed afterwards, because the move replaces those rows.
+// Open starts the next attempt of a queued move, between the groups' present epochs. A stale copy in the target stays
+// listed, and the listing doesn't cover the rows that the attempt writes.
 func Open(p *atollpb.Placement, sourceEpoch, targetEpoch uint64, at Moment) (*atollpb.Placement, error) {
 	if p.GetRequest().GetState() != Queued {
 		return nil, errors.New("no move is queued")
 	}
 	next := clone(p)
 	next.Move = &atollpb.Move{Id: at.Revision, Target: p.Request.Target, SourceEpoch: sourceEpoch, TargetEpoch: targetEpoch, BegunMs: at.TimeMs}
-	next.Move.AnyHistory = StaleIn(p, next.Move.Target).GetAnyHistory()
 	next.Request.Attempts++
 	setState(next, Running, at)
-	unlist(next, next.Move.Target)
 	return next, nil
 }
 
@@ -151,7 +149,9 @@ func End(p *atollpb.Placement, state atollpb.MoveState, reason string, at Moment
 	}
 	next := clone(p)
 	if m := p.Move; m != nil {
-		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: at.TimeMs, AnyHistory: m.AnyHistory})
+		// If the attempt hasn't replaced an older copy in the target yet, that copy keeps its grace period.
+		older := StaleIn(p, m.Target)
+		list(next, &atollpb.StaleCopy{Group: m.Target, Move: m.Id, DropAtMs: max(at.TimeMs, older.GetDropAtMs()), AnyHistory: older.GetAnyHistory()})
 	}
 	next.Move, next.Request.Error = nil, reason
 	setState(next, state, at)
@@ -206,11 +206,12 @@ func setState(p *atollpb.Placement, state atollpb.MoveState, at Moment) {
 	p.Request.State, p.Request.ChangedMs = state, at.TimeMs
 }
 
-// place changes the owner, and remembers the previous one.
+// place changes the owner, whose copy is then no longer stale, and remembers the previous one.
 func place(p *atollpb.Placement, owner uint32, placedBy uint64, at Moment) {
 	p.Past = append(p.Past, &atollpb.PastOwner{Group: Owner(p), PlacedBy: p.PlacedBy, UntilMs: at.TimeMs})
 	p.Past = p.Past[max(len(p.Past)-PastMax, 0):]
 	p.Owner, p.PlacedBy, p.Assignment = owner, placedBy, nil
+	unlist(p, owner)
 }
 
 func list(p *atollpb.Placement, s *atollpb.StaleCopy) {

@@ -73,7 +73,7 @@ func TestLateReportOfADropKeepsANewerListing(t *testing.T) {
 	p, _ := Abort(opened(t, nil, 2, 9), 10, "", Moment{})
 	first := StaleIn(p, 2)
 	p, _ = Open(p, 1, 1, Moment{Revision: 12})
-	if StaleIn(p, 2) != nil || Covers(first, "h", Copy{Phase: Incoming, Move: 12, History: "h"}) {
+	if Covers(first, "h", Copy{Phase: Incoming, Move: 12, History: "h"}) {
 		t.Errorf("the rows of move 12 may be dropped: %v", p)
 	}
 	p, _ = Abort(p, 12, "", Moment{})
@@ -101,5 +101,29 @@ func TestCheckGroups(t *testing.T) {
 		if err := CheckGroups(group(3, 2), c.target, c.force); (err == nil) != c.ok || errors.Is(err, ErrNotReady) != c.temporary {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// The copy that a move left behind may be the only one, so an aborted move back must not shorten its grace period.
+func TestAbortKeepsTheGraceOfAnUntouchedCopy(t *testing.T) {
+	p, _ := Switch(opened(t, nil, 2, 9), 10, Caller{2, 1}, 900, Moment{})
+	p = opened(t, p, 1, 19)
+	old := Copy{SealedBy: 10, History: "h"}
+	due := func(c Copy, nowMs int64) bool {
+		_, s := Drop(Admission{Group: 1, Revision: 30, History: "h", Placement: p}, c, nowMs, false)
+		return s != nil
+	}
+	if due(old, 900) {
+		t.Error("the target of an open move drops its copy")
+	}
+	if done, _ := Switch(p, 20, Caller{1, 1}, 0, Moment{}); StaleIn(done, 1) != nil {
+		t.Errorf("the owner's copy is listed: %v", done)
+	}
+	p, _ = Abort(p, 20, "", Moment{TimeMs: 100})
+	if due(old, 899) || !due(old, 900) || LeftBehind(p, "h")[1] != old {
+		t.Errorf("the old copy has lost its grace period: %v", p)
+	}
+	if !due(Copy{Phase: Incoming, Move: 20, History: "h"}, 100) || !due(Copy{Move: 20, History: "h"}, 100) {
+		t.Error("the rows of the aborted attempt are kept")
 	}
 }

@@ -23,6 +23,9 @@ const (
 	moveBlockedMax = 2 * time.Minute // a queued move whose groups aren't ready for this long fails
 )
 
+// errFull means that the target of a move lacks disk space.
+var errFull = errors.New("full")
+
 // runMoves opens queued moves, and aborts the attempts that can't finish, while this node is the Raft leader. The
 // primaries do the rest.
 func (c *Controller) runMoves(ctx context.Context) {
@@ -166,10 +169,15 @@ func (s *moveScheduler) next(state *raftfsm.State, reports func([]uint64) []Repo
 		t.blocked = time.Time{}
 		return &raftfsm.OpenMove{MoveRef: stage.MoveRef}
 	}
+	// Running moves and aborted attempts take more space than they will keep.
+	full := errors.Is(err, errFull)
+	if full && len(arriving) > 1 {
+		return nil
+	}
 	if t.blocked.IsZero() {
 		t.blocked = now
 	}
-	if errors.Is(err, placement.ErrNotReady) && now.Sub(t.blocked) <= s.blockedMax {
+	if (errors.Is(err, placement.ErrNotReady) || full && request.Attempts > 0) && now.Sub(t.blocked) <= s.blockedMax {
 		return nil
 	}
 	return &raftfsm.AbortMove{MoveRef: stage.MoveRef, Final: true, Reason: raftfsm.MoveReason(err.Error())}
@@ -205,11 +213,11 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	for _, node := range append([]string{target.Primary}, target.Replicas...) {
 		report := find(reports, node)
 		if report.GetHealth().GetDiskFull() || report.State == atollpb.NodeState_NODE_STATE_READ_ONLY {
-			return fmt.Errorf("group %d is full: node %q refuses writes", target.Id, node)
+			return fmt.Errorf("group %d is %w: node %q refuses writes", target.Id, errFull, node)
 		}
 		// The rows are in the target's log as well as in its tables for a while.
 		if disk := report.GetDisk(); disk.GetCapacityBytes() > 0 && disk.FreeBytes < 2*size {
-			return fmt.Errorf("group %d is full: node %q has %d bytes free, and needs %d, twice the size of what is moving there", target.Id, node, disk.FreeBytes, 2*size)
+			return fmt.Errorf("group %d is %w: node %q has %d bytes free, and needs %d, twice the size of what is moving there", target.Id, errFull, node, disk.FreeBytes, 2*size)
 		}
 	}
 	return nil

@@ -147,5 +147,15 @@ func TestQueuedMoveToAFullGroupFails(t *testing.T) {
 	r.reports[1].Disk = &atollpb.DiskUse{CapacityBytes: 5000, FreeBytes: 1000}
 	r.after(0)
 	r.want(first, placement.Running, 1, "")
+	r.want(second, placement.Queued, 0, "")
+
+	// The space of an aborted attempt may come back, so its move waits for a while.
+	r.reports[1].Disk.FreeBytes = 500
+	r.apply(&raftfsm.AbortMove{MoveRef: raftfsm.MoveRefOf(r.fsm.State().Namespace(first))})
+	r.after(0)
 	r.want(second, placement.Failed, 0, "group 2 is full")
+	r.after(time.Second)
+	r.want(first, placement.Queued, 1, "")
+	r.after(moveBlockedMax + time.Second)
+	r.want(first, placement.Failed, 1, "group 2 is full")
 }

@@ -898,8 +898,7 @@ type Move struct {
 	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`
 	SourceEpoch   uint64                 `protobuf:"varint,3,opt,name=source_epoch,json=sourceEpoch,proto3" json:"source_epoch,omitempty"` // a new epoch in either group aborts the move
 	TargetEpoch   uint64                 `protobuf:"varint,4,opt,name=target_epoch,json=targetEpoch,proto3" json:"target_epoch,omitempty"`
-	BegunMs       int64                  `protobuf:"varint,5,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"`          // Unix milliseconds
-	AnyHistory    bool                   `protobuf:"varint,6,opt,name=any_history,json=anyHistory,proto3" json:"any_history,omitempty"` // the target's copy was listed with StaleCopy.any_history, so the move may replace it
+	BegunMs       int64                  `protobuf:"varint,5,opt,name=begun_ms,json=begunMs,proto3" json:"begun_ms,omitempty"` // Unix milliseconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -967,13 +966,6 @@ func (x *Move) GetBegunMs() int64 {
 		return x.BegunMs
 	}
 	return 0
-}
-
-func (x *Move) GetAnyHistory() bool {
-	if x != nil {
-		return x.AnyHistory
-	}
-	return false
 }
 
 // MoveRequest is an operator's request to move a namespace. The metadata leader opens attempts until one succeeds.
@@ -2453,15 +2445,13 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\n" +
 	"Assignment\x12\x1f\n" +
 	"\vbegin_empty\x18\x01 \x01(\bR\n" +
-	"beginEmpty\"\xb0\x01\n" +
+	"beginEmpty\"\x8f\x01\n" +
 	"\x04Move\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06target\x18\x02 \x01(\rR\x06target\x12!\n" +
 	"\fsource_epoch\x18\x03 \x01(\x04R\vsourceEpoch\x12!\n" +
 	"\ftarget_epoch\x18\x04 \x01(\x04R\vtargetEpoch\x12\x19\n" +
-	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\x12\x1f\n" +
-	"\vany_history\x18\x06 \x01(\bR\n" +
-	"anyHistory\"\xeb\x02\n" +
+	"\bbegun_ms\x18\x05 \x01(\x03R\abegunMs\"\xeb\x02\n" +
 	"\vMoveRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\rR\x06source\x12\x16\n" +
