@@ -63,7 +63,7 @@ func TestViewAtPointInTime(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			repo, err := openRepo(Config{}, t.TempDir())
+			repo, err := openRepo(Config{}, t.TempDir(), 1)
 			must(err)
 			must(repo.Claim(t.Context(), "c"))
 			for _, s := range c.stored {
