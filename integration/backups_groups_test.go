@@ -131,9 +131,12 @@ func TestBackupsOfGroups(t *testing.T) {
 	t.Parallel()
 	c := startBackedUpGroups(t)
 	for _, verb := range []string{"run", "show", "verify"} {
-		var list []struct{ Group uint32 }
+		var list struct {
+			Group  uint32
+			Others []struct{ Group uint32 } `json:"other_groups"`
+		}
 		cluster.Must(t, json.Unmarshal([]byte(c.meta.MustCLI("backup", verb, "--output", "json")), &list))
-		if fmt.Sprint(list) != "[{1} {2}]" {
+		if fmt.Sprint(list) != "{1 [{2}]}" {
 			t.Errorf("backup %s has covered the groups %v", verb, list)
 		}
 	}

@@ -19,6 +19,9 @@ type Table struct {
 	Header   []string
 	Rows     [][]string        // The cells as they are printed to a pipe.
 	terminal map[[2]int]string // The cells that are printed differently on a terminal, by row and column.
+	// TerminalColumns is the number of columns, at the end, that only a terminal shows. Scripts parse the piped table,
+	// so a released table gains no columns there.
+	TerminalColumns int
 }
 
 // Cell is a table cell, with one text for a pipe and one for a terminal. Scripts parse the piped text, so it must stay
@@ -110,7 +113,12 @@ func (t *Table) Add(values ...any) {
 // write prints the table in the form for a terminal or for a pipe.
 func (t *Table) write(to io.Writer, terminal bool) error {
 	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, strings.Join(t.Header, "\t"))
+	hidden := t.TerminalColumns
+	if terminal {
+		hidden = 0
+	}
+	line := func(cells []string) { fmt.Fprintln(w, strings.Join(cells[:len(cells)-hidden], "\t")) }
+	line(t.Header)
 	for r, row := range t.Rows {
 		row = slices.Clone(row)
 		for i := range row {
@@ -118,7 +126,7 @@ func (t *Table) write(to io.Writer, terminal bool) error {
 				row[i] = text
 			}
 		}
-		fmt.Fprintln(w, strings.Join(row, "\t"))
+		line(row)
 	}
 	return w.Flush()
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
@@ -12,6 +13,17 @@ func TestByteSize(t *testing.T) {
 	} {
 		if _, err := config.ParseSize(n.String()); n.String() != want || err != nil {
 			t.Errorf("%d is %q, want %q; parseSize: %v", uint64(n), n, want, err)
+		}
+	}
+}
+
+func TestTerminalColumns(t *testing.T) {
+	table := Row([]string{"NAME", "GROUP"}, "acme", 2)
+	table.TerminalColumns = 1
+	for terminal, want := range map[bool]string{true: "NAME  GROUP\nacme  2\n", false: "NAME\nacme\n"} {
+		var out strings.Builder
+		if err := table.write(&out, terminal); err != nil || out.String() != want {
+			t.Errorf("terminal %v: got %q, %v; want %q", terminal, out.String(), err, want)
 		}
 	}
 }

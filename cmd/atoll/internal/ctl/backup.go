@@ -144,7 +144,7 @@ func (a *adminCall) listBackups(ctx context.Context, group uint32) error {
 	return a.print(nil, t.Table)
 }
 
-// printBackups prints the details of each backup. The JSON output is a list if several groups were asked.
+// printBackups prints the details of each backup. The JSON output is always one backup, which lists the others.
 func (a *adminCall) printBackups(list []adminapi.Backup, several bool) error {
 	switch {
 	case len(list) == 0:
@@ -152,7 +152,10 @@ func (a *adminCall) printBackups(list []adminapi.Backup, several bool) error {
 	case !several:
 		return a.print(list[0], backupDetails(list[0]))
 	case a.StructuredOutput():
-		return a.print(list, nil)
+		return a.print(struct {
+			adminapi.Backup
+			Others []adminapi.Backup `json:"other_groups,omitempty"`
+		}{list[0], list[1:]}, nil)
 	}
 	var tables []*cli.Table
 	for _, b := range list {

@@ -62,17 +62,18 @@ func groupPrefix(group uint32, err error) string {
 	return prefix
 }
 
-// backupTable is a table that ends with a GROUP column if it covers several groups.
+// backupTable is a table that ends with a GROUP column for terminals if it covers several groups.
 type backupTable struct {
 	*cli.Table
 	several bool
 }
 
 func newBackupTable(several bool, header ...string) backupTable {
+	t := &cli.Table{Header: header}
 	if several {
-		header = append(header, "GROUP")
+		t.Header, t.TerminalColumns = append(header, "GROUP"), 1
 	}
-	return backupTable{&cli.Table{Header: header}, several}
+	return backupTable{t, several}
 }
 
 func (t backupTable) add(group uint32, values ...any) {

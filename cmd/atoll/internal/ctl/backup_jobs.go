@@ -184,12 +184,11 @@ func (a *adminCall) verifyBackups(ctx context.Context, groups []uint32, name str
 		return all.State, err
 	})
 	err := errors.Join(notStarted, failed)
-	switch {
-	case len(states) == 0:
-	case t.several:
-		err = errors.Join(err, a.print(states, t.Table))
-	default:
-		err = errors.Join(err, a.print(states[0], t.Table))
+	if len(states) > 0 {
+		err = errors.Join(err, a.print(struct {
+			adminapi.BackupState
+			Others []adminapi.BackupState `json:"other_groups,omitempty"`
+		}{states[0], states[1:]}, t.Table))
 	}
 	for _, s := range states {
 		for _, d := range s.Damaged {

@@ -31,10 +31,9 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 
 func groupTable(list ...adminapi.Group) *cli.Table {
 	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING"}}
-	// A cluster that doesn't use placement prints the same columns as older releases.
 	placed := slices.ContainsFunc(list, func(g adminapi.Group) bool { return g.ID > 1 || g.Draining || len(g.Labels) > 0 })
 	if placed {
-		t.Header = append(t.Header, "DRAINING", "LABELS")
+		t.Header, t.TerminalColumns = append(t.Header, "DRAINING", "LABELS"), 2
 	}
 	for _, g := range list {
 		row := []any{g.ID, g.Primary, g.Replicas, g.Epoch, promoting(g)}

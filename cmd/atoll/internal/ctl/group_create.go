@@ -91,13 +91,13 @@ func labelsText(labels map[string]string) string {
 	return strings.Join(parts, ",")
 }
 
-// addGroupColumn appends a GROUP column to a table that has one row for each element of list. If all elements are in
-// group 1 it adds nothing, so that a cluster with one group prints the same columns as older releases.
+// addGroupColumn appends a GROUP column for terminals to a table that has one row for each element of list. If all
+// elements are in group 1 it adds nothing.
 func addGroupColumn[T any](t *cli.Table, list []T, group func(T) uint32) {
 	if !slices.ContainsFunc(list, func(element T) bool { return group(element) > 1 }) {
 		return
 	}
-	t.Header = append(t.Header, "GROUP")
+	t.Header, t.TerminalColumns = append(t.Header, "GROUP"), 1
 	for i, element := range list {
 		cell := "-"
 		if id := group(element); id != 0 {
