@@ -58,10 +58,6 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 	return s.n.backups.Handle(ctx, r)
 }
 
-func (s *replicationServer) Move(stream atollpb.Replication_MoveServer) error {
-	return s.n.moves.Receive(stream)
-}
-
 // Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
 func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())

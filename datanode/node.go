@@ -114,7 +114,7 @@ func (n *Node) openParts() error {
 	}
 	n.meta = membership.NewClient(n.conns, n.views, n.seeds)
 	n.member = replication.NewMember(replication.Config{
-		FS: vfs.Default, Dir: n.cfg.Dir, GroupID: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
+		FS: vfs.Default, Dir: n.cfg.Dir, JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
 		Peers: n.placement, NoteData: n.identity.NoteData, BeginEpoch: n.beginEpoch, Lease: n.askLease, TimeoutScale: n.cfg.TimeoutScale,
@@ -199,6 +199,7 @@ func (n *Node) discardRefused(ctx context.Context) error {
 // Register adds the node's gRPC services to s.
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
+	atollpb.RegisterTransferServer(s, transferServer{n: n})
 }
 
 // startupViewWait is how long a starting node waits for its view to reach the revision at which it joined.

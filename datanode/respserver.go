@@ -48,7 +48,7 @@ func (n *Node) buildServer() error {
 		Yield: n.yield, Log: n.cfg.Log,
 	})
 	n.relay = relay.New(relay.Config{
-		GroupID: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
+		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
 		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.hasApplied, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
 	})
 	n.executor = ex

@@ -13,8 +13,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// ChangeMove implements atollpb.MetadataServer. A gRPC error means that the caller should retry.
-func (s *metadataService) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (*atollpb.ChangeMoveResponse, error) {
+// moveService implements atollpb.MoveControlServer.
+type moveService struct {
+	atollpb.UnimplementedMoveControlServer
+	node *Node
+}
+
+// ChangeMove proposes a primary's request. A gRPC error means that the caller should retry.
+func (s *moveService) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (*atollpb.ChangeMoveResponse, error) {
 	raft := s.node.consensus
 	if r.ClusterId != raft.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.NodeId, consensus.ErrForeign)

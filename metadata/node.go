@@ -110,6 +110,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterConsensusServer(s, &consensusService{node: n})
 	atollpb.RegisterMetadataServer(s, &metadataService{node: n})
+	atollpb.RegisterMoveControlServer(s, &moveService{node: n})
 	if n.config.Identity != nil {
 		atollpb.RegisterEnrolmentServer(s, &enrolmentService{node: n, lookups: make(chan struct{}, lookupsMax)})
 	}

@@ -131,9 +131,9 @@ type ConfigureGroup struct {
 	MinInSync        uint64
 	FailoverAfterMs  int64
 	Failover         Switch
-	ExpectedRevision uint64     // compare-and-set on Group.ModifiedRevision; 0 skips the check
-	Labels           []SetLabel // Added in version 2 of the command.
-	Draining         Switch     // A draining group takes no new namespaces.
+	ExpectedRevision uint64      // compare-and-set on Group.ModifiedRevision; 0 skips the check
+	Labels           *[]SetLabel // Added in version 2 of the command. A pointer keeps this released type comparable.
+	Draining         Switch      // A draining group takes no new namespaces.
 }
 
 func (c *ConfigureGroup) fields(f *fields) {
@@ -143,15 +143,25 @@ func (c *ConfigureGroup) fields(f *fields) {
 	enum(f, &c.Failover)
 	f.u64(&c.ExpectedRevision)
 	if f.version >= 2 {
-		list(f, &c.Labels, func(l *SetLabel) { l.fields(f) })
+		labels := c.labels()
+		if list(f, &labels, func(l *SetLabel) { l.fields(f) }); f.reading && len(labels) > 0 {
+			c.Labels = &labels
+		}
 		enum(f, &c.Draining)
 	}
+}
+
+func (c *ConfigureGroup) labels() []SetLabel {
+	if c.Labels == nil {
+		return nil
+	}
+	return *c.Labels
 }
 
 func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	old := t.Group(c.GroupID)
 	// Labels and draining need no failover configuration, which a group without nodes lacks.
-	placementOnly := (len(c.Labels) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
+	placementOnly := (len(c.labels()) > 0 || c.Draining != Unchanged) && c.MinInSync == 0 && c.FailoverAfterMs == 0 && c.Failover == Unchanged
 	_, r, err := t.recordOf(c.GroupID)
 	if err != nil && (old == nil || !placementOnly) {
 		return Result{}, err
@@ -161,7 +171,7 @@ func (c *ConfigureGroup) apply(t *txn) (Result, *Error) {
 	}
 	group := clone(old)
 	next, err := c.configure(r, t.index)
-	if err := cmp.Or(err, validateSwitch("draining", c.Draining), setLabels("group", &group.Labels, c.Labels)); err != nil {
+	if err := cmp.Or(err, validateSwitch("draining", c.Draining), setLabels("group", &group.Labels, c.labels())); err != nil {
 		return Result{}, err
 	}
 	c.Draining.apply(&group.Draining)

@@ -116,6 +116,15 @@ func (c *Client) TryFor(ctx context.Context, each time.Duration, f func(context.
 	return c.tryConn(ctx, each, func(ctx context.Context, p probe) error { return f(ctx, atollpb.NewMetadataClient(p)) })
 }
 
+// ChangeMove sends r to one metadata node after another until one answers.
+func (c *Client) ChangeMove(ctx context.Context, r *atollpb.ChangeMoveRequest) (reply *atollpb.ChangeMoveResponse, err error) {
+	_, err = c.tryConn(ctx, callTimeout, func(ctx context.Context, p probe) (err error) {
+		reply, err = atollpb.NewMoveControlClient(p).ChangeMove(ctx, r)
+		return err
+	})
+	return reply, err
+}
+
 // tryConn is like TryFor, for any gRPC service of the metadata nodes.
 func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
 	errs := errNoMetadata

@@ -45,12 +45,13 @@ type Message struct {
 // size returns the bytes that a message counts for in a queue.
 func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + 64 }
 
-// Config holds a Relay's dependencies. Every field must be set.
+// Config holds a Relay's dependencies. Every field except one of GroupID and JoinedGroup must be set.
 type Config struct {
-	GroupID   func() uint32
-	NodeID    string
-	ClusterID func() string // empty before the node has joined
-	Views     *tenant.Views
+	GroupID     uint32        // The id of this node's group, if JoinedGroup is nil.
+	JoinedGroup func() uint32 // Returns the id of this node's group, which is known once the node has joined.
+	NodeID      string
+	ClusterID   func() string // empty before the node has joined
+	Views       *tenant.Views
 	// Conn returns a shared connection to a cluster address. The relay must not close the connection.
 	Conn func(address string) (grpc.ClientConnInterface, error)
 	// Deliver passes a message from another node to this node's subscribers.
@@ -151,7 +152,11 @@ func (r *Relay) membersOf(v *tenant.View) []string {
 	if v == nil {
 		return nil
 	}
-	g := v.Group(r.cfg.GroupID())
+	id := r.cfg.GroupID
+	if r.cfg.JoinedGroup != nil {
+		id = r.cfg.JoinedGroup()
+	}
+	g := v.Group(id)
 	return append(slices.Clone(g.GetReplicas()), g.GetPrimary())
 }
 

@@ -136,7 +136,7 @@ func group(t *testing.T, size int) []*node {
 		}
 		n := &node{t: t, addr: porttest.Addr(t), heard: make(chan string, 10_000)}
 		n.Relay = New(Config{
-			GroupID: func() uint32 { return groupID }, NodeID: fmt.Sprint("n", i+1), ClusterID: func() string { return "c" }, Views: views, Conn: conns(t),
+			GroupID: groupID, NodeID: fmt.Sprint("n", i+1), ClusterID: func() string { return "c" }, Views: views, Conn: conns(t),
 			Deliver: func(m *Message) { n.heard <- fmt.Sprint(m.Namespace, " ", string(m.Payload)) },
 			Shows:   func(index uint64) bool { return index <= n.applied.Load() },
 			WaitApplied: func(ctx context.Context, index uint64) error {

@@ -159,7 +159,7 @@ func (n *node) start() {
 		log = n.log
 	}
 	n.member = NewMember(Config{
-		FS: fs, Dir: n.dir, GroupID: func() uint32 { return testGroup }, NodeID: n.id, Incarnation: n.id, BootID: n.boot, HadData: n.hadData,
+		FS: fs, Dir: n.dir, GroupID: testGroup, NodeID: n.id, Incarnation: n.id, BootID: n.boot, HadData: n.hadData,
 		ClusterAddr: n.id, ClusterID: func() string { return "c" }, Views: n.views,
 		Options: n.options(fs, log),
 		Peers: func() Placement {

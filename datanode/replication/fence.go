@@ -21,8 +21,8 @@ func (m *Member) checkTarget(clusterID, nodeID string, groupID uint32) error {
 	if err := to.CheckIDs(m.cfg.ClusterID(), m.cfg.NodeID); err != nil {
 		return err
 	}
-	if groupID != m.cfg.GroupID() {
-		return status.Errorf(codes.FailedPrecondition, "group_id: this node is in group %d", m.cfg.GroupID())
+	if groupID != m.GroupID() {
+		return status.Errorf(codes.FailedPrecondition, "group_id: this node is in group %d", m.GroupID())
 	}
 	return nil
 }

@@ -250,7 +250,7 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 	}
 	if v := f.m.cfg.Views.Current(); v != nil {
 		h.ViewRevision = v.Revision()
-		h.Epoch = v.Group(f.m.cfg.GroupID()).GetEpoch()
+		h.Epoch = v.Group(f.m.GroupID()).GetEpoch()
 	}
 	if s != nil {
 		st, applied := s.Log().State(), s.Applied()

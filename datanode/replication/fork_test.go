@@ -173,7 +173,7 @@ type fixture struct {
 func newFixture(t *testing.T, fs vfs.FS) *fixture {
 	n := savetest.New(t, fs, nil)
 	m := NewMember(Config{
-		FS: fs, Dir: savetest.Root, GroupID: func() uint32 { return testGroup }, NodeID: "a", Incarnation: "a", Views: n.Views, Options: n.Options,
+		FS: fs, Dir: savetest.Root, GroupID: testGroup, NodeID: "a", Incarnation: "a", Views: n.Views, Options: n.Options,
 		ClusterID: func() string { return "c" }, Now: n.Now, Logger: slog.New(slog.DiscardHandler),
 	})
 	m.current.Store(n.Store)

@@ -305,7 +305,7 @@ func (r *leaderState) renewLease(ctx context.Context, known uint64) {
 	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(metadataTimeout))
 	defer cancel()
 	asked := r.clock()
-	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.cfg.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
+	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
 	if err != nil || !confirmed {
 		return // The replicas can also grant the lease, so this is no failure.
 	}
@@ -323,7 +323,7 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 		kind = atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE
 	}
 	reply, err := r.m.cfg.ChangeGroup(ctx, &atollpb.ChangeGroupRequest{
-		GroupId: r.m.cfg.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, Kind: kind, RecordRevision: c.Revision, Member: c.Member.Message(),
+		GroupId: r.m.GroupID(), Primary: r.self.Message(), Epoch: r.epoch, Kind: kind, RecordRevision: c.Revision, Member: c.Member.Message(),
 	})
 	switch {
 	case err != nil:
@@ -335,7 +335,7 @@ func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
 		// Wait for the view with the new in-sync set, or the next tick would request the same change.
 		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision())
 		if err == nil && v != nil {
-			if record, ok := group.RecordOf(v.Group(r.m.cfg.GroupID())); ok {
+			if record, ok := group.RecordOf(v.Group(r.m.GroupID())); ok {
 				if err := r.updateRecord(record); err != nil {
 					r.m.cfg.Logger.Error("can't persist the primary's state", "err", err)
 				}

@@ -24,11 +24,12 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config configures a Member. Every field except Lost and TimeoutScale must be set.
+// Config configures a Member. Every field except Lost, TimeoutScale, and one of GroupID and JoinedGroup must be set.
 type Config struct {
 	FS          vfs.FS
 	Dir         string        // The data directory, with generations/, checkpoints/, saves/ and CURRENT.
-	GroupID     func() uint32 // Returns the id of this node's replication group, which is known once the node has joined.
+	GroupID     uint32        // The id of this node's replication group, if JoinedGroup is nil.
+	JoinedGroup func() uint32 // Returns the id of this node's group, which is known once the node has joined.
 	NodeID      string
 	Incarnation string
 	ClusterAddr string        // The address that this node registers with the metadata service.
@@ -155,7 +156,12 @@ func NewMember(c Config) *Member {
 
 // GroupID returns the id of the member's group. A new node learns the id when it first joins, which is before it has a
 // view or a store, so callers must not keep a result from before then.
-func (m *Member) GroupID() uint32 { return m.cfg.GroupID() }
+func (m *Member) GroupID() uint32 {
+	if m.cfg.JoinedGroup != nil {
+		return m.cfg.JoinedGroup()
+	}
+	return m.cfg.GroupID
+}
 
 // Store returns the node's current store, or nil if there is none yet. A full sync may close the store at any time, so
 // callers must check the result of Store.Enter.
@@ -336,7 +342,7 @@ func (m *Member) placement() Placement {
 	if v == nil || p.Group.GetModifiedRevision() > v.Revision() {
 		return p
 	}
-	return Placement{Group: v.Group(m.cfg.GroupID()), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
+	return Placement{Group: v.Group(m.GroupID()), Nodes: slices.Collect(v.Nodes()), Revision: p.Revision}
 }
 
 func (p Placement) address(id string) string {

@@ -181,7 +181,7 @@ func (m *Member) Enlisted(v *tenant.View) bool {
 	if v.Cluster().GetFormatVersion() < 2 {
 		return true
 	}
-	g := v.Group(m.cfg.GroupID())
+	g := v.Group(m.GroupID())
 	r, ok := group.RecordOf(g)
 	if !ok {
 		return g.GetPrimary() != m.cfg.NodeID

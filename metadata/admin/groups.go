@@ -101,7 +101,7 @@ func (a *api) updateGroup(ctx context.Context, in *updateGroupInput) (*tagged[ad
 		Draining: switchOf(in.Body.Draining),
 	}
 	if in.Body.Labels != nil {
-		command.Labels = labelChanges(*in.Body.Labels)
+		command.Labels = new(labelChanges(*in.Body.Labels))
 	}
 	result, state, err := a.proposeAndRead(ctx, command, in.ChangeParams)
 	if err != nil {

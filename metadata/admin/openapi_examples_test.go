@@ -184,7 +184,7 @@ func (w *world) prepare(op *huma.Operation, path string) string {
 	case strings.Contains(path, "backups"):
 		w.scheduleBackups()
 	case op.OperationID == "create-namespace", op.OperationID == "balance-cluster":
-		w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
+		w.must(&raftfsm.ConfigureGroup{GroupID: 1, Labels: &[]raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
 	case op.OperationID == "remove-group", op.OperationID == "drain-group":
 		w.must(&raftfsm.CreateGroup{Labels: []raftfsm.SetLabel{{Key: "disk", Value: "nvme"}}})
 		id = "2"

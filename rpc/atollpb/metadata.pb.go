@@ -4972,7 +4972,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13CONTACT_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fCONTACT_ANSWERS\x10\x01\x12\x13\n" +
 	"\x0fCONTACT_REFUSED\x10\x02\x12\x12\n" +
-	"\x0eCONTACT_SILENT\x10\x032\xda\x04\n" +
+	"\x0eCONTACT_SILENT\x10\x032\x91\x04\n" +
 	"\bMetadata\x125\n" +
 	"\x04Join\x12\x15.atoll.v1.JoinRequest\x1a\x16.atoll.v1.JoinResponse\x126\n" +
 	"\x05Watch\x12\x16.atoll.v1.WatchRequest\x1a\x13.atoll.v1.ViewFrame0\x01\x12;\n" +
@@ -4983,7 +4983,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vChangeGroup\x12\x1c.atoll.v1.ChangeGroupRequest\x1a\x1d.atoll.v1.ChangeGroupResponse\x12A\n" +
 	"\bHandOver\x12\x19.atoll.v1.HandOverRequest\x1a\x1a.atoll.v1.HandOverResponse\x12G\n" +
 	"\n" +
-	"Namespaces\x12\x1b.atoll.v1.NamespacesRequest\x1a\x1c.atoll.v1.NamespacesResponse\x12G\n" +
+	"Namespaces\x12\x1b.atoll.v1.NamespacesRequest\x1a\x1c.atoll.v1.NamespacesResponse2V\n" +
+	"\vMoveControl\x12G\n" +
 	"\n" +
 	"ChangeMove\x12\x1b.atoll.v1.ChangeMoveRequest\x1a\x1c.atoll.v1.ChangeMoveResponse2\xda\x03\n" +
 	"\tConsensus\x12>\n" +
@@ -5131,7 +5132,7 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	11, // 48: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
 	15, // 49: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
 	35, // 50: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 51: atoll.v1.Metadata.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	13, // 51: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
 	39, // 52: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
 	41, // 53: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
 	43, // 54: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
@@ -5147,7 +5148,7 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	12, // 64: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
 	16, // 65: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
 	38, // 66: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 67: atoll.v1.Metadata.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	14, // 67: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
 	40, // 68: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
 	42, // 69: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
 	44, // 70: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
@@ -5177,7 +5178,7 @@ func file_atoll_v1_metadata_proto_init() {
 			NumEnums:      8,
 			NumMessages:   51,
 			NumExtensions: 0,
-			NumServices:   2,
+			NumServices:   3,
 		},
 		GoTypes:           file_atoll_v1_metadata_proto_goTypes,
 		DependencyIndexes: file_atoll_v1_metadata_proto_depIdxs,

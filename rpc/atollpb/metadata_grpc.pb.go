@@ -29,7 +29,6 @@ const (
 	Metadata_ChangeGroup_FullMethodName = "/atoll.v1.Metadata/ChangeGroup"
 	Metadata_HandOver_FullMethodName    = "/atoll.v1.Metadata/HandOver"
 	Metadata_Namespaces_FullMethodName  = "/atoll.v1.Metadata/Namespaces"
-	Metadata_ChangeMove_FullMethodName  = "/atoll.v1.Metadata/ChangeMove"
 )
 
 // MetadataClient is the client API for Metadata service.
@@ -54,8 +53,6 @@ type MetadataClient interface {
 	HandOver(ctx context.Context, in *HandOverRequest, opts ...grpc.CallOption) (*HandOverResponse, error)
 	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(ctx context.Context, in *NamespacesRequest, opts ...grpc.CallOption) (*NamespacesResponse, error)
-	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
-	ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error)
 }
 
 type metadataClient struct {
@@ -155,16 +152,6 @@ func (c *metadataClient) Namespaces(ctx context.Context, in *NamespacesRequest, 
 	return out, nil
 }
 
-func (c *metadataClient) ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ChangeMoveResponse)
-	err := c.cc.Invoke(ctx, Metadata_ChangeMove_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 // MetadataServer is the server API for Metadata service.
 // All implementations must embed UnimplementedMetadataServer
 // for forward compatibility.
@@ -187,8 +174,6 @@ type MetadataServer interface {
 	HandOver(context.Context, *HandOverRequest) (*HandOverResponse, error)
 	// Namespaces carries the NAMESPACE command of RESP admins, and the settings that tenants change in their own namespace.
 	Namespaces(context.Context, *NamespacesRequest) (*NamespacesResponse, error)
-	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
-	ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error)
 	mustEmbedUnimplementedMetadataServer()
 }
 
@@ -222,9 +207,6 @@ func (UnimplementedMetadataServer) HandOver(context.Context, *HandOverRequest) (
 }
 func (UnimplementedMetadataServer) Namespaces(context.Context, *NamespacesRequest) (*NamespacesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Namespaces not implemented")
-}
-func (UnimplementedMetadataServer) ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ChangeMove not implemented")
 }
 func (UnimplementedMetadataServer) mustEmbedUnimplementedMetadataServer() {}
 func (UnimplementedMetadataServer) testEmbeddedByValue()                  {}
@@ -384,24 +366,6 @@ func _Metadata_Namespaces_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Metadata_ChangeMove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ChangeMoveRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(MetadataServer).ChangeMove(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Metadata_ChangeMove_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(MetadataServer).ChangeMove(ctx, req.(*ChangeMoveRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 // Metadata_ServiceDesc is the grpc.ServiceDesc for Metadata service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -437,10 +401,6 @@ var Metadata_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Namespaces",
 			Handler:    _Metadata_Namespaces_Handler,
 		},
-		{
-			MethodName: "ChangeMove",
-			Handler:    _Metadata_ChangeMove_Handler,
-		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -449,6 +409,114 @@ var Metadata_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 	},
+	Metadata: "atoll/v1/metadata.proto",
+}
+
+const (
+	MoveControl_ChangeMove_FullMethodName = "/atoll.v1.MoveControl/ChangeMove"
+)
+
+// MoveControlClient is the client API for MoveControl service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// MoveControl is the service of the metadata nodes for moves of namespaces. Since format version 3.
+type MoveControlClient interface {
+	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
+	ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error)
+}
+
+type moveControlClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewMoveControlClient(cc grpc.ClientConnInterface) MoveControlClient {
+	return &moveControlClient{cc}
+}
+
+func (c *moveControlClient) ChangeMove(ctx context.Context, in *ChangeMoveRequest, opts ...grpc.CallOption) (*ChangeMoveResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ChangeMoveResponse)
+	err := c.cc.Invoke(ctx, MoveControl_ChangeMove_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// MoveControlServer is the server API for MoveControl service.
+// All implementations must embed UnimplementedMoveControlServer
+// for forward compatibility.
+//
+// MoveControl is the service of the metadata nodes for moves of namespaces. Since format version 3.
+type MoveControlServer interface {
+	// ChangeMove ends a namespace's move, or records that a stale copy was dropped, at the request of a group's primary. It is safe to retry.
+	ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error)
+	mustEmbedUnimplementedMoveControlServer()
+}
+
+// UnimplementedMoveControlServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedMoveControlServer struct{}
+
+func (UnimplementedMoveControlServer) ChangeMove(context.Context, *ChangeMoveRequest) (*ChangeMoveResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeMove not implemented")
+}
+func (UnimplementedMoveControlServer) mustEmbedUnimplementedMoveControlServer() {}
+func (UnimplementedMoveControlServer) testEmbeddedByValue()                     {}
+
+// UnsafeMoveControlServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to MoveControlServer will
+// result in compilation errors.
+type UnsafeMoveControlServer interface {
+	mustEmbedUnimplementedMoveControlServer()
+}
+
+func RegisterMoveControlServer(s grpc.ServiceRegistrar, srv MoveControlServer) {
+	// If the following call panics, it indicates UnimplementedMoveControlServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&MoveControl_ServiceDesc, srv)
+}
+
+func _MoveControl_ChangeMove_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeMoveRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MoveControlServer).ChangeMove(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: MoveControl_ChangeMove_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MoveControlServer).ChangeMove(ctx, req.(*ChangeMoveRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// MoveControl_ServiceDesc is the grpc.ServiceDesc for MoveControl service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var MoveControl_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "atoll.v1.MoveControl",
+	HandlerType: (*MoveControlServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ChangeMove",
+			Handler:    _MoveControl_ChangeMove_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "atoll/v1/metadata.proto",
 }
 

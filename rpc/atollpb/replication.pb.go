@@ -5845,7 +5845,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x11BACKUPS_OP_VERIFY\x10\x05\x12\x14\n" +
 	"\x10BACKUPS_OP_PROBE\x10\x06\x12\x14\n" +
 	"\x10BACKUPS_OP_CLAIM\x10\a\x12\x16\n" +
-	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xfd\x06\n" +
+	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xc9\x06\n" +
 	"\vReplication\x12<\n" +
 	"\x06Follow\x12\x15.atoll.v1.SinkMessage\x1a\x17.atoll.v1.SourceMessage(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.atoll.v1.SnapshotRequest\x1a\x17.atoll.v1.SnapshotFrame0\x01\x12B\n" +
@@ -5859,7 +5859,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04Lost\x12\x15.atoll.v1.LostRequest\x1a\x16.atoll.v1.LostResponse\x12>\n" +
 	"\aUnflush\x12\x18.atoll.v1.UnflushRequest\x1a\x19.atoll.v1.UnflushResponse\x12>\n" +
 	"\aRestore\x12\x18.atoll.v1.RestoreRequest\x1a\x19.atoll.v1.RestoreResponse\x12>\n" +
-	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse\x122\n" +
+	"\aBackups\x12\x18.atoll.v1.BackupsRequest\x1a\x19.atoll.v1.BackupsResponse2>\n" +
+	"\bTransfer\x122\n" +
 	"\x04Move\x12\x13.atoll.v1.MoveFrame\x1a\x11.atoll.v1.MoveAck(\x010\x01B.Z,github.com/atolldb/atoll/rpc/atollpb;atollpbb\x06proto3"
 
 var (
@@ -6019,7 +6020,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	45, // 66: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
 	55, // 67: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
 	57, // 68: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	63, // 69: atoll.v1.Replication.Move:input_type -> atoll.v1.MoveFrame
+	63, // 69: atoll.v1.Transfer.Move:input_type -> atoll.v1.MoveFrame
 	17, // 70: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
 	27, // 71: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
 	35, // 72: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
@@ -6033,7 +6034,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	46, // 80: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
 	56, // 81: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
 	58, // 82: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	64, // 83: atoll.v1.Replication.Move:output_type -> atoll.v1.MoveAck
+	64, // 83: atoll.v1.Transfer.Move:output_type -> atoll.v1.MoveAck
 	70, // [70:84] is the sub-list for method output_type
 	56, // [56:70] is the sub-list for method input_type
 	56, // [56:56] is the sub-list for extension type_name
@@ -6080,7 +6081,7 @@ func file_atoll_v1_replication_proto_init() {
 			NumEnums:      8,
 			NumMessages:   58,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_atoll_v1_replication_proto_goTypes,
 		DependencyIndexes: file_atoll_v1_replication_proto_depIdxs,

@@ -34,7 +34,6 @@ const (
 	Replication_Unflush_FullMethodName  = "/atoll.v1.Replication/Unflush"
 	Replication_Restore_FullMethodName  = "/atoll.v1.Replication/Restore"
 	Replication_Backups_FullMethodName  = "/atoll.v1.Replication/Backups"
-	Replication_Move_FullMethodName     = "/atoll.v1.Replication/Move"
 )
 
 // ReplicationClient is the client API for Replication service.
@@ -69,8 +68,6 @@ type ReplicationClient interface {
 	Restore(ctx context.Context, in *RestoreRequest, opts ...grpc.CallOption) (*RestoreResponse, error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(ctx context.Context, in *BackupsRequest, opts ...grpc.CallOption) (*BackupsResponse, error)
-	// Move transfers a namespace from the primary of its group to the primary of another. Since format version 3.
-	Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error)
 }
 
 type replicationClient struct {
@@ -250,19 +247,6 @@ func (c *replicationClient) Backups(ctx context.Context, in *BackupsRequest, opt
 	return out, nil
 }
 
-func (c *replicationClient) Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Replication_ServiceDesc.Streams[7], Replication_Move_FullMethodName, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	x := &grpc.GenericClientStream[MoveFrame, MoveAck]{ClientStream: stream}
-	return x, nil
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_MoveClient = grpc.BidiStreamingClient[MoveFrame, MoveAck]
-
 // ReplicationServer is the server API for Replication service.
 // All implementations must embed UnimplementedReplicationServer
 // for forward compatibility.
@@ -295,8 +279,6 @@ type ReplicationServer interface {
 	Restore(context.Context, *RestoreRequest) (*RestoreResponse, error)
 	// Backups assigns the cluster's backups to the node for a while, or asks about them. The metadata leader assigns them to one node at a time.
 	Backups(context.Context, *BackupsRequest) (*BackupsResponse, error)
-	// Move transfers a namespace from the primary of its group to the primary of another. Since format version 3.
-	Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error
 	mustEmbedUnimplementedReplicationServer()
 }
 
@@ -345,9 +327,6 @@ func (UnimplementedReplicationServer) Restore(context.Context, *RestoreRequest) 
 }
 func (UnimplementedReplicationServer) Backups(context.Context, *BackupsRequest) (*BackupsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Backups not implemented")
-}
-func (UnimplementedReplicationServer) Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error {
-	return status.Error(codes.Unimplemented, "method Move not implemented")
 }
 func (UnimplementedReplicationServer) mustEmbedUnimplementedReplicationServer() {}
 func (UnimplementedReplicationServer) testEmbeddedByValue()                     {}
@@ -539,13 +518,6 @@ func _Replication_Backups_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Replication_Move_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(ReplicationServer).Move(&grpc.GenericServerStream[MoveFrame, MoveAck]{ServerStream: stream})
-}
-
-// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type Replication_MoveServer = grpc.BidiStreamingServer[MoveFrame, MoveAck]
-
 // Replication_ServiceDesc is the grpc.ServiceDesc for Replication service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -617,9 +589,105 @@ var Replication_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Replication_Edits_Handler,
 			ServerStreams: true,
 		},
+	},
+	Metadata: "atoll/v1/replication.proto",
+}
+
+const (
+	Transfer_Move_FullMethodName = "/atoll.v1.Transfer/Move"
+)
+
+// TransferClient is the client API for Transfer service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Transfer is the service of the data nodes for moves of namespaces. Since format version 3.
+type TransferClient interface {
+	// Move transfers a namespace from the primary of its group to the primary of another.
+	Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error)
+}
+
+type transferClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewTransferClient(cc grpc.ClientConnInterface) TransferClient {
+	return &transferClient{cc}
+}
+
+func (c *transferClient) Move(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[MoveFrame, MoveAck], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Transfer_ServiceDesc.Streams[0], Transfer_Move_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[MoveFrame, MoveAck]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Transfer_MoveClient = grpc.BidiStreamingClient[MoveFrame, MoveAck]
+
+// TransferServer is the server API for Transfer service.
+// All implementations must embed UnimplementedTransferServer
+// for forward compatibility.
+//
+// Transfer is the service of the data nodes for moves of namespaces. Since format version 3.
+type TransferServer interface {
+	// Move transfers a namespace from the primary of its group to the primary of another.
+	Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error
+	mustEmbedUnimplementedTransferServer()
+}
+
+// UnimplementedTransferServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedTransferServer struct{}
+
+func (UnimplementedTransferServer) Move(grpc.BidiStreamingServer[MoveFrame, MoveAck]) error {
+	return status.Error(codes.Unimplemented, "method Move not implemented")
+}
+func (UnimplementedTransferServer) mustEmbedUnimplementedTransferServer() {}
+func (UnimplementedTransferServer) testEmbeddedByValue()                  {}
+
+// UnsafeTransferServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to TransferServer will
+// result in compilation errors.
+type UnsafeTransferServer interface {
+	mustEmbedUnimplementedTransferServer()
+}
+
+func RegisterTransferServer(s grpc.ServiceRegistrar, srv TransferServer) {
+	// If the following call panics, it indicates UnimplementedTransferServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Transfer_ServiceDesc, srv)
+}
+
+func _Transfer_Move_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TransferServer).Move(&grpc.GenericServerStream[MoveFrame, MoveAck]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Transfer_MoveServer = grpc.BidiStreamingServer[MoveFrame, MoveAck]
+
+// Transfer_ServiceDesc is the grpc.ServiceDesc for Transfer service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Transfer_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "atoll.v1.Transfer",
+	HandlerType: (*TransferServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
 		{
 			StreamName:    "Move",
-			Handler:       _Replication_Move_Handler,
+			Handler:       _Transfer_Move_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

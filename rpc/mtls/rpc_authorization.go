@@ -28,10 +28,10 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		return []Role{Data, Meta}, false, true
 	case atollpb.Enrolment_Renew_FullMethodName,
 		atollpb.Metadata_Join_FullMethodName, atollpb.Metadata_Watch_FullMethodName,
-		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.Metadata_ChangeMove_FullMethodName,
+		atollpb.Metadata_BeginEpoch_FullMethodName, atollpb.Metadata_Namespaces_FullMethodName, atollpb.MoveControl_ChangeMove_FullMethodName,
 		atollpb.Replication_Follow_FullMethodName, atollpb.Replication_Snapshot_FullMethodName,
 		atollpb.Replication_Forward_FullMethodName, atollpb.Replication_Session_FullMethodName, atollpb.Replication_Publish_FullMethodName,
-		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.Replication_Move_FullMethodName:
+		atollpb.Replication_Edits_FullMethodName, atollpb.Replication_PutBack_FullMethodName, atollpb.Transfer_Move_FullMethodName:
 		return []Role{Data}, false, true
 	case atollpb.Consensus_Propose_FullMethodName, atollpb.Consensus_ReadIndex_FullMethodName,
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
@@ -45,7 +45,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
-	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") {
+	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName {
 		return Data
 	}
 	return Meta

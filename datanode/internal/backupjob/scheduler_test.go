@@ -50,7 +50,7 @@ func newScheduler(t *testing.T) *Scheduler {
 	must(err)
 	options, release := offline.Options()
 	member := replication.NewMember(replication.Config{
-		FS: vfs.Default, Dir: dir, GroupID: func() uint32 { return 1 }, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
+		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
 		Views: views, Options: options, NoteData: id.NoteData, Now: time.Now, Logger: log,
 		Peers: func() replication.Placement { return replication.Placement{} },
 	})

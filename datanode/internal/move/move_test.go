@@ -43,7 +43,7 @@ type testCluster struct {
 }
 
 type testNode struct {
-	atollpb.UnimplementedReplicationServer
+	atollpb.UnimplementedTransferServer
 	cluster *testCluster
 	group   uint32
 	store   *store.Store
@@ -100,7 +100,7 @@ func (c *testCluster) newNode(group uint32) *testNode {
 	n.views, err = tenant.OpenViews(vfs.NewMem(), "")
 	must(c.t, err)
 	listener, server := bufconn.Listen(64<<10), grpc.NewServer(grpc.WaitForHandlers(true))
-	atollpb.RegisterReplicationServer(server, n)
+	atollpb.RegisterTransferServer(server, n)
 	go func() { _ = server.Serve(listener) }()
 	n.conn, err = grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
@@ -128,17 +128,17 @@ func (n *testNode) restart() {
 	n.stop = func() { cancel(); done.Wait() }
 }
 
-func (n *testNode) Move(stream atollpb.Replication_MoveServer) error {
+func (n *testNode) Move(stream atollpb.Transfer_MoveServer) error {
 	return n.worker.Load().Receive(hookedStream{stream, n.cluster})
 }
 
 type hookedStream struct {
-	atollpb.Replication_MoveServer
+	atollpb.Transfer_MoveServer
 	cluster *testCluster
 }
 
 func (s hookedStream) Recv() (*atollpb.MoveFrame, error) {
-	f, err := s.Replication_MoveServer.Recv()
+	f, err := s.Transfer_MoveServer.Recv()
 	if err == nil && s.cluster.onFrame != nil {
 		err = s.cluster.onFrame(s.Context(), f)
 	}

@@ -45,7 +45,7 @@ type sender struct {
 	cancel  context.CancelFunc
 	limiter *rate.Limiter // Nil if the rate isn't bounded.
 	export  *store.Export
-	stream  atollpb.Replication_MoveClient
+	stream  atollpb.Transfer_MoveClient
 }
 
 // startSending starts the open move of a namespace. The sender stays listed until the view shows the end of the move,
@@ -137,7 +137,7 @@ func (s *sender) connect(ctx context.Context, target uint32) error {
 	}
 	conn, err := cfg.Conn(node.GetClusterAddr())
 	if err == nil {
-		s.stream, err = atollpb.NewReplicationClient(conn).Move(ctx, grpc.WaitForReady(true))
+		s.stream, err = atollpb.NewTransferClient(conn).Move(ctx, grpc.WaitForReady(true))
 	}
 	if err != nil {
 		return fmt.Errorf("connect to node %s: %w", node.GetId(), err)

@@ -17,7 +17,7 @@ import (
 const sourceAbortWait = 200 * time.Millisecond
 
 // Receive serves the target's side of a transfer.
-func (w *Worker) Receive(stream atollpb.Replication_MoveServer) error {
+func (w *Worker) Receive(stream atollpb.Transfer_MoveServer) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func (t *transfer) awaitEnd(stream context.Context) bool {
 }
 
 // receive acknowledges the first frame, and handles the others until the move is switched.
-func (t *transfer) receive(stream atollpb.Replication_MoveServer, incoming placement.Copy) error {
+func (t *transfer) receive(stream atollpb.Transfer_MoveServer, incoming placement.Copy) error {
 	s, ctx := t.primary.store, stream.Context()
 	for err := stream.Send(&atollpb.MoveAck{}); ; {
 		if err != nil {
