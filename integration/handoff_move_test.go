@@ -6,15 +6,12 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
 )
@@ -117,49 +114,4 @@ func waitingClients(t *testing.T, p *cluster.Process, token, suffix string) func
 		multi.expect("SET lost 2", "QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN", "EXISTS lost", "0")
 		watch.expect("MULTI", "OK", "SET lost 3", "QUEUED", "EXEC", "(nil)", "MULTI", "OK", "EXISTS lost", "QUEUED", "EXEC", "0")
 	}
-}
-
-func TestTranscriptsThroughAnotherGroup(t *testing.T) {
-	sizetest.LongOnly(t)
-	t.Parallel()
-	cluster.TolerateStalls(t)
-	groups := cluster.StartGroups(t, 1, 1)
-	meta := groups[0].Meta
-	openSession(t, groups[1].Nodes[0], meta.AdminToken()).expect("CONFIG SET slowlog-log-slower-than -1", "OK")
-	const dir = "../datanode/command/testdata/transcript"
-	t.Run("handoff", func(t *testing.T) {
-		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
-			return compare.NewConn(openSession(t, groups[0].Nodes[0], groups[1].CreateNamespace(filepath.Base(t.Name()))).Conn)
-		})
-	})
-	t.Run("moves", func(t *testing.T) {
-		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
-			name := filepath.Base(t.Name())
-			if !slices.Contains([]string{"string", "hash", "list", "set", "zset", "stream"}, name) {
-				t.Skip("only the data types' transcripts: scripts, statistics and open transactions don't move")
-			}
-			name = "moving-" + name
-			s := openSession(t, groups[0].Nodes[0], groups[0].CreateNamespace(name))
-			return &movingConn{Conn: compare.NewConn(s.Conn), meta: meta, name: name}
-		})
-	})
-}
-
-// movingConn moves its namespace away before the second pipeline, and back before the fourth. A third move would close
-// the connection.
-type movingConn struct {
-	compare.Conn
-	meta  *cluster.Process
-	name  string
-	calls int
-}
-
-func (c *movingConn) Do(commands ...[]string) ([]compare.Value, error) {
-	switch c.calls++; c.calls {
-	case 2:
-		moveAndWait(c.meta, c.name, 2)
-	case 4:
-		moveAndWait(c.meta, c.name, 1)
-	}
-	return c.Conn.Do(commands...)
 }

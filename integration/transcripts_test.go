@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"flag"
 	"net"
 	"path/filepath"
 	"slices"
@@ -8,8 +9,10 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/integration/movetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // TestTranscripts runs the command transcripts, which contain the replies of a real Redis, against a whole node over TCP. Each file gets
@@ -62,4 +65,39 @@ func transcripts(t *testing.T, s, node *cluster.Process) {
 		}
 		return c
 	})
+}
+
+// allTranscripts runs the transcripts of all folders in parallel, including those of later versions of Redis, its modules and Valkey.
+func allTranscripts(t *testing.T, open func(*testing.T) compare.Conn) {
+	dirs, err := filepath.Glob("../datanode/command/testdata/transcript*")
+	if len(dirs) == 0 {
+		t.Fatalf("no transcripts: %v", err)
+	}
+	for _, dir := range dirs {
+		t.Run(filepath.Base(dir), func(t *testing.T) {
+			t.Parallel()
+			compare.Transcripts(t, dir, func(t *testing.T) compare.Conn {
+				if filepath.Base(t.Name()) == "hashexpire" {
+					t.Skip("it sets the server's clock, which only a server in the test's process allows")
+				}
+				t.Parallel()
+				return open(t)
+			})
+		})
+	}
+}
+
+func TestTranscriptsThroughAnotherGroup(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	allTranscripts(t, movetest.Start(t).HandedOff)
+}
+
+var moveOneIn = flag.Int("transcripts.move-one-in", 20, "TestTranscriptsWithMoves moves the namespace before one in this many commands")
+
+func TestTranscriptsWithMoves(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	c, seed := movetest.Start(t), seedtest.Seed(t)
+	allTranscripts(t, func(t *testing.T) compare.Conn { return c.Moving(t, seed, *moveOneIn) })
 }

@@ -137,6 +137,7 @@ type oracle struct {
 	atoll         *memoryServer
 	proto         int
 	commands      int
+	moves         bool                           // the namespace moves, and leaves each node's statistics behind
 	afterPipeline func(t *rapid.T, batch []step) // called after each pipeline, unless nil
 	// atollOnly, unless nil, returns commands that only Atoll gets before each pipeline. They must not change any reply that is compared
 	// with Redis.
@@ -166,8 +167,13 @@ func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
 		}
 		o.compare(t, batch)
 	}
-	o.compareLookups(t)
+	if !o.moves {
+		o.compareLookups(t)
+	}
 	o.compareDatabases(t)
+	if o.atoll.remote != nil {
+		return // The store is in another process, and is verified when the test ends.
+	}
 	for db := range 2 {
 		if err := datatypetest.Check(o.atoll.store(), commandtest.AID, db); err != nil {
 			t.Fatal(err)

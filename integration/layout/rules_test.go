@@ -289,7 +289,7 @@ func testMay(folder string) []string {
 	case "metadata":
 		return []string{"metadata/...", "raftfsm", "rpc/..."}
 	case "datanode":
-		return []string{"datanode/...", "rpc/..."}
+		return []string{"datanode/...", "rpc/...", "integration/movetest"} // It runs the control plane in another process.
 	}
 	return nil
 }

@@ -1,0 +1,155 @@
+package movetest
+
+import (
+	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1.
+	"fmt"
+	"hash/fnv"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/compare"
+)
+
+// outcome says what happened at a point between two commands. A move is skipped only where "What clients see" in
+// docs/namespace-moves.md says that it changes a reply.
+type outcome string
+
+const (
+	moved        outcome = "moved"
+	notSampled   outcome = "not sampled"
+	skippedMulti outcome = "skipped in MULTI"
+	skippedWatch outcome = "skipped after WATCH"
+	skippedScan  outcome = "skipped before a cursor"
+)
+
+// movingConn sends the commands of a pipeline one by one, and moves its namespace between them.
+type movingConn struct {
+	t       *testing.T
+	cluster *Cluster
+	conn    compare.Conn
+	name    string
+	owner   uint32
+	oneIn   int
+	rng     *rand.Rand
+
+	inMulti, watching bool
+	scripts           []string // The texts that may be in the script cache.
+}
+
+// Moving returns a connection to group 1's node, for a new namespace. Before a command, with a chance of one in oneIn,
+// the namespace moves to a random other group. The choices depend on the seed and on the test's name.
+func (c *Cluster) Moving(t *testing.T, seed uint64, oneIn int) compare.Conn {
+	t.Helper()
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(t.Name()))
+	m := &movingConn{t: t, cluster: c, oneIn: oneIn, rng: rand.New(rand.NewPCG(seed, h.Sum64()))}
+	m.owner = 1 + m.rng.Uint32N(groups)
+	m.name, m.conn = c.open(t, m.owner)
+	return m
+}
+
+// Do implements compare.Conn.
+func (m *movingConn) Do(commands ...[]string) (replies []compare.Value, err error) {
+	for _, args := range commands {
+		o := m.choose(args)
+		if o == moved {
+			if err := m.move(); err != nil {
+				return nil, fmt.Errorf("move before %q: %w", args, err)
+			}
+		}
+		m.cluster.count(o)
+		reply, err := m.conn.Do(args)
+		if err != nil {
+			return nil, err
+		}
+		m.observe(args, reply[0])
+		replies = append(replies, reply[0])
+	}
+	return replies, nil
+}
+
+// choose decides whether to move before a command.
+func (m *movingConn) choose(args []string) outcome {
+	switch {
+	case m.rng.IntN(m.oneIn) != 0:
+		return notSampled
+	case m.inMulti:
+		return skippedMulti
+	case m.watching:
+		return skippedWatch
+	case continuesScan(args):
+		return skippedScan
+	}
+	return moved
+}
+
+func continuesScan(args []string) bool {
+	switch strings.ToUpper(args[0]) {
+	case "SCAN":
+		return len(args) > 1 && args[1] != "0"
+	case "HSCAN", "SSCAN", "ZSCAN":
+		return len(args) > 2 && args[2] != "0"
+	}
+	return false
+}
+
+// observe follows the session's state.
+func (m *movingConn) observe(args []string, reply compare.Value) {
+	switch name := strings.ToUpper(args[0]); {
+	case name == "MULTI" && reply.Text == "OK":
+		m.inMulti = true
+	case name == "WATCH" && reply.Text == "OK":
+		m.watching = true
+	case name == "UNWATCH" && reply.Text == "OK":
+		m.watching = false
+	case name == "EXEC" && m.inMulti, name == "DISCARD" && reply.Text == "OK", name == "RESET" && reply.Text == "RESET":
+		m.inMulti, m.watching = false, false
+	case (name == "EVAL" || name == "EVAL_RO") && len(args) > 1:
+		m.scripts = append(m.scripts, args[1])
+	case name == "SCRIPT" && len(args) == 3 && strings.EqualFold(args[1], "LOAD"):
+		m.scripts = append(m.scripts, args[2])
+	}
+}
+
+// move moves the namespace. The script cache stays behind, so move loads its scripts again, as a client does after
+// NOSCRIPT.
+func (m *movingConn) move() error {
+	loads, err := m.cachedScripts()
+	if err != nil {
+		return err
+	}
+	m.owner = 1 + (m.owner+m.rng.Uint32N(groups-1))%groups
+	if err := m.cluster.move(m.t.Context(), m.name, m.owner); err != nil {
+		return err
+	}
+	_, err = m.conn.Do(loads...)
+	return err
+}
+
+// cachedScripts returns the commands that load the scripts which are in the cache now, and forgets the other scripts.
+func (m *movingConn) cachedScripts() (loads [][]string, err error) {
+	if len(m.scripts) == 0 {
+		return nil, nil
+	}
+	slices.Sort(m.scripts)
+	texts, exists := slices.Compact(m.scripts), []string{"SCRIPT", "EXISTS"}
+	for _, text := range texts {
+		exists = append(exists, fmt.Sprintf("%x", sha1.Sum([]byte(text)))) //nolint:gosec // As above.
+	}
+	replies, err := m.conn.Do(exists)
+	if err != nil {
+		return nil, err
+	}
+	if len(replies[0].List) != len(texts) {
+		return nil, fmt.Errorf("SCRIPT EXISTS: %v", replies[0])
+	}
+	m.scripts = nil
+	for i, text := range texts {
+		if replies[0].List[i].Text == "1" {
+			m.scripts, loads = append(m.scripts, text), append(loads, []string{"SCRIPT", "LOAD", text})
+		}
+	}
+	return loads, nil
+}
