@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -159,7 +160,7 @@ type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}
 
-// cluster has one metadata node and one data node on each machine.
+// cluster has one data node on each machine. Each group has size machines, and those of the first group also run the metadata nodes.
 type cluster struct {
 	t        *testing.T
 	machines []*machine
@@ -169,19 +170,33 @@ type cluster struct {
 	token    string // admin token
 	admins   []*adminapi.Client
 	began    time.Time
+
+	lastAdmin atomic.Int32 // index in admins
 }
 
+// groupOf returns the id of the group of a machine's data node.
+func groupOf(machine int) uint32 { return uint32((machine-1)/size + 1) }
+
+// members returns the data nodes of a group.
+func (c *cluster) members(group uint32) []*process { return c.data[(group-1)*size:][:size] }
+
+// newCluster starts a cluster of one group.
 func newCluster(t *testing.T, dataArgs ...string) *cluster {
+	t.Helper()
+	return newClusterOf(t, 1, nil, dataArgs)
+}
+
+func newClusterOf(t *testing.T, groups int, metaArgs, dataArgs []string) *cluster {
 	t.Helper()
 	redis.SetLogger(silent{})
 	c := &cluster{t: t, began: time.Now()}
-	for i := range size {
+	for i := range groups * size {
 		c.machines = append(c.machines, newMachine(t, i+1))
 	}
 	c.net = newNetwork(t, c.machines)
 	logs := logDir(t)
 	var metas []string
-	for _, m := range c.machines {
+	for _, m := range c.machines[:size] {
 		metas = append(metas, addressOf(m.number)+":7379")
 	}
 	node := func(m *machine, kind string, args ...string) *process {
@@ -192,7 +207,9 @@ func newCluster(t *testing.T, dataArgs ...string) *cluster {
 	}
 	for i, m := range c.machines {
 		ip := addressOf(m.number)
-		c.meta = append(c.meta, node(m, "meta", "--cluster-addr", metas[i], "--http-addr", ip+":8379"))
+		if i < size {
+			c.meta = append(c.meta, node(m, "meta", append([]string{"--cluster-addr", metas[i], "--http-addr", ip + ":8379"}, metaArgs...)...))
+		}
 		c.data = append(c.data, node(m, "data", append([]string{
 			"--cluster-addr", ip + ":7380", "--resp-addr", ip + ":6379", "--metrics-addr", ip + metricsPort, "--join", strings.Join(metas, ","),
 			"--disk-reserve", "16MiB", "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "16MiB", "--block-cache", "8MiB", "--row-cache", "8MiB",
@@ -216,8 +233,8 @@ func (c *cluster) begin(first string) {
 		c.token = strings.TrimSpace(string(text))
 		return err
 	})
-	for _, m := range c.machines {
-		a, err := adminapi.NewClient(addressOf(m.number)+":8379", c.token)
+	for _, p := range c.meta {
+		a, err := adminapi.NewClient(addressOf(p.on.number)+":8379", c.token)
 		if err != nil {
 			c.t.Fatal(err)
 		}
@@ -225,6 +242,12 @@ func (c *cluster) begin(first string) {
 		c.admins = append(c.admins, a)
 	}
 	for _, p := range slices.Concat(c.meta[1:], c.data) {
+		if group := groupOf(p.on.number); group > 1 && p == c.members(group)[0] {
+			c.change(fmt.Sprint("create group ", group), func(ctx context.Context, a *adminapi.Client, o adminapi.Option) error {
+				_, err := a.CreateGroup(ctx, adminapi.CreateGroup{}, o)
+				return err
+			})
+		}
 		c.invite(p)
 		if p.kind == "meta" {
 			p.args = append(p.args, "--join", first)
@@ -257,14 +280,17 @@ func (c *cluster) redisOn(machine int, token string, db int) *redis.Client {
 	})
 }
 
-// admin tries an admin API request on each metadata node until it succeeds.
+// admin tries an admin API request on each metadata node until it succeeds. It begins with the node that succeeded last.
 func (c *cluster) admin(ctx context.Context, f func(context.Context, *adminapi.Client) error) error {
 	var failures error
-	for _, a := range c.admins {
+	first := int(c.lastAdmin.Load())
+	for i := range c.admins {
+		at := (first + i) % len(c.admins)
 		one, cancel := context.WithTimeout(ctx, 5*time.Second)
-		err := f(one, a)
+		err := f(one, c.admins[at])
 		cancel()
 		if err == nil {
+			c.lastAdmin.Store(int32(at))
 			return nil
 		}
 		failures = errors.Join(failures, err)

@@ -21,6 +21,7 @@ type trouble struct {
 	rng    *rand.Rand
 	victim int // number of the target machine, usually the primary's
 	long   time.Duration
+	begun  func() // if not nil, called when the damage is done and the fault begins to wait
 }
 
 // fault breaks something, waits, and repairs it. Overlapping faults may leave damage, which heal repairs at the end of the round.
@@ -62,7 +63,7 @@ var faults = []fault{
 		f.each(func(other int) { f.cut(f.victim, other) })
 		retry.Sleep(f.ctx, time.Duration(200+f.rng.IntN(1000))*time.Millisecond)
 		f.long = max(f.long, failoverTime)
-		f.pause(f.nodeOn(f.meta), f.nodeOn(f.data))
+		f.pause(f.processes()...)
 		f.back() // only now, or the kernel would retransmit the last writes before the failover
 	}},
 	{"kill the metadata leader and the data node", false, func(f *trouble) {
@@ -76,9 +77,7 @@ var faults = []fault{
 	{"lose the machine", false, func(f *trouble) {
 		f.gone()
 		f.wait()
-		f.back()
-		f.nodeOn(f.meta).start()
-		f.nodeOn(f.data).start()
+		f.boot()
 	}},
 	{"cut the machine off, except for clients", false, func(f *trouble) {
 		f.each(func(other int) { f.cut(f.victim, other); f.cut(other, f.victim) })
@@ -133,19 +132,14 @@ var faults = []fault{
 			f.machines[f.victim-1].newBoot()
 		})
 		f.wait()
-		f.back()
-		f.nodeOn(f.meta).start()
-		f.nodeOn(f.data).start()
+		f.boot()
 	}},
 	{"lose written pages without a reboot", true, func(f *trouble) {
 		f.nodeOn(f.data).whileDead(f.losePages)
 		f.nodeOn(f.data).start()
 	}},
 	{skew, false, func(f *trouble) {
-		p := f.nodeOn(f.data)
-		if f.rng.IntN(2) == 0 {
-			p = f.nodeOn(f.meta)
-		}
+		p := f.processes()[f.rng.IntN(len(f.processes()))]
 		seconds := []int{2, 60, 3600}[f.rng.IntN(3)] * (1 - 2*f.rng.IntN(2))
 		f.t.Logf("%s starts with a clock that is off by %ds", p.id(), seconds)
 		p.kill()
@@ -160,9 +154,9 @@ var faults = []fault{
 		}
 	}},
 	{"move the primary", false, func(f *trouble) {
-		target := f.data[f.rng.IntN(size)].id()
+		target := f.members(groupOf(f.victim))[f.rng.IntN(size)].id()
 		_ = f.admin(f.ctx, func(ctx context.Context, a *adminapi.Client) error { // may be refused
-			_, err := a.Promote(ctx, 1, adminapi.Promote{Target: target})
+			_, err := a.Promote(ctx, groupOf(f.victim), adminapi.Promote{Target: target})
 			return err
 		})
 	}},
@@ -180,7 +174,12 @@ var faults = []fault{
 }
 
 // wait sleeps for the duration of the fault.
-func (f *trouble) wait() { retry.Sleep(f.ctx, f.long) }
+func (f *trouble) wait() {
+	if f.begun != nil {
+		f.begun()
+	}
+	retry.Sleep(f.ctx, f.long)
+}
 
 // pause suspends processes with SIGSTOP for the duration of the fault.
 func (f *trouble) pause(processes ...*process) {
@@ -194,6 +193,11 @@ func (f *trouble) pause(processes ...*process) {
 }
 
 func (f *trouble) nodeOn(list []*process) *process { return list[f.victim-1] }
+
+// processes returns the nodes on the victim's machine.
+func (f *trouble) processes() []*process {
+	return slices.DeleteFunc(slices.Concat(f.meta, f.data), func(p *process) bool { return p.on.number != f.victim })
+}
 
 func (f *trouble) cut(from, to int)  { f.net.set(from, to, link{cut: true}) }
 func (f *trouble) mend(from, to int) { f.net.set(from, to, link{}) }
@@ -216,8 +220,17 @@ func (f *trouble) alone() {
 // gone simulates a lost machine: its nodes are killed and its packets dropped, so connections time out instead of being refused.
 func (f *trouble) gone() {
 	f.alone()
-	f.nodeOn(f.data).kill()
-	f.nodeOn(f.meta).kill()
+	for _, p := range f.processes() {
+		p.kill()
+	}
+}
+
+// boot brings a lost machine back.
+func (f *trouble) boot() {
+	f.back()
+	for _, p := range f.processes() {
+		p.start()
+	}
 }
 
 // back restores the machine's links to the other machines and to the clients.
@@ -252,9 +265,13 @@ func (c *cluster) leader() *process {
 
 // invite creates a join token for the node, as an operator would, so that the node can join with an empty disk.
 func (c *cluster) invite(p *process) {
+	in := adminapi.CreateInvite{Role: p.kind, NodeID: p.id()}
+	if group := groupOf(p.on.number); group > 1 {
+		in.Group = group
+	}
 	if err := c.within(readyWait, func(ctx context.Context) error {
 		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
-			out, err := a.CreateInvite(ctx, adminapi.CreateInvite{Role: p.kind, NodeID: p.id()})
+			out, err := a.CreateInvite(ctx, in)
 			if err == nil {
 				p.mu.Lock()
 				p.token = out.JoinToken

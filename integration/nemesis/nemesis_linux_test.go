@@ -23,10 +23,10 @@ import (
 //	ATOLL_LONG=1 go test ./integration/nemesis -run TestNemesis -seed 0 -duration 3h -clocks -timeout 0 -v
 var (
 	duration = flag.Duration("duration", 36*time.Second, "how long TestNemesis goes on")
-	seed     = flag.Uint64("seed", 1, "of TestNemesis; 0: a random one")
+	seed     = flag.Uint64("seed", 1, "of TestNemesis and TestMoves; 0: a random one")
 	longest  = flag.Duration("longest", 0, "of a fault; 0: as long as -duration lets it be, up to 30s")
 	recovery = flag.Duration("recovery", readyWait, "after all faults are over, writes have to go on in this time; 10s holds on an idle machine")
-	only     = flag.String("only", "", "only faults whose name contains this")
+	only     = flag.String("only", "", "only faults whose name contains this; TestMoves names them STEP,VICTIM,FAULT")
 )
 
 // TestNemesis injects random faults into a cluster's machines, processes and links while clients work at each durability level. After each
@@ -36,11 +36,7 @@ func TestNemesis(t *testing.T) {
 	if !apart(t) {
 		return
 	}
-	if *seed == 0 {
-		*seed = rand.Uint64()
-	}
-	t.Logf("-seed %d", *seed)
-	rng := rand.New(rand.NewPCG(*seed, 1))
+	rng := seeded(t)
 	c := newCluster(t, "--compare-rate", "8MiB") // eight ranges a second
 	tenants := c.newTenants()
 	if *longest == 0 {
@@ -53,6 +49,15 @@ func TestNemesis(t *testing.T) {
 			t.Fatalf("-seed %d, round %d", *seed, round)
 		}
 	}
+}
+
+// seeded returns the random source that -seed selects.
+func seeded(t *testing.T) *rand.Rand {
+	if *seed == 0 {
+		*seed = rand.Uint64()
+	}
+	t.Logf("-seed %d", *seed)
+	return rand.New(rand.NewPCG(*seed, 1))
 }
 
 // durabilities lists all durability levels of a namespace.

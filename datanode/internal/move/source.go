@@ -188,6 +188,7 @@ func (s *sender) sendLog(ctx context.Context, most int) (sent int, err error) {
 // catchUp returns once the target is so close that the source may seal.
 func (s *sender) catchUp(ctx context.Context) error {
 	s.update(func() { s.phase = atollpb.MovePhase_MOVE_PHASE_CATCHING_UP })
+	s.worker.cfg.Log.Info("sent the rows of a namespace; catching up with its log", "namespace_id", s.namespace, "move", s.move)
 	for r := (rounds{longest: s.worker.cfg.TimeoutScale.Of(roundMax)}); ; {
 		began := time.Now()
 		sent, err := s.sendLog(ctx, math.MaxInt)
@@ -242,6 +243,7 @@ func (s *sender) finish(ctx context.Context) error {
 		return fmt.Errorf("seal the namespace: %w", err)
 	}
 	s.update(func() { s.phase, s.sealedAt, s.lagBytes = atollpb.MovePhase_MOVE_PHASE_SEALED, began, 0 })
+	s.worker.cfg.Log.Info("sealed a namespace; its commands wait for the switch", "namespace_id", s.namespace, "move", s.move)
 	if _, err := s.sendLog(ctx, math.MaxInt); err != nil {
 		return err
 	}
