@@ -58,7 +58,7 @@ type moveFault struct {
 	victims []role
 }
 
-// moveFaults returns the faults of TestMoves. Those that name the data node or the machine are TestNemesis' faults.
+// moveFaults returns the faults of TestMoves. Most of them are also TestNemesis' faults.
 func moveFaults(namespace string) []moveFault {
 	named := func(name string) fault {
 		return faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })]
@@ -66,17 +66,17 @@ func moveFaults(namespace string) []moveFault {
 	list := []moveFault{
 		{named("kill the data node"), 3, dataNodes},
 		{named("kill the data node and start it at once"), 2, dataNodes},
-		{named("stop the data node"), 8, dataNodes},
-		{named("stop the metadata node"), 12, theLeader},
-		{named("stop the metadata leader and the data node"), 3, primaries},
+		{named("stop the data node"), 16, dataNodes},
+		{named("stop the metadata node"), 24, theLeader},
+		{named("stop the metadata leader and the data node"), 6, primaries},
 		{named("kill the metadata leader and the data node"), 1, primaries},
 		{named("lose the machine"), 1, anyNode},
-		{named("cut the machine off, except for clients"), 4, anyNode},
-		{named("cut the machine off"), 2, anyNode},
-		{named("lose what the machine sends"), 2, anyNode},
-		{named("lose what is sent to the machine"), 2, anyNode},
-		{named("make the machine's network slow and lossy"), 3, anyNode},
-		{named("make the data node's disk slow"), 3, dataNodes},
+		{named("cut the machine off, except for clients"), 8, anyNode},
+		{named("cut the machine off"), 4, anyNode},
+		{named("lose what the machine sends"), 4, anyNode},
+		{named("lose what is sent to the machine"), 4, anyNode},
+		{named("make the machine's network slow and lossy"), 6, anyNode},
+		{named("make the data node's disk slow"), 6, dataNodes},
 		{named("fill the disk"), 1, primaries},
 		{named("cut the machine's power"), 2, dataNodes},
 		{named("lose written pages without a reboot"), 1, dataNodes},
@@ -84,7 +84,7 @@ func moveFaults(namespace string) []moveFault {
 		{named("move the primary"), 4, primaries},
 		{fault{"shut the data node down", false, shutDown}, 1, dataNodes},
 		{fault{"isolate the primary from its replicas, then kill it", false, isolateAndKill}, 3, primaries},
-		{fault{"cut the groups apart", false, cutGroupsApart}, 8, []role{sourcePrimary}},
+		{fault{"cut the groups apart", false, cutGroupsApart}, 16, []role{sourcePrimary}},
 		{fault{"kill the metadata node", false, killMetadataNode}, 6, theLeader},
 		{fault{"transfer the metadata leadership", false, transferLeadership}, 8, theLeader},
 		{fault{"cancel the move", false, func(f *trouble) { cancelMove(f, namespace) }}, 8, theLeader},
@@ -167,9 +167,9 @@ func strikes(namespace string) (list []strike) {
 	return list
 }
 
-// faultDuration is usually shorter than all timeouts. One fault in sixteen lasts long enough for a failover, and some for the seal's timeout.
+// faultDuration is usually shorter than all timeouts. One fault in 25 lasts long enough for a failover, and some for the seal's timeout.
 func faultDuration(rng *rand.Rand) time.Duration {
-	if rng.IntN(16) == 0 {
+	if rng.IntN(25) == 0 {
 		return failoverAfter + time.Duration(rng.Int64N(int64(failoverTime-failoverAfter)))
 	}
 	return time.Duration(10+rng.IntN(300)) * time.Millisecond

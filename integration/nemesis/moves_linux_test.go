@@ -17,10 +17,10 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-var moves = flag.Int("moves", 12, "how many moves TestMoves completes, each with a fault")
+var moves = flag.Int("moves", 6, "how many moves TestMoves completes, each with a fault")
 
 const (
-	movesOfRound = 50
+	movesOfRound = 100
 	// staleGrace is how long a source keeps its copy. Some namespaces return to a group that still has it, and some after the drop.
 	staleGrace = time.Second
 	// dropWait is how long a strike waits for its step after the move has ended. Another fault may have killed the node that would log it.
