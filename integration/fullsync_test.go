@@ -22,7 +22,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var fullSyncKeys = flag.Int("fullsync.keys", 0, "keys in TestFullSync, over its 17 namespaces; 0: the size of the tier")
+var fullSyncKeys = flag.Int("fullsync.keys", 0, "keys in TestFullSync and TestFullSyncDuringMoves, over their 17 namespaces; 0: the size of the tier")
 
 const tenants = 17
 
@@ -103,13 +103,15 @@ func (in *syncCase) must(p *cluster.Process, token string, args ...string) []str
 // fill creates namespaces [from, to) and loads each with its share of the keys.
 func (in *syncCase) fill(from, to int) {
 	in.t.Helper()
-	keys := cmp.Or(*fullSyncKeys, sizetest.Pick(in.t, 17_000, 500_000))
 	for i := from; i < to; i++ {
 		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprintf("the-secret-of-%02d", i)
 		in.must(in.primary, in.admin, "NAMESPACE", "ADD", name, token)
-		in.load(name, token, keys/tenants+i)
+		in.load(name, token, keysOfTenant(i, sizetest.Pick(in.t, 17_000, 500_000)))
 	}
 }
+
+// keysOfTenant returns a namespace's share of total keys, or of -fullsync.keys. Each has another number, so that DBSIZE tells them apart.
+func keysOfTenant(i, total int) int { return cmp.Or(*fullSyncKeys, total)/tenants + i }
 
 func (in *syncCase) load(name, token string, keys int) {
 	in.t.Helper()

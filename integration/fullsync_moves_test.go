@@ -1,0 +1,120 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+// TestFullSyncDuringMoves is TestFullSync on two groups. An empty node joins each group while namespaces move in both directions. From each
+// node's first reply that isn't LOADING, all 17 namespaces are listed and every token works, whichever group has its keys at that moment.
+// .ci/long runs it with 500,000 keys.
+func TestFullSyncDuringMoves(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	first := cluster.StartGroup(t, 0)
+	meta := first.Meta
+	first.Join("--sync-rate", "2MiB") // so that moves begin and end during the sync
+	second := meta.AddGroup(t, 0, nil)
+	second.Join("--sync-rate", "2MiB")
+
+	groups, rng := []*cluster.Group{first, second}, rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	var cases []*syncCase
+	tokens, sizes := map[string]string{}, map[string]int{}
+	for _, g := range groups {
+		follower := cluster.NewProcess(t, "data", "--join", meta.ClusterAddr, "--group", fmt.Sprint(g.ID))
+		cases = append(cases, &syncCase{t: t, primary: g.Nodes[0], follower: follower, admin: meta.AdminToken(), tokens: tokens, sizes: sizes})
+	}
+	var names []string
+	for i := range tenants {
+		names = append(names, fmt.Sprintf("tenant-%02d", i))
+		cases[i%2].load(names[i], groups[i%2].CreateNamespace(names[i]), keysOfTenant(i, 17_000))
+	}
+
+	ctx, cancel := context.WithTimeout(t.Context(), 5*cluster.ReadyWait)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer cancel()
+	// The slow move leaves an incomplete copy in the snapshot that the second group's new node receives.
+	slow, fast := &moveLoop{t: t, admin: meta.Admin(), bytesPerSecond: 64 << 10}, &moveLoop{t: t, admin: meta.Admin()}
+	running.Go(func() { slow.run(ctx, names[:1]) })
+	second.Nodes[0].Until("receiving a namespace", func(ctx context.Context) error {
+		move, err := slow.admin.Move(ctx, names[0])
+		if err == nil && (move.Progress == nil || move.Progress.BytesCopied == 0) && !move.Ended() {
+			err = fmt.Errorf("the move is %+v", move)
+		}
+		return err
+	})
+	running.Go(func() { fast.run(ctx, names[1:]) })
+	cluster.WaitFor(t, func() bool { return fast.done.Load() > 0 })
+
+	// checkBoth calls meanwhile once the clients poll the new nodes.
+	checkBoth := func(meanwhile func(*cluster.Process)) {
+		t.Helper()
+		results := make(chan error, len(cases))
+		for _, in := range cases {
+			seed := rng.Uint64()
+			running.Go(func() { results <- in.firstAnswers(ctx, seed) })
+			meanwhile(in.follower)
+		}
+		cluster.Must(t, errors.Join(<-results, <-results))
+	}
+	before := fast.done.Load()
+	checkBoth((*cluster.Process).Start)
+	joined := fast.done.Load()
+	t.Logf("%d moves ended between the start of the new nodes and their first answers", joined-before)
+	// The new nodes go on answering correctly while namespaces arrive and leave through their primaries' logs.
+	for fast.done.Load() < joined+3 && !t.Failed() {
+		checkBoth(func(*cluster.Process) {})
+	}
+}
+
+// moveLoop moves namespaces between groups 1 and 2, one at a time.
+type moveLoop struct {
+	t              *testing.T
+	admin          *adminapi.Client
+	bytesPerSecond uint64
+	done           atomic.Int64 // completed moves
+}
+
+// run moves the namespaces in turn, until ctx ends.
+func (l *moveLoop) run(ctx context.Context, names []string) {
+	for i := 0; ctx.Err() == nil; i++ {
+		if err := l.move(ctx, names[i%len(names)]); err != nil && ctx.Err() == nil {
+			l.t.Errorf("move %s: %v", names[i%len(names)], err)
+			return
+		}
+	}
+}
+
+func (l *moveLoop) move(ctx context.Context, name string) error {
+	n, err := l.admin.Namespace(ctx, name)
+	if err != nil {
+		return err
+	}
+	// The move is forced because one group gets its second node before the other.
+	out, err := l.admin.MoveNamespace(ctx, name, adminapi.MoveNamespace{To: 3 - n.Group, BytesPerSecond: l.bytesPerSecond, Force: true})
+	move := out.Move
+	for err == nil && !move.Ended() {
+		retry.Sleep(ctx, 5*cluster.PollEvery)
+		move, err = l.admin.Move(ctx, name)
+	}
+	if err == nil && move.State != adminapi.MoveDone {
+		err = fmt.Errorf("the move is %+v", move)
+	}
+	if err == nil {
+		l.done.Add(1)
+	}
+	return err
+}
