@@ -106,10 +106,10 @@ func isolateAndKill(f *trouble) {
 	for _, p := range f.members(groupOf(f.victim)) {
 		f.cut(f.victim, p.on.number)
 	}
+	f.long = max(f.long, time.Second) // first for the move's next steps, and then for the failover
 	f.wait()
 	f.nodeOn(f.data).kill()
 	f.back()
-	f.long = time.Second // for the failover
 	f.wait()
 	f.nodeOn(f.data).start()
 }

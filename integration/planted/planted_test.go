@@ -265,7 +265,7 @@ func (b bug) run(t *testing.T, dir string) string {
 		t.Errorf("not caught: %v\n%s", err, out[max(0, len(out)-4000):])
 		return "-"
 	}
-	if n := bytes.Count(out, []byte("=== RUN   "+test+"\n")); n > 1 {
+	if n := bytes.Count(out, []byte("--- PASS: "+test+" ")) + 1; n > 1 {
 		test += fmt.Sprintf(" in run %d", n)
 	}
 	if m := tries.Find(out); m != nil {
