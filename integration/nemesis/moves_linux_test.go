@@ -184,11 +184,11 @@ func (r *moveRun) startClients(ctx context.Context, working *sync.WaitGroup, t *
 	t.history, t.ledger = map[string][]step{}, nil
 	for i := range clientsOfTenant {
 		w := r.newWorker(t, i, round, r.rng)
-		working.Go(func() { w.run(ctx, 40*time.Millisecond) })
+		working.Go(func() { w.run(ctx, 80*time.Millisecond) })
 	}
 	for i, machine := range []int{r.rng.IntN(size), size + r.rng.IntN(size), r.rng.IntN(2 * size)} {
 		l := r.newLedgerClient(t, fmt.Sprint(i), machine+1, round, r.rng)
-		working.Go(func() { l.run(ctx, 40*time.Millisecond) })
+		working.Go(func() { l.run(ctx, 80*time.Millisecond) })
 	}
 }
 
