@@ -2,7 +2,9 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -71,9 +73,16 @@ func TestMoveCommands(t *testing.T) {
 	prints(`(?s)request-moves.*cancel-moves.*open-move.*switch-move`, "audit", "list")
 }
 
-// Metadata from before a move names the source as the owner. The source must refuse its stale copy, and the target must
-// keep the current one, until the operator assigns the namespace.
-func TestAssignAfterRestoredMetadata(t *testing.T) {
+// lostMetadata is a cluster whose metadata is lost after a move, and restored from before it.
+type lostMetadata struct {
+	meta, source, target *cluster.Process
+	token                string
+}
+
+// loseMetadata moves acme from group 1 to group 2, changes its key from "old" to "new", and restores the metadata. The
+// node of the group rolledBack, unless that is 0, also returns to its state before the move. If the source is to have
+// dropped its copy by then, grace is false.
+func loseMetadata(t *testing.T, rolledBack int, grace bool) lostMetadata {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	groups := cluster.StartGroups(t, 1, 1)
@@ -81,17 +90,37 @@ func TestAssignAfterRestoredMetadata(t *testing.T) {
 	source, target := groups[0].Primary(), groups[1].Primary()
 	_, err := source.Do(t.Context(), token, "SET", "key", "old")
 	cluster.Must(t, err)
-	backup := filepath.Join(t.TempDir(), "backup")
+	backup, disk := filepath.Join(t.TempDir(), "backup"), filepath.Join(t.TempDir(), "disk")
+	if rolledBack != 0 {
+		p := groups[rolledBack-1].Nodes[0]
+		p.Stop()
+		cluster.Must(t, os.CopyFS(disk, os.DirFS(p.Dir)))
+		p.Start()
+		p.WaitReady()
+	}
+	if !grace {
+		meta.Stop()
+		meta.Args = append(meta.Args, "--delete-grace", "0")
+		meta.Start()
+		meta.WaitReady()
+	}
 	meta.MustCLI("meta", "backup", backup)
 	untilOutput(meta, "acme", "ns", "move", "acme", "--to", "2", "--dry-run")
 	meta.MustCLI("ns", "move", "acme", "--to", "2")
 	untilValue(target, token, "key", "old")
 	_, err = target.Do(t.Context(), token, "SET", "key", "new")
 	cluster.Must(t, err)
+	if !grace {
+		untilOutput(meta, "drop-stale-copy", "audit", "list")
+	}
 	floor := number(t, target, meta.AdminToken(), "view_revision") + 100
 	source.Stop()
 	target.Stop()
 	meta.Kill()
+	if rolledBack != 0 {
+		dir := groups[rolledBack-1].Nodes[0].Dir
+		cluster.Must(t, errors.Join(os.RemoveAll(dir), os.Rename(disk, dir)))
+	}
 
 	rebuilt := cluster.NewProcess(t, "meta")
 	if out, stderr, err := rebuilt.CLI("meta", "restore", backup, "--data-dir", rebuilt.Dir, "--cluster-addr", rebuilt.ClusterAddr,
@@ -104,10 +133,54 @@ func TestAssignAfterRestoredMetadata(t *testing.T) {
 		p.Args, p.HTTPAddr, p.TokenDir = []string{"--join", rebuilt.ClusterAddr}, rebuilt.HTTPAddr, rebuilt.Dir
 		p.Start()
 	}
-	untilProblem(rebuilt, `namespace_refused \(critical\) namespace acme: .*group 2 has the newest complete copy`)
-	if _, stderr, err := rebuilt.CLI("ns", "assign", "acme", "--to", "1"); err == nil || !strings.Contains(stderr, "group 2 has a newer copy") {
-		t.Fatalf("assigned to the stale copy: %v, %s", err, stderr)
+	return lostMetadata{rebuilt, source, target, token}
+}
+
+// refuses checks that a command fails with a message that has the given text.
+func (c lostMetadata) refuses(text string, args ...string) {
+	c.meta.T.Helper()
+	if _, stderr, err := c.meta.CLI(args...); err == nil || !strings.Contains(stderr, text) {
+		c.meta.T.Fatalf("%v: %v, %s", args, err, stderr)
 	}
+}
+
+// Without its seal the source serves its stale copy. That must be reported, and the operator can switch to the other.
+func TestAssignAfterLostSeal(t *testing.T) {
+	c := loseMetadata(t, 1, true)
+	untilProblem(c.meta, `namespace_conflict \(critical\) namespace acme: has copies in the groups \[1 2\]`)
+	untilValue(c.source, c.token, "key", "old")
+	c.refuses("suspend it first", "ns", "assign", "acme", "--to", "2", "--force")
+	c.meta.MustCLI("ns", "suspend", "acme")
+	untilOutput(c.meta, "its copy", "ns", "assign", "acme", "--to", "2", "--force")
+	c.meta.MustCLI("ns", "resume", "acme")
+	untilValue(c.target, c.token, "key", "new")
+	untilValue(c.source, c.token, "key", "new")
+}
+
+func TestAssignBeginsEmpty(t *testing.T) {
+	c := loseMetadata(t, 2, false)
+	untilProblem(c.meta, `namespace_refused \(critical\) namespace acme: .*no group has a complete copy(;|\n|$)`)
+	c.refuses("no group has a complete copy", "ns", "assign", "acme", "--to", "1", "--force")
+	untilOutput(c.meta, "no complete copy", "ns", "assign", "acme", "--to", "1", "--begin-empty")
+	c.source.Until("taking a write", func(ctx context.Context) error {
+		_, err := c.source.Do(ctx, c.token, "SET", "other", "value")
+		return err
+	})
+	if keys, err := c.source.Do(t.Context(), c.token, "KEYS", "*"); err != nil || fmt.Sprint(keys) != "[other]" {
+		t.Fatalf("the keys are %v, %v", keys, err)
+	}
+	untilOutput(c.meta, "acme", "ns", "move", "acme", "--to", "2", "--dry-run")
+	c.meta.MustCLI("ns", "move", "acme", "--to", "2")
+	untilValue(c.target, c.token, "other", "value")
+}
+
+// Metadata from before a move names the source as the owner. The source must refuse its stale copy, and the target must
+// keep the current one, until the operator assigns the namespace.
+func TestAssignAfterRestoredMetadata(t *testing.T) {
+	c := loseMetadata(t, 0, true)
+	rebuilt, source, target, token := c.meta, c.source, c.target, c.token
+	untilProblem(rebuilt, `namespace_refused \(critical\) namespace acme: .*group 2 has the newest complete copy`)
+	c.refuses("group 2 has a newer copy", "ns", "assign", "acme", "--to", "1")
 	rebuilt.MustCLI("ns", "assign", "acme", "--to", "2")
 	untilValue(target, token, "key", "new")
 

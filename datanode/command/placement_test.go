@@ -97,6 +97,9 @@ func TestCommandsAreHeldAtASeal(t *testing.T) {
 				switch outcome {
 				case "abort":
 					setPlacement(t, b, commandtest.AID, nil)
+					if err := b.Node.Data.SetCopy(commandtest.AID, 101, placement.Copy{SealedBy: 101, History: "h"}, placement.Copy{History: "h"}); err != nil {
+						t.Fatal(err)
+					}
 					want += "*1\r\n$-1\r\n:0\r\n"
 				case "switch":
 					setPlacement(t, b, commandtest.AID, &atollpb.Placement{Owner: 2, PlacedBy: 101})

@@ -58,8 +58,6 @@ func (o *restoreJob) locateSource(then *tenant.View) error {
 // checkSource fails unless rows, the group's data at the requested time, has the copy of the source that was served
 // then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
-	// With revision 0 every seal holds. That is intended: a later view can't tell whether the move was still open at
-	// that time, or had been switched already.
 	then := placement.Admission{Group: o.group, Placement: &atollpb.Placement{Owner: o.group, PlacedBy: o.placedBy}}
 	err := placement.Check(then, rows.Copy(o.source))
 	if err == nil {

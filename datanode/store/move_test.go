@@ -243,7 +243,7 @@ func TestCopyRefusesTransactions(t *testing.T) {
 		admitted, other error
 	}{
 		{"sealed", placement.Copy{SealedBy: 10}, moving, placement.ErrSealed, placement.ErrSealed},
-		{"void seal", placement.Copy{SealedBy: 10}, nil, nil, placement.ErrSealed},
+		{"seal of an aborted move", placement.Copy{SealedBy: 10}, nil, placement.ErrSealed, placement.ErrSealed},
 		{"incoming", placement.Copy{Phase: placement.Incoming, Move: 10}, nil, placement.ErrNotArrived, placement.ErrNotArrived},
 		{"dropped", placement.Copy{Phase: placement.Dropped}, &atollpb.Placement{Owner: 2}, placement.ErrOtherGroup, placement.ErrNotArrived},
 	} {

@@ -332,13 +332,13 @@ groups:
           summary: 'the last verification found damaged objects in a backup'
           action: 'atoll backup list -o json names the objects. Older backups may share them: check with atoll backup verify NAME. Restore the objects from a copy of the storage, or schedule backups to another destination.'
       - alert: AtollNamespaceRefused
-        expr: 'max(atoll_problems{code="namespace_refused"}) > 0'
+        expr: 'max(atoll_problems{code=~"namespace_refused|namespace_conflict"}) > 0'
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: 'a group refuses a namespace, because it lacks the copy that the metadata names'
-          action: 'atoll status names the namespace and the group with the newest complete copy. Give it to that group with atoll ns assign.'
+          summary: 'a group refuses a namespace, because it lacks the copy that the metadata names, or the groups have conflicting copies'
+          action: 'atoll status names the namespace and the groups that have a complete copy. Give it to the group with the current one, with atoll ns assign.'
       - alert: AtollMoveFailed
         expr: 'max(atoll_control_moves{state="failed"}) > 0'
         for: 5m

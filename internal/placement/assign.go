@@ -1,7 +1,9 @@
 package placement
 
 import (
+	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -12,7 +14,7 @@ import (
 // another metadata history only if an assignment made it, because a restored record may be older than that copy.
 func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
 	known := c.History == history || c == Copy{} || s.GetAnyHistory()
-	return s != nil && known && max(c.Move, c.SealedBy) <= s.Move
+	return s != nil && known && c.lastMove() <= s.Move
 }
 
 // Stray reports whether a primary's copy disagrees with its view in a way that no move resolves: the group owns the
@@ -29,17 +31,24 @@ func Stray(a Admission, c Copy) bool {
 	}
 }
 
-// Whole reports whether a copy is known to have had all of the namespace's rows. The zero Copy doesn't count, because
-// it also stands for a group that has never seen the namespace.
-func Whole(c Copy) bool { return c.Phase == Complete && c != Copy{} }
-
-// Newer reports whether the whole copy a is more recent than b. A copy is as recent as the last move that wrote or
-// sealed it, and a move's target may have been served after its source was sealed.
-func Newer(a, b Copy) bool {
-	if x, y := max(a.Move, a.SealedBy), max(b.Move, b.SealedBy); x != y {
-		return x > y
+// Newest returns the group with the most recent complete copy, or 0 if there is none. A copy is as recent as the last
+// move that wrote or sealed it, and a move's target is more recent than its source.
+//
+// That order is certain only if all other copies are sealed. Otherwise Newest returns 0, and the groups that may have
+// the latest writes in conflict. An unsealed source has either lost its seal in a failover, or cleared it after an abort
+// and served on, and restored metadata doesn't know which.
+func Newest(copies map[uint32]Copy) (newest uint32, conflict []uint32) {
+	groups := slices.DeleteFunc(slices.Sorted(maps.Keys(copies)), func(g uint32) bool { return !copies[g].IsComplete() })
+	if len(groups) == 0 {
+		return 0, nil
 	}
-	return a.Move > b.Move
+	newest = slices.MaxFunc(groups, func(a, b uint32) int {
+		return cmp.Or(cmp.Compare(copies[a].lastMove(), copies[b].lastMove()), cmp.Compare(copies[a].Move, copies[b].Move))
+	})
+	if conflict = slices.DeleteFunc(groups, func(g uint32) bool { return g != newest && copies[g].SealedBy != 0 }); len(conflict) > 1 {
+		return 0, conflict
+	}
+	return newest, nil
 }
 
 // Assign makes a group the owner without a move, and cancels any move. The group's primary then adopts the copy that it
@@ -64,15 +73,15 @@ func Discard(p *atollpb.Placement, groups []uint32, dropAtMs int64, at Moment) *
 }
 
 // Adopt returns the Copy that a primary must commit to carry out an assignment to its group. If wipe is set, it must
-// delete the namespace's rows first. ok is false if there is nothing to do, or if the group has no whole copy and the
+// delete the namespace's rows first. ok is false if there is nothing to do, or if the group has no complete copy and the
 // operator hasn't accepted an empty namespace.
 func Adopt(a Admission, c Copy) (next Copy, wipe, ok bool) {
 	p := a.Placement
 	// A copy that is newer than the assignment shows that the metadata was restored from before a later move.
-	if p.GetAssignment() == nil || Owner(p) != a.Group || max(c.Move, c.SealedBy) >= p.PlacedBy {
+	if p.GetAssignment() == nil || Owner(p) != a.Group || c.lastMove() >= p.PlacedBy {
 		return c, false, false
 	}
-	if !Whole(c) && !p.Assignment.BeginEmpty {
+	if !c.IsComplete() && !p.Assignment.BeginEmpty {
 		return c, false, false
 	}
 	return Copy{Move: p.PlacedBy, History: a.History}, c.Phase != Complete, true

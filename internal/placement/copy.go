@@ -24,7 +24,8 @@ func Seal(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 	if m := Sends(a, epoch); m == nil || m.Id != move {
 		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
 	}
-	if err := Check(a, c); err != nil {
+	unsealed, _ := Unseal(a, c) // The previous attempt's seal may not have been cleared yet.
+	if err := Check(a, unsealed); err != nil {
 		return c, fmt.Errorf("group %d doesn't serve the namespace: %w", a.Group, err)
 	}
 	c.SealedBy, c.History = move, a.History
@@ -33,11 +34,22 @@ func Seal(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 
 // Unseal returns the Copy without its seal, if the view shows that the move which sealed it was aborted.
 func Unseal(a Admission, c Copy) (next Copy, ok bool) {
-	if c.SealedBy == 0 || Check(a, c) != nil {
+	ended := c.History == a.History && c.SealedBy <= a.Revision && c.SealedBy != a.Placement.GetMove().GetId()
+	if !ended || !errors.Is(Check(a, c), ErrSealed) {
 		return c, false
 	}
 	c.SealedBy = 0
 	return c, true
+}
+
+// Reseal returns the Copy with its seal, if the view shows that the namespace has moved away and a failover has lost
+// the seal. Without it, metadata from before the move would make the group serve its stale copy.
+func Reseal(a Admission, c Copy) (next Copy, ok bool) {
+	next, ok = LeftBehind(a.Placement, a.History)[a.Group]
+	if !ok || c.Writable() != nil || c.Move != next.Move || !Covers(StaleIn(a.Placement, a.Group), a.History, c) {
+		return c, false
+	}
+	return next, true
 }
 
 // Begin returns the Copy that replaces the target's older rows at the start of a move. A move begins only once, because
@@ -46,9 +58,9 @@ func Begin(a Admission, epoch, move uint64, c Copy) (Copy, error) {
 	switch m := a.Placement.GetMove(); {
 	case m == nil || m.Id != move || m.Target != a.Group || m.TargetEpoch != epoch:
 		return c, fmt.Errorf("move %d is not open for group %d in epoch %d", move, a.Group, epoch)
-	case c.History == a.History && max(c.Move, c.SealedBy) >= move:
+	case c.History == a.History && c.lastMove() >= move:
 		return c, errors.New("the transfer was interrupted, and has to start again")
-	case c.History != a.History && Whole(c) && !Covers(StaleIn(a.Placement, a.Group), a.History, c):
+	case c.History != a.History && c.IsComplete() && !Covers(StaleIn(a.Placement, a.Group), a.History, c):
 		return c, fmt.Errorf("group %d has a copy from before the metadata was restored, which may be the newest: assign the namespace first", a.Group)
 	}
 	return Copy{Phase: Incoming, Move: move, History: a.History}, nil

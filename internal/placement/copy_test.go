@@ -53,3 +53,21 @@ func TestDrop(t *testing.T) {
 		}
 	}
 }
+
+func TestUnseal(t *testing.T) {
+	sealed := Copy{SealedBy: 10, History: "h"}
+	for name, c := range map[string]struct {
+		view Admission
+		ok   bool
+	}{
+		"aborted":                  {Admission{1, 11, "h", nil}, true},
+		"open":                     {Admission{1, 11, "h", &atollpb.Placement{Move: &atollpb.Move{Id: 10}}}, false},
+		"switched":                 {Admission{1, 11, "h", &atollpb.Placement{Owner: 2, PlacedBy: 10}}, false},
+		"newer than the view":      {Admission{1, 9, "h", nil}, false},
+		"another metadata history": {Admission{1, 11, "restored", nil}, false},
+	} {
+		if next, ok := Unseal(c.view, sealed); ok != c.ok || (next.SealedBy == 0) != ok {
+			t.Errorf("%s: %+v, %v", name, next, ok)
+		}
+	}
+}

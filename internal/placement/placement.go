@@ -2,8 +2,9 @@
 // are pure: they have no clock, network or disk.
 //
 // Two records take part in each decision. The metadata's atollpb.Placement names the owner and the open move. Each
-// group's Copy, which is replicated in the group's own log, says what that group's rows are worth. Either may be ahead
-// of the other on any node, so a node serves a namespace only if both agree.
+// group's Copy, which is replicated in the group's own log, says whether the group has all rows, which move brought
+// them, and whether they are sealed. Either record may be ahead of the other on any node, so a node serves a namespace
+// only if both agree.
 package placement
 
 import (
@@ -20,7 +21,7 @@ const FirstGroup = 1
 var (
 	// ErrOtherGroup means that another group owns the namespace.
 	ErrOtherGroup = errors.New("the namespace is in another group")
-	// ErrSealed means that a move is about to be switched or aborted. A later view says which.
+	// ErrSealed means that a move is about to be switched, or to be aborted and have its seal cleared.
 	ErrSealed = errors.New("the namespace is being moved to another group")
 	// ErrNotArrived means that the group owns the namespace, but this node doesn't have its rows. That is temporary on
 	// a replica that lags. On a primary the rows are lost, and an operator has to assign the namespace to a group.
@@ -35,7 +36,7 @@ type Phase uint8
 
 // The phases are stored, so their numbers never change.
 const (
-	Complete Phase = iota // The rows are whole, as of the move Copy.Move.
+	Complete Phase = iota // The group has all rows, as of the move Copy.Move.
 	Incoming              // The move Copy.Move is still writing the rows.
 	Dropped               // The rows have been deleted.
 )
@@ -50,6 +51,13 @@ type Copy struct {
 	// a backup, the namespace's record may be older than the copy.
 	History string
 }
+
+// IsComplete reports whether the group is known to have all rows. The zero Copy doesn't count, because it also stands
+// for a group that has never seen the namespace.
+func (c Copy) IsComplete() bool { return c.Phase == Complete && c != Copy{} }
+
+// lastMove returns the last move that wrote or sealed the copy.
+func (c Copy) lastMove() uint64 { return max(c.Move, c.SealedBy) }
 
 // Writable returns nil if the group may change the rows without consulting a view, as it does when keys expire.
 // Otherwise it returns ErrSealed or ErrNotArrived.
@@ -73,20 +81,17 @@ type Admission struct {
 
 // Check returns nil if a node may execute an admitted command on its copy. Otherwise it returns ErrOtherGroup,
 // ErrNotArrived or ErrSealed. The copy must not change until the command has committed.
+//
+// A seal holds even if the view shows that its move was aborted, until the primary has cleared it in the log. So a
+// sealed copy has never been written since its seal, which Newest relies on.
 func Check(a Admission, c Copy) error {
 	switch {
 	case Owner(a.Placement) != a.Group:
 		return ErrOtherGroup
-	case c.SealedBy != 0 && sealHolds(a, c):
-		return ErrSealed
 	case c.Phase != Complete || c.Move != a.Placement.GetPlacedBy():
 		return ErrNotArrived
+	case c.SealedBy != 0:
+		return ErrSealed
 	}
 	return nil
-}
-
-// sealHolds reports whether the move that sealed a copy may have been switched, or may yet be. A seal is void only if
-// the view knows the move, and shows that it has ended.
-func sealHolds(a Admission, c Copy) bool {
-	return c.History != a.History || c.SealedBy > a.Revision || c.SealedBy == a.Placement.GetMove().GetId()
 }

@@ -18,7 +18,7 @@ func allSteps(replicas bool) []step {
 		{"the move is aborted", func(w *world) {
 			w.change(Abort(w.now.placement, w.now.placement.GetMove().GetId(), "", w.moment()))
 		}},
-		{"the operator assigns the namespace", (*world).assign},
+		{"the operator suspends or resumes the namespace", (*world).suspend},
 	}
 	for back := range uint64(6) {
 		steps = append(steps, step{fmt.Sprintf("the metadata is restored from %d revisions ago", back), func(w *world) { w.restore(back) }})
@@ -44,6 +44,8 @@ func allSteps(replicas bool) []step {
 		add("seals", (*world).seal)
 		add("has a deposed primary that seals", (*world).sealDeposed)
 		add("clears its seal", (*world).unseal)
+		add("writes a lost seal again", (*world).reseal)
+		add("is assigned the namespace", (*world).assign)
 		add("begins to receive", (*world).begin)
 		add("completes its copy", (*world).arrive)
 		add("asks for the switch", (*world).askSwitch)
@@ -67,9 +69,11 @@ func (w *world) open() {
 	if w.left.moves == 0 || p.GetMove() != nil {
 		return
 	}
-	// The controller opens no move while the owner reports that it refuses the namespace.
-	if g := int(owner - 1); Stray(w.now.admission(g), w.groups[g].primary.rows.Copy) {
-		return
+	// The controller opens no move while the owner refuses the namespace, or a complete copy is stray.
+	for g, me := range w.groups {
+		if c := me.primary.rows.Copy; Stray(w.now.admission(g), c) && (groupID(g) == owner || c.IsComplete()) {
+			return
+		}
 	}
 	w.left.moves--
 	if !Moving(p) {
@@ -139,6 +143,17 @@ func (w *world) unseal(g int) {
 	}
 }
 
+func (w *world) reseal(g int) {
+	me := &w.groups[g]
+	if c, ok := Reseal(me.primary.view.admission(g), me.primary.rows.Copy); ok && !me.leased {
+		me.primary.commit(c)
+	}
+	// From now on, restored metadata is no excuse for serving the stale copy.
+	if me.primary.view == w.now && w.now.history == "h1" && w.now.placement.GetMove() == nil && !me.leased {
+		me.sealLost = false
+	}
+}
+
 func (w *world) begin(g int) {
 	me := &w.groups[g]
 	n, move := &me.primary, me.primary.view.placement.GetMove().GetId()
@@ -194,16 +209,16 @@ func (w *world) restart(g int) {
 func (w *world) failover(g int, r rows, left *int8) bool {
 	me := &w.groups[g]
 	losesSeal := r.Copy != me.primary.rows.Copy && r.SealedBy == 0 && r.Phase == Complete
-	if *left == 0 || me.leased || losesSeal && w.now.history != "h1" {
+	if *left == 0 || me.leased {
 		return false
 	}
 	*left--
 	f := w.now.facts
 	f.epochs[g] = w.now.revision + 1
 	w.decide(NewEpoch(w.now.placement, groupID(g), w.moment()), f)
-	w.sealLost = w.sealLost || losesSeal
+	me.sealLost = me.sealLost || losesSeal
 	// An epoch is a revision, so its primary knows everything before it.
-	me.deposed, me.leased, me.primary, me.pending, me.receiving = me.primary, true, node{r, w.now}, 0, 0
+	me.deposed, me.leased, me.primary, me.pending, me.receiving = me.primary, true, node{rows: r, view: w.now}, 0, 0
 	return true
 }
 
@@ -223,14 +238,10 @@ func (w *world) force(g int) {
 	}
 }
 
-// restore replaces the metadata with an older record under a new history. The groups' primaries begin new epochs.
+// restore replaces the metadata with an older record under a new history.
 func (w *world) restore(back uint64) {
-	if w.left.restores == 0 || back >= w.now.revision || w.sealLost {
+	if w.left.restores == 0 || back >= w.now.revision {
 		return
-	}
-	// The restore takes a while, in which the groups replicate their logs.
-	for g := range w.groups {
-		w.replicate(g)
 	}
 	w.left.restores--
 	old := w.now.at(w.now.revision - back)
@@ -239,47 +250,44 @@ func (w *world) restore(back uint64) {
 	w.decide(End(old.placement, Cancelled, "", w.moment()), f)
 }
 
-// assign gives a namespace that its owner refuses to the group with the newest complete copy, as control.PlanAssignment
-// recommends once every primary has reported on the present record.
-func (w *world) assign() {
-	owner := int(Owner(w.now.placement) - 1)
-	a, c := w.now.admission(owner), [2]rows{w.groups[0].primary.rows, w.groups[1].primary.rows}
+// suspend suspends a namespace whose copies conflict, and resumes it once they don't.
+func (w *world) suspend() {
+	f := w.now.facts
+	_, conflict := Newest(w.copies())
+	if f.suspended = conflict != nil; f != w.now.facts {
+		w.decide(w.now.placement, f)
+	}
+}
+
+// assign makes a group the owner as control.PlanAssignment allows, once every primary has reported on the present
+// record. The operator follows the recommendation, and may choose either copy in a conflict.
+func (w *world) assign(to int) {
 	for _, me := range w.groups {
 		if me.primary.view != w.now || me.leased || me.replicated != me.primary.rows {
 			return
 		}
 	}
-	if _, _, adopting := Adopt(a, c[owner].Copy); adopting || !Stray(a, c[owner].Copy) {
+	p, owner, copies := w.now.placement, int(Owner(w.now.placement)-1), w.copies()
+	a, ownersCopy, chosen := w.now.admission(owner), w.groups[owner].primary.rows.Copy, w.groups[to].primary.rows
+	newest, conflict := Newest(copies)
+	_, _, adopting := Adopt(a, ownersCopy)
+	serves := !Stray(a, ownersCopy)
+	if adopting || newest == groupID(1-to) || serves && (conflict == nil || to != owner && !w.now.suspended) {
 		return
 	}
-	to, other := owner, 1-owner
-	if Whole(c[other].Copy) && (!Whole(c[to].Copy) || Newer(c[other].Copy, c[to].Copy)) {
-		to, other = other, to
-	}
-	if w.acked&^c[to].writes != 0 {
-		if !w.accepted && !w.arrivedInVain(c[to].Move) {
+	if w.acked&^chosen.writes != 0 {
+		if !w.accepted && conflict == nil {
 			w.wrong = "the copy that counts as the newest lacks an acknowledged write"
 		}
-		w.acked, w.accepted = w.acked&c[to].writes, true
+		w.acked &= chosen.writes
 	}
-	p := Assign(w.now.placement, groupID(to), !Whole(c[to].Copy), w.moment())
-	w.change(Discard(p, []uint32{groupID(other)}, 0, w.moment()), nil)
-	w.accepted = true // The owner refuses the namespace until it has adopted its copy.
-	// Commands that were admitted before the disaster have ended by the time an operator acts.
-	f := w.now.facts
-	f.epochs = [2]uint64{w.now.revision + 1, w.now.revision + 1}
-	w.decide(w.now.placement, f)
 	for g := range w.groups {
-		w.groups[g].primary.view = w.now
+		// A command that is still running began before the assignment, so it counts as part of the discarded history.
+		w.groups[g].primary.idle, w.groups[g].sealLost = w.now.revision, false
 	}
-}
-
-// arrivedInVain reports whether a move was never switched. Restored metadata can't tell its copy from the owner's.
-func (w *world) arrivedInVain(move uint64) bool {
-	for r := w.now; r != nil; r = r.previous {
-		if r.placement.GetPlacedBy() == move {
-			return false
-		}
+	if !serves || to != owner {
+		p = Assign(p, groupID(to), !copies[groupID(to)].IsComplete(), w.moment())
 	}
-	return true
+	w.change(Discard(p, []uint32{groupID(1 - to)}, 0, w.moment()), nil)
+	w.accepted = true // The owner refuses the namespace until it has adopted its copy.
 }

@@ -23,11 +23,12 @@ type record struct {
 }
 
 type facts struct {
-	previous *record
-	encoded  string // the placement
-	history  string
-	epochs   [2]uint64
-	brought  writes // what had been acknowledged when the owner got the namespace
+	previous  *record
+	encoded   string // the placement
+	history   string
+	epochs    [2]uint64
+	suspended bool
+	brought   writes // what had been acknowledged when the owner got the namespace
 }
 
 // at returns the record of a revision that is not above r's.
@@ -54,6 +55,7 @@ type rows struct {
 type node struct {
 	rows rows
 	view *record
+	idle uint64 // Every command that a view below this revision has admitted has ended.
 }
 
 type group struct {
@@ -62,6 +64,7 @@ type group struct {
 	leased           bool   // The deposed primary may still answer reads, so the primary has not opened.
 	replicated       rows   // what every in-sync member has
 	pending          writes // executed, and not yet replicated
+	sealLost         bool   // A failover has lost the seal, and the new primary hasn't had the chance to write it again.
 	receiving        uint64 // the move whose stream the primary has accepted; a restart forgets it
 }
 
@@ -94,9 +97,6 @@ type world struct {
 	switches, drops [2]ask
 
 	accepted bool // An operator has accepted a loss: a forced promotion, or an assignment that couldn't avoid one.
-	// A failover has lost a seal. Together with metadata from before the move, that brings the stale copy back. It is a
-	// known limit (see DESIGN.md), so no schedule has both.
-	sealLost bool
 	wrong    string
 }
 
@@ -108,7 +108,7 @@ func newWorld(b budget) world {
 	w.now = &record{revision: 1, facts: facts{history: "h1", epochs: [2]uint64{1, 1}, brought: 1}}
 	for g := range w.groups {
 		first := rows{writes: writes(1 - g)}
-		w.groups[g] = group{primary: node{first, w.now}, replica: node{first, w.now}, replicated: first}
+		w.groups[g] = group{primary: node{rows: first, view: w.now}, replica: node{rows: first, view: w.now}, replicated: first}
 	}
 	return w
 }
@@ -154,8 +154,8 @@ func send[M comparable](box *[2]M, m M) {
 // serves reports whether a primary would execute a command. The command may have been admitted by any view of the
 // primary's epoch, and have waited since.
 func (n node) serves(g int) bool {
-	for admitted := n.view; admitted != nil && admitted.revision >= n.view.epochs[g]; admitted = admitted.previous {
-		if Check(admitted.admission(g), n.rows.Copy) == nil {
+	for admitted := n.view; admitted != nil && admitted.revision >= max(n.view.epochs[g], n.idle); admitted = admitted.previous {
+		if !admitted.suspended && Check(admitted.admission(g), n.rows.Copy) == nil {
 			return true
 		}
 	}
@@ -168,6 +168,8 @@ func (w *world) violation() string {
 	switch {
 	case w.wrong != "":
 		return w.wrong
+	case w.now.history != "h1" && (a.sealLost || b.sealLost):
+		return w.unreported()
 	case a.primary.serves(0) && b.primary.serves(1):
 		return "two groups serve the namespace"
 	case !w.accepted && w.acked&^a.replicated.writes != 0 && w.acked&^b.replicated.writes != 0:
@@ -189,6 +191,35 @@ func (w *world) violation() string {
 	return w.unavailable()
 }
 
+// unreported checks what remains guaranteed if both a seal and the metadata that knew its move are lost, so that the
+// source may serve its stale copy: no acknowledged write is dropped, and the operator is told where else it may be.
+func (w *world) unreported() string {
+	owner := int(Owner(w.now.placement) - 1)
+	mine, other := w.groups[owner].primary.rows, w.groups[1-owner].primary.rows
+	newest, _ := Newest(w.copies())
+	switch missing := w.acked &^ mine.writes; {
+	case !w.accepted && missing&^other.writes != 0:
+		return "no group has the acknowledged writes"
+	case missing&other.writes != 0 && Check(w.now.admission(owner), mine.Copy) == nil && (newest == groupID(owner) || !Stray(w.now.admission(1-owner), other.Copy)):
+		return "the owner serves a stale copy, and that isn't reported"
+	}
+	return ""
+}
+
+// copies returns what the primaries would report on the present record, as control.CopiesOf gathers it.
+func (w *world) copies() map[uint32]Copy {
+	copies := LeftBehind(w.now.placement, w.now.history)
+	for g, me := range w.groups {
+		switch a := w.now.admission(g); {
+		case Stray(a, me.primary.rows.Copy):
+			copies[a.Group] = me.primary.rows.Copy
+		case a.Group == Owner(a.Placement):
+			copies[a.Group] = Copy{Move: a.Placement.GetPlacedBy(), History: a.History}
+		}
+	}
+	return copies
+}
+
 // unavailable checks that the owner would serve the namespace if the move were cancelled, or else that it reports the
 // namespace to the operator, which only a disaster may make necessary.
 func (w *world) unavailable() string {
@@ -198,7 +229,7 @@ func (w *world) unavailable() string {
 	if a.Placement.GetMove() != nil {
 		a.Placement = End(a.Placement, Cancelled, "", w.moment())
 	}
-	c := w.groups[owner].primary.rows.Copy
+	c, _ := Unseal(a, w.groups[owner].primary.rows.Copy)
 	if Check(a, c) == nil || Stray(a, c) && (w.accepted || w.now.history != "h1") {
 		return ""
 	}

@@ -231,7 +231,7 @@ func (a *api) assignNamespace(ctx context.Context, in *assignInput) (*reply[admi
 			return nil, newProblem(adminapi.CodePrecondition, "namespace %q was not assigned: %v", n.Name, err)
 		}
 		command.DropAtMs = a.Now().Add(max(a.DeleteGrace, discardGraceMin)).UnixMilli()
-		if out.Empty, out.Discarded = !placement.Whole(copies.ByGroup[in.Body.To]), command.Discard; len(out.Discarded) > 0 {
+		if out.Empty, out.Discarded = !copies.ByGroup[in.Body.To].IsComplete(), command.Discard; len(out.Discarded) > 0 {
 			out.DropAt = new(timeOf(command.DropAtMs))
 		}
 	}

@@ -67,6 +67,10 @@ func TestMoveRefusals(t *testing.T) {
 	target.Live, source.StrayCopies = true, []*atollpb.CopyReport{{NamespaceId: id}}
 	w.refusedWith("doesn't have the namespace's data", to2)
 	source.StrayCopies = nil
+	w.must(&raftfsm.RegisterNode{NodeID: "p3", Incarnation: "i1", RESPAddr: "h:3", ClusterAddr: "h:4", NewHistoryID: "g3", FormatVersion: rpc.FormatNewest, Boot: "b1", Group: 3})
+	w.reports = append(w.reports, control.Report{Live: true, NodeReport: &atollpb.NodeReport{NodeId: "p3", StrayCopies: []*atollpb.CopyReport{{NamespaceId: id, Move: 3}}}})
+	w.refusedWith("group 3 is not ready: it has a copy that the metadata doesn't list", to2)
+	w.reports = w.reports[:2]
 	w.addInSync("n2")
 	w.refusedWith("min_insync 2", to2)
 
@@ -133,4 +137,34 @@ func TestAssign(t *testing.T) {
 		t.Errorf("assigned: %v", p)
 	}
 	w.refusedWith("earlier assignment", assign(adminapi.AssignNamespace{To: 1, Force: true}))
+}
+
+// The source isn't sealed, so move 3 was either aborted, or its seal was lost.
+func TestAssignConflictingCopies(t *testing.T) {
+	for _, to := range []uint32{1, 2} {
+		w := newWorld(t)
+		id := w.must(&raftfsm.CreateNamespace{Name: "acme"}).NamespaceID
+		_, target := w.addMoveTarget()
+		target.StrayCopies = []*atollpb.CopyReport{{NamespaceId: id, Move: 3, History: "old"}}
+		assign := func(force bool) func() error {
+			return func() error {
+				_, err := w.client.AssignNamespace(t.Context(), "acme", adminapi.AssignNamespace{To: to, Force: force})
+				return err
+			}
+		}
+		if to == 2 {
+			w.refusedWith("suspend it first", assign(true))
+			suspended := w.must(&raftfsm.UpdateNamespace{ID: id, Suspended: raftfsm.On}).Revision
+			w.reports[0].ViewRevision = suspended - 1
+			w.refusedWith("may be serving it", assign(true))
+			w.reports[0].ViewRevision = suspended
+		}
+		w.refusedWith("any of the groups [1 2] may have its latest writes", assign(false))
+		if err := assign(true)(); err != nil {
+			t.Fatal(err)
+		}
+		if p := w.State().Namespace(id).Placement; placement.Owner(p) != to || placement.StaleIn(p, 3-to) == nil {
+			t.Errorf("assigned to group %d: %v", to, p)
+		}
+	}
 }

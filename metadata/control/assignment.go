@@ -2,7 +2,6 @@ package control
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/atolldb/atoll/internal/placement"
@@ -16,7 +15,7 @@ const strayCopiesMax = 1024
 // Copies is what the metadata and the primaries' reports say about the groups' copies of one namespace.
 type Copies struct {
 	Refused  bool                      // The owner's primary has reported that it can't serve the namespace.
-	Adopting bool                      // It is about to, because of an assignment.
+	Adopting bool                      // It will serve the namespace once it has carried out an assignment.
 	ByGroup  map[uint32]placement.Copy // the owner's copy, the stray ones, and the listed ones that a switch left behind
 	Stray    []uint32                  // the groups other than the owner that have a stray copy
 	Unknown  []uint32                  // the groups with nodes whose primary has not reported on the namespace's present record
@@ -50,21 +49,12 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 	return c
 }
 
-// Newest returns the group with the most recent complete copy, or 0 if there is none.
-func (c Copies) Newest() (newest uint32) {
-	for _, g := range slices.Sorted(maps.Keys(c.ByGroup)) {
-		if placement.Whole(c.ByGroup[g]) && (newest == 0 || placement.Newer(c.ByGroup[g], c.ByGroup[newest])) {
-			newest = g
-		}
-	}
-	return newest
-}
-
 // PlanAssignment returns the command that makes the group `to` the owner of a namespace, or the reason why that isn't
-// safe. An assignment has no seal, so it requires that the present owner can't serve the namespace. If `to` serves the
-// namespace already, the command only discards stray copies.
+// safe. An assignment has no seal, so the present owner must have reported that it doesn't serve the namespace, or that
+// it has seen its suspension. If `to` serves the namespace already, the command only discards stray copies.
 func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uint32, beginEmpty, force bool) (*raftfsm.AssignNamespace, error) {
-	owner, newest := placement.Owner(n.Placement), c.Newest()
+	owner := placement.Owner(n.Placement)
+	newest, conflict := placement.Newest(c.ByGroup)
 	_, hasCopy := c.ByGroup[owner]
 	serves := hasCopy && !c.Refused
 	switch {
@@ -76,19 +66,23 @@ func PlanAssignment(state *raftfsm.State, n *atollpb.Namespace, c Copies, to uin
 		return nil, fmt.Errorf("the groups %v have not reported on it, and may have a newer copy: start their primaries (force skips other groups than %d)", c.Unknown, to)
 	case c.Adopting:
 		return nil, fmt.Errorf("group %d is carrying out an earlier assignment", owner)
-	case serves && to != owner:
+	case serves && to != owner && !slices.Contains(conflict, to):
 		return nil, fmt.Errorf("group %d serves it: move it instead", owner)
-	case !placement.Whole(c.ByGroup[to]) && !beginEmpty && (!force || placement.StaleIn(n.Placement, to) == nil):
-		if newest != 0 {
-			return nil, fmt.Errorf("group %d has no complete copy of it: group %d has the newest", to, newest)
+	case serves && to != owner && !n.Suspended:
+		return nil, fmt.Errorf("group %d serves it: suspend it first (atoll ns suspend %s), and resume it after the assignment", owner, n.Name)
+	case !c.ByGroup[to].IsComplete() && !beginEmpty && (!force || placement.StaleIn(n.Placement, to) == nil):
+		if newest != 0 || conflict != nil {
+			return nil, fmt.Errorf("group %d has no complete copy of it: atoll status names the groups that do", to)
 		}
 		return nil, fmt.Errorf("no group has a complete copy of it: begin_empty starts it without keys in group %d", to)
+	case conflict != nil && !force:
+		return nil, fmt.Errorf("any of the groups %v may have its latest writes: force the assignment to keep only the copy of group %d", conflict, to)
 	case newest != 0 && newest != to && !force:
 		return nil, fmt.Errorf("group %d has a newer copy than group %d, which would be discarded: assign it to group %d, or force the assignment", newest, to, newest)
 	}
 	command := &raftfsm.AssignNamespace{ID: n.Id, ExpectedRevision: n.ModifiedRevision, BeginEmpty: beginEmpty}
 	command.Discard = slices.DeleteFunc(slices.Clone(c.Stray), func(g uint32) bool { return g == to })
-	if !serves {
+	if !serves || to != owner {
 		command.Group = to
 	}
 	if to != owner && hasCopy {

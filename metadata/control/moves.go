@@ -203,8 +203,11 @@ func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *
 	if strayCopy(primaryReport(source, reports), n.Id) != nil {
 		return fmt.Errorf("group %d is %w: it doesn't have the namespace's data (see atoll status)", source.Id, placement.ErrNotReady)
 	}
-	if c := strayCopy(primaryReport(target, reports), n.Id); c != nil && placement.Whole(placement.CopyOf(c)) {
-		return fmt.Errorf("group %d is %w: it has a copy that the metadata doesn't list, which atoll ns assign keeps or discards", target.Id, placement.ErrNotReady)
+	// A move would make the owner's copy look newer than a stray one, or would replace that.
+	for _, r := range reports {
+		if c := strayCopy(r, n.Id); r.Live && c != nil && placement.CopyOf(c).IsComplete() {
+			return fmt.Errorf("group %d is %w: it has a copy that the metadata doesn't list, which atoll ns assign keeps or discards", state.GroupOf(r.NodeId).Id, placement.ErrNotReady)
+		}
 	}
 	var size uint64
 	for _, id := range arriving {

@@ -304,6 +304,19 @@ func TestStaleCopyGoesEarlyOnLowDisk(t *testing.T) {
 	})
 }
 
+func TestLostSealIsWrittenAgain(t *testing.T) {
+	runCluster(t, func(t *testing.T, c *testCluster) {
+		c.open(0)
+		c.awaitEnd()
+		source := c.nodes[1]
+		source.stop()
+		sealed := source.store.Copy(acme)
+		must(t, source.store.SetCopy(acme, 0, sealed, placement.Copy{})) // The state of a replica that lagged.
+		source.restart()
+		c.await("the seal", func() bool { return source.store.Copy(acme) == sealed })
+	})
+}
+
 func isEnd(f *atollpb.MoveFrame) bool {
 	_, ok := f.Kind.(*atollpb.MoveFrame_EndPauseMs)
 	return ok

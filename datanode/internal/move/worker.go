@@ -197,14 +197,17 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 	defer func() { w.setStray(id, placement.Stray(a, p.store.Copy(id))) }()
 	c := p.store.Copy(id)
 	if next, ok := placement.Unseal(a, c); ok {
-		return false, p.store.SetCopy(id, a.Revision, c, next)
+		return false, w.unseal(ctx, id, a, c, next)
 	}
 	if next, wipe, ok := placement.Adopt(a, c); ok {
 		return false, w.adopt(id, a, c, next, wipe)
 	}
 	next, due := placement.Drop(a, c, w.cfg.Now().UnixMilli(), p.store.DiskLow())
 	if due == nil {
-		return placement.StaleIn(a.Placement, a.Group) != nil, nil
+		if next, ok := placement.Reseal(a, c); ok {
+			err = p.store.SetCopy(id, a.Revision, c, next)
+		}
+		return placement.StaleIn(a.Placement, a.Group) != nil, err
 	}
 	// An unchanged copy may come from an attempt that failed before its entry was fsynced.
 	if next == c {
@@ -216,6 +219,17 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 		return true, err
 	}
 	return false, w.change(ctx, p, &atollpb.ChangeMoveRequest{NamespaceId: id, MoveId: due.Move, Change: atollpb.MoveChange_MOVE_CHANGE_DROPPED})
+}
+
+// unseal clears the seal of an aborted move. Clients are waiting, so a new primary does it as soon as it has its lease.
+func (w *Worker) unseal(ctx context.Context, id uint64, a placement.Admission, c, next placement.Copy) error {
+	ctx, cancel := context.WithTimeout(ctx, recheckEvery)
+	defer cancel()
+	if err := whenConfirmed(ctx, func() error { return w.primary.store.SetCopy(id, a.Revision, c, next) }); err != nil {
+		return err
+	}
+	w.cfg.Log.Info("a move was aborted after its seal; this group serves the namespace again", "namespace_id", id, "move", c.SealedBy)
+	return nil
 }
 
 // adopt carries out an operator's assignment of a namespace to this group.

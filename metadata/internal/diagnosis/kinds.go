@@ -14,6 +14,7 @@ var (
 	directoryLost      = Kind{"directory_lost", adminapi.SeverityCritical}
 	copiesDiffer       = Kind{"copies_differ", adminapi.SeverityCritical}
 	namespaceRefused   = Kind{"namespace_refused", adminapi.SeverityCritical}
+	namespaceConflict  = Kind{"namespace_conflict", adminapi.SeverityCritical}
 	metadataDiskFull   = Kind{"metadata_disk_full", adminapi.SeverityCritical}
 	certificateExpired = Kind{"certificate_expired", adminapi.SeverityCritical}
 
@@ -49,7 +50,7 @@ var (
 // Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
 func Kinds() []Kind {
 	return []Kind{
-		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, metadataDiskFull, certificateExpired,
+		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, namespaceRefused, namespaceConflict, metadataDiskFull, certificateExpired,
 		notReported,
 		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
 		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, importStalled,

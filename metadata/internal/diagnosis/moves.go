@@ -35,7 +35,8 @@ func (f *finder) checkMoves() {
 // checkCopies reports a namespace whose record disagrees with the groups' data.
 func (f *finder) checkCopies(n *atollpb.Namespace) {
 	c := control.CopiesOf(f.State, f.Reports, n)
-	subject, owner, newest := "namespace "+n.Name, placement.Owner(n.Placement), c.Newest()
+	subject, owner := "namespace "+n.Name, placement.Owner(n.Placement)
+	newest, conflict := placement.Newest(c.ByGroup)
 	assign := fmt.Sprintf("atoll ns assign %s --to ", n.Name)
 	unknown := ""
 	if len(c.Unknown) > 0 {
@@ -43,15 +44,15 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	}
 	switch {
 	case c.Adopting:
+	case conflict != nil:
+		f.add(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes; its owner is group %d%s", conflict, owner, unknown),
+			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/namespace-moves.md describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
 	case c.Refused && newest != 0:
 		f.add(namespaceRefused, subject, fmt.Sprintf("is refused by its owner, group %d; group %d has the newest complete copy%s", owner, newest, unknown),
 			fmt.Sprint(assign, newest))
 	case c.Refused:
 		f.add(namespaceRefused, subject, fmt.Sprintf("is refused by its owner, group %d, and no group has a complete copy%s", owner, unknown),
 			fmt.Sprintf("restore the group that had it, or accept an empty namespace: %s%d --begin-empty", assign, owner))
-	case slices.Contains(c.Stray, newest):
-		f.add(strayCopy, subject, fmt.Sprintf("is in group %d, but group %d has a copy that may be newer, and that the metadata doesn't list%s", owner, newest, unknown),
-			fmt.Sprintf("check the data; if it is current, %s%d --force discards the other copy", assign, owner))
 	case len(c.Stray) > 0:
 		f.add(strayCopy, subject, fmt.Sprintf("is in group %d, and the groups %v keep copies that the metadata doesn't list%s", owner, c.Stray, unknown),
 			fmt.Sprintf("%s%d discards them", assign, owner))

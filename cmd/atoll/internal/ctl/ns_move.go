@@ -219,7 +219,10 @@ A group refuses a namespace whose data it lacks, which can happen after the meta
 after a promotion with --accept-loss. atoll status then names the group with the newest complete copy.
 
 No data is copied. The other groups' copies are dropped after the delete grace, and at least a day. If the group serves
-the namespace already, that is all that happens.`
+the namespace already, that is all that happens.
+
+If atoll status lists namespace_conflict, you have to choose the copy, and need --force. To take the namespace from a
+group that serves it, suspend it first, and resume it afterwards.`
 	c.Flags().Uint32Var(&in.To, "to", 0, "id of the group that is to own the namespace")
 	c.Flags().BoolVar(&in.BeginEmpty, "begin-empty", false, "if the group has no complete copy, start the namespace without keys")
 	c.Flags().BoolVar(&in.Force, "force", false, "go ahead although another group has, or may have, a newer copy")
