@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/internal/placement"
@@ -44,7 +45,7 @@ type Export struct {
 	index   uint64           // The last log entry that was read.
 	pending batchrepr.Reader // The records of that entry that are not in a batch yet.
 	batch   txEntry
-	body    []byte
+	header  []byte // Scratch space for the start of a batch.
 }
 
 // Export starts an export of a namespace, and returns its first batch. The caller must close the Export.
@@ -92,11 +93,11 @@ func (x *Export) Close() { x.pin.Release() }
 // encodeBatch returns the collected records and counter changes as the body of a log entry, and starts a new batch.
 func (x *Export) encodeBatch() []byte {
 	e := replog.Entry{Kind: replog.KindData, Index: x.index, Versions: x.ns.store.versions.Load(), Deltas: x.batch.deltas}
-	x.body = append(replog.AppendHeader(x.body[:0], &e), make([]byte, batchHeader)...)
-	binary.LittleEndian.PutUint32(x.body[len(x.body)-4:], x.batch.count)
-	x.body = append(x.body, x.batch.records...)
+	x.header = append(replog.AppendHeader(x.header[:0], &e), make([]byte, batchHeader)...)
+	binary.LittleEndian.PutUint32(x.header[len(x.header)-4:], x.batch.count)
+	batch := slices.Concat(x.header[replog.RecordHeader:], x.batch.records)
 	x.batch.reset()
-	return bytes.Clone(x.body[replog.RecordHeader:])
+	return batch
 }
 
 // Rows returns a batch with the next range of rows, or nil if all rows have been returned.
