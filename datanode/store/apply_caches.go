@@ -18,6 +18,7 @@ const cachedAtOnce = 32
 // cachedRow is a changed row that has yet to be written to the row cache. It is either the main row of a Redis key (a
 // key row) or the row of one member of a collection (a member row).
 type cachedRow struct {
+	ns         *Namespace
 	key, value []byte
 	hash       uint64
 	userKey    int  // For a key row, the length of the Redis key in bytes.
@@ -27,10 +28,16 @@ type cachedRow struct {
 	added      bool // The entry sets the row, and the row cache didn't know that it existed.
 }
 
+// cacheID returns the ID under which the row cache holds a row of the namespace. hash must be the xxhash of key.
+func (n *Namespace) cacheID(hash uint64, key []byte) rowcache.ID {
+	return n.store.rowCache.ID(hash, key).InGeneration(n.cacheGeneration.Load())
+}
+
 // observe updates the store's in-memory state for each row that a log entry writes or deletes. That state includes the
 // caches, the Bloom filter and the mapping of databases to key ranges.
 func (s *Store) observe(payload []byte, index uint64) error {
 	rows := s.applier.rows[:0]
+	var ns *Namespace // The namespace of the last cached row. Most entries have only one.
 	for r := batchrepr.Read(payload); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok || len(rows) == cachedAtOnce {
@@ -57,12 +64,15 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
-			s.applier.ids[len(rows)] = s.rowCache.ID(hash, key)
-			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
+			if ns == nil || ns.id != k.ns {
+				ns = s.Namespace(k.ns)
+			}
+			s.applier.ids[len(rows)] = ns.cacheID(hash, key)
+			rows = append(rows, cachedRow{ns: ns, key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
 			// A Redis function has changed, so drop the namespace's cached index of its functions. The writer has
 			// locked the whole namespace, so no other transaction can cache the old index again.
 			if k.kind == kindKey && k.ks == functionsDB {
-				s.Namespace(k.ns).derived.Store(nil)
+				ns.derived.Store(nil)
 			}
 		default:
 			s.observeOther(&k, key, set)

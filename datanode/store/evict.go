@@ -255,7 +255,7 @@ func (c *keyCursor) key(db DB, name []byte) (k evict.Key, ok bool) {
 		return k, true
 	}
 	s := c.ns.store
-	if m, cached := s.rowCache.Meta(s.rowCache.ID(k.Hash, c.row)); cached {
+	if m, cached := s.rowCache.Meta(c.ns.cacheID(k.Hash, c.row)); cached {
 		return k, m.ExpireMS != 0
 	}
 	for _, value := range s.scanRows(c.row, append(bytes.Clone(c.row), 0)) {

@@ -92,7 +92,7 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena
 	}
 	pageKey := appendPageKey(element[:0], element)
 	c := tx.store.rowCache
-	n := c.ID(xxhash.Sum64(pageKey), pageKey)
+	n := tx.ns.cacheID(xxhash.Sum64(pageKey), pageKey)
 	found := c.Get(n, pageKey, into)
 	if found.Hit || !c.MissedBefore(n) {
 		return found.Value
@@ -133,7 +133,7 @@ func (s *Store) dropPages(rows []cachedRow) {
 			continue
 		}
 		last, s.applier.pageKey = key, appendPageKey(s.applier.pageKey[:0], key)
-		s.rowCache.Drop(s.rowCache.ID(xxhash.Sum64(s.applier.pageKey), s.applier.pageKey))
+		s.rowCache.Drop(rows[i].ns.cacheID(xxhash.Sum64(s.applier.pageKey), s.applier.pageKey))
 	}
 }
 

@@ -216,9 +216,10 @@ func TestMoveDuringSpill(t *testing.T) {
 	})
 }
 
-// A key that was cached here, and deleted in another group, stays deleted.
+// A key that was cached here, and deleted in another group, stays deleted. Other namespaces keep their cached rows.
 func TestMoveBackForgetsCachedRows(t *testing.T) {
 	a, b, key := storetest.Open(t), storetest.Open(t), []byte("k")
+	write(t, a, tenant+1, func(tx *store.Tx) { tx.Put(tx.DB(0), key, str("v")) })
 	write(t, a, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), key, str("v")) })
 	for _, step := range (&storeMove{t: t, id: 10, from: a, to: b}).steps() {
 		step()
@@ -232,6 +233,11 @@ func TestMoveBackForgetsCachedRows(t *testing.T) {
 			t.Error("the deleted key is back")
 		}
 	})
+	before, _ := a.Read()
+	read(a, tenant+1, func(tx *store.Tx) { tx.Get(tx.DB(0), key) })
+	if after, _ := a.Read(); after.RowHits == before.RowHits {
+		t.Error("another namespace's row has left the row cache")
+	}
 }
 
 func TestCopyRefusesTransactions(t *testing.T) {

@@ -112,16 +112,12 @@ func checkBatch(e *replog.Entry, namespace uint64) (count uint32, err error) {
 // namespace, this one may come back with some of the same keys, and range deletions don't update the caches.
 //
 // The key filter and the tombstone spans stay correct, because they only say which rows don't exist. The row cache
-// can't find one namespace's rows, so it has to be emptied. That is put off until the namespace does come back.
-func (s *Store) forgetCopy(n *Namespace, next placement.Phase) {
-	n.cachedRowsStale = n.cachedRowsStale || len(n.keyspaces()) > 0
+// can't find one namespace's rows, so the namespace gets new IDs there, and its old rows are evicted like any unused rows.
+func (s *Store) forgetCopy(n *Namespace) {
+	n.cacheGeneration.Add(1)
 	s.forgetNamespace(n.id)
 	n.watches.stampAll()
 	s.ranks.forget(namespacePrefix(n.id))
-	if next != placement.Dropped && n.cachedRowsStale {
-		s.rowCache.Clear()
-		n.cachedRowsStale = false
-	}
 }
 
 // applyCopy is called before the new value of a namespace's sysCopy row takes effect.
@@ -129,7 +125,7 @@ func (s *Store) applyCopy(k rowKey, value []byte) {
 	id, _, _ := decodeNumber(k.rest)
 	n := s.Namespace(id)
 	if c, err := decodeCopy(value); err == nil && (c.Phase != placement.Complete || n.Copy().Phase == placement.Dropped) {
-		s.forgetCopy(n, c.Phase)
+		s.forgetCopy(n)
 	}
 }
 

@@ -54,8 +54,8 @@ type Namespace struct {
 	imports      map[string]Import   // Running imports, by name. Guarded by mu.
 
 	copy atomic.Pointer[placement.Copy] // Nil unless a move has touched the namespace. It changes under the exclusive gate.
-	// The row cache may hold rows of a copy that was dropped. Guarded by applyState.mu.
-	cachedRowsStale bool
+	// The number of times that this process has deleted the namespace's copy. It is part of the row cache's IDs.
+	cacheGeneration atomic.Uint64
 
 	lastFlushID atomic.Uint64 // The highest id of a FLUSHDB or FLUSHALL that this process has seen.
 

@@ -40,7 +40,7 @@ func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 }
 
 func (tx *Tx) queuePrefetch(row []byte) {
-	tx.prefetchQueue = append(tx.prefetchQueue, tx.store.rowCache.ID(xxhash.Sum64(row), row))
+	tx.prefetchQueue = append(tx.prefetchQueue, tx.ns.cacheID(xxhash.Sum64(row), row))
 }
 
 // Gather prefetches the row cache slots and values of the queued rows into the CPU cache, and empties the queue.
@@ -69,8 +69,7 @@ func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 		return 0, false
 	}
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
-	c := tx.store.rowCache
-	c.PeekWholeKeyRow(c.ID(xxhash.Sum64(tx.key), tx.key), func(value []byte) {
+	tx.store.rowCache.PeekWholeKeyRow(tx.ns.cacheID(xxhash.Sum64(tx.key), tx.key), func(value []byte) {
 		var r Row
 		err := r.decode(value)
 		version, ok = r.Version, err == nil && r.Spread

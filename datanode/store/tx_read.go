@@ -63,7 +63,7 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	if !fresh {
 		return p, false
 	}
-	m, ok := tx.store.rowCache.Meta(tx.store.rowCache.ID(p.hash, p.key))
+	m, ok := tx.store.rowCache.Meta(tx.ns.cacheID(p.hash, p.key))
 	if !ok || tx.purged || tx.snapshot != nil {
 		tx.readKeyRow(p, len(key))
 		return p, true
@@ -109,7 +109,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 		}
 		return
 	}
-	name := tx.store.rowCache.ID(p.hash, p.key)
+	name := tx.ns.cacheID(p.hash, p.key)
 	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
 	tx.reserve(0)
 	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.absent(p.hash, false) {
@@ -150,7 +150,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 	if tx.snapshot != nil {
 		return tx.fetch(&tx.others, key)
 	}
-	name := tx.store.rowCache.ID(hash, key)
+	name := tx.ns.cacheID(hash, key)
 	found := tx.store.rowCache.Get(name, key, &tx.others.Arena)
 	tx.reserve(0)
 	if found.Hit {
@@ -173,7 +173,7 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 // memberSize returns the length of a member's value and whether the member exists. It avoids reading the value if the
 // row cache knows the length.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
-	if m, known := tx.store.rowCache.Meta(tx.store.rowCache.ID(hash, key)); known && !tx.purged && tx.snapshot == nil {
+	if m, known := tx.store.rowCache.Meta(tx.ns.cacheID(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.Bytes), m.Exists
 	}
 	value, exists := tx.readMember(hash, key, true)

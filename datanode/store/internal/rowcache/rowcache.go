@@ -139,6 +139,14 @@ func (c *Cache) ID(hash uint64, key []byte) ID {
 	return ID{seeded: maphash.Bytes(c.seed, key), Hash: hash}
 }
 
+// InGeneration returns the ID of the same row in another generation. A caller invalidates a set of rows at once by
+// using a new generation for them: their entries of earlier generations can no longer be found.
+func (n ID) InGeneration(generation uint64) ID {
+	const odd = 0x9e3779b97f4a7c15 // An odd factor gives each generation its own offset.
+	n.seeded += generation * odd
+	return n
+}
+
 func (c *Cache) shard(n ID) *shard { return &c.shards[n.seeded>>c.shift] }
 
 // lock locks and returns the shard of a row.
@@ -352,20 +360,6 @@ func (c *Cache) Drop(n ID) {
 	}
 	if e := s.table.find(n); e != nil {
 		s.free(e)
-	}
-}
-
-// Clear evicts all rows. Their records stay in the slabs until these are compacted.
-func (c *Cache) Clear() {
-	for i := range c.shards {
-		s := &c.shards[i]
-		s.mu.Lock()
-		if s.seq++; s.table != nil {
-			clear(s.table.tags)
-			clear(s.table.slots)
-			s.used = 0
-		}
-		s.mu.Unlock()
 	}
 }
 
