@@ -62,6 +62,10 @@ func TestSpeed(t *testing.T) {
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("group", testSpeedGroup)
 	t.Run("handoff", testSpeedHandoff)
+	t.Run("moves", testSpeedMoves)
+	t.Run("scaling", testSpeedScaling)
+	t.Run("builds", testSpeedBuilds)
+	t.Run("sizing", testSpeedSizing)
 	t.Run("import", testSpeedImport)
 }
 
