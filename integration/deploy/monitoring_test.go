@@ -187,7 +187,10 @@ func TestDocumentedMetricsExist(t *testing.T) {
 
 func TestDashboardCoversOperations(t *testing.T) {
 	all := strings.Join(readPanels(t), "\n")
-	for _, name := range []string{"atoll_problems", "atoll_group_in_sync_members", "atoll_group_failovers_total", "atoll_backup_age_seconds", "atoll_disk_used_bytes"} {
+	for _, name := range []string{
+		"atoll_problems", "atoll_group_in_sync_members", "atoll_group_failovers_total", "atoll_backup_age_seconds", "atoll_disk_used_bytes",
+		"atoll_group_free_bytes", "atoll_control_moves", "atoll_handoff_failed_total",
+	} {
 		if !strings.Contains(all, name) {
 			t.Errorf("no panel shows %s", name)
 		}
