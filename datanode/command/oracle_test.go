@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"math"
@@ -192,13 +193,18 @@ func (o *oracle) compare(t *rapid.T, batch []step) []compare.Value {
 			t.Fatal(err)
 		}
 	}
-	want, err := o.redis.Do(commands...)
-	if err != nil {
-		t.Fatal(err)
+	size := len(commands)
+	if o.moves { // Moves take time, and both servers must execute a command at about the same moment.
+		size = 1
 	}
-	got, err := o.atoll.Do(commands...)
-	if err != nil {
-		t.Fatal(err)
+	var got, want []compare.Value
+	for part := range slices.Chunk(commands, max(size, 1)) {
+		a, errAtoll := o.atoll.Do(part...)
+		r, errRedis := o.redis.Do(part...)
+		if err := errors.Join(errAtoll, errRedis); err != nil {
+			t.Fatal(err)
+		}
+		got, want = append(got, a...), append(want, r...)
 	}
 	o.commands += len(batch)
 	for i := range batch {

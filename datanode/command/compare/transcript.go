@@ -22,7 +22,8 @@ import (
 //
 // where all commands of a block are sent as one pipeline. With resp3 they are sent after HELLO 3; with sort,
 // replies that are aggregates are compared as sets of elements, or of n neighbours each. A TTL may be smaller
-// by the time that its block took, so the same block has to set the expiry.
+// by the time that its block took, so the same block has to set the expiry. With a move before each command a file takes
+// minutes, so a key that must not expire needs a TTL of hours.
 //
 // A script of several lines is loaded by a block of its own. In the rest of the file, its name stands for its SHA:
 //
