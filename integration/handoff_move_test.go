@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -69,6 +70,61 @@ func TestClientsAtAMove(t *testing.T) {
 	watcher.expect("MULTI", "OK", "EXEC", "(nil)")
 }
 
+// TestConnectionsOutlastMoves keeps the same connections through moves among three groups. Their node is in turn the
+// owner, the source and neither.
+func TestConnectionsOutlastMoves(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 1, 1, 1)
+	entry, token := groups[0].Nodes[0], groups[0].CreateNamespace("acme")
+	channel, pattern := openSession(t, entry, token), openSession(t, groups[2].Nodes[0], token)
+	channel.expect("SUBSCRIBE news", "subscribe")
+	pattern.expect("HELLO 3", "proto", "PSUBSCRIBE n*", "psubscribe")
+	blocked, publisher := openSession(t, entry, token), openSession(t, groups[1].Nodes[0], token)
+	blocked.send("BLPOP jobs 0\r\n")
+
+	var load sync.WaitGroup
+	var stop atomic.Bool
+	defer load.Wait()
+	defer stop.Store(true)
+	for kind, commands := range map[string]string{"single": "INCR %s\r\n", "pipeline": strings.Repeat("INCR %[1]s\r\n", 200)} {
+		s := openSession(t, entry, token)
+		load.Go(func() { countUp(s, fmt.Sprintf(commands, kind), &stop) })
+	}
+	var received atomic.Int64
+	load.Go(func() { // Both subscribers must get every message once, and in order.
+		for n := 0; !stop.Load(); n++ {
+			message := "news " + strconv.Itoa(n)
+			publisher.ask("PUBLISH " + message)
+			if got := channel.readWithin() + "," + pattern.readWithin(); got != "message "+message+",pmessage n* "+message {
+				t.Errorf("for %q the subscribers got %q", message, got)
+				stop.Store(true)
+			}
+			received.Add(1)
+		}
+	})
+	for _, to := range []uint32{2, 3, 1, 3, 2, 1, 2} {
+		moveAndWait(groups[0].Meta, "acme", to)
+		before := received.Load()
+		cluster.WaitFor(t, func() bool { return received.Load() > before+1 || stop.Load() })
+	}
+	openSession(t, entry, token).expect("RPUSH jobs one", "1")
+	if got := blocked.read(); got != "jobs one" {
+		t.Errorf("the blocked client got %q", got)
+	}
+}
+
+// readWithin is read with a new deadline. It returns the text of an error instead of ending the test.
+func (s rawSession) readWithin() string {
+	_ = s.Conn.SetDeadline(time.Now().Add(cluster.ReadyWait))
+	words, err := s.Reply()
+	if err != nil {
+		return err.Error()
+	}
+	return strings.Join(words, " ")
+}
+
 // countUp repeats commands that increment one counter. Every increment must return the next number.
 func countUp(s rawSession, commands string, stop *atomic.Bool) {
 	for n, last := 0, false; !last; {
@@ -96,7 +152,7 @@ func waitingClients(t *testing.T, p *cluster.Process, token, suffix string) func
 	}
 	idle := open("SELECT 2", "OK", "CLIENT SETNAME idle", "OK", "SET k two", "OK")
 	multi, watch := open("MULTI", "OK", "SET lost 1", "QUEUED"), open("WATCH k", "OK")
-	closed := []rawSession{open("SUBSCRIBE news", "subscribe"), open("HELLO 3", "proto", "CLIENT TRACKING ON", "OK"), open("MONITOR", "OK")}
+	closed := []rawSession{open("HELLO 3", "proto", "CLIENT TRACKING ON", "OK"), open("MONITOR", "OK")}
 	pop, read := open(), open("XADD stream"+suffix+" 1-1 f old", "1-1")
 	pop.send("BLPOP jobs" + suffix + " 0\r\nPING\r\n")
 	read.send("XREAD BLOCK 0 STREAMS stream" + suffix + " $\r\n")

@@ -152,42 +152,48 @@ func (h handoffCluster) testState(t *testing.T) {
 	s.expectClosed()
 
 	s = openSession(t, h.entry, h.far)
-	s.expect("AUTH "+h.meta.AdminToken(), "use a new connection", "AUTH "+h.near, "OK", "INFO namespace", "connection_proxies:2")
-	s.send("INCR last\r\nAUTH " + h.far + "\r\n")
-	if got := s.read() + "," + s.read(); !strings.HasPrefix(got, "1,-TRYAGAIN") {
-		t.Errorf("a pipeline that needs a third proxy got %q", got)
+	s.expect("AUTH "+h.near, "OK", "INFO namespace", "connection_proxies:0")
+	for n := range 5 { // Each round hands the session off and takes it back, in the middle of a pipeline.
+		s.send("AUTH " + h.far + "\r\nINCR trips\r\nAUTH " + h.near + "\r\nINCRBY trips 10\r\nECHO par")
+		got := s.read() + "," + s.read() + "," + s.read() + "," + s.read()
+		if got += "," + s.ask("tial"); got != fmt.Sprintf("OK,%d,OK,%d,partial", n+1, 10*(n+1)) {
+			t.Errorf("round %d got %q", n, got)
+		}
 	}
-	s.expectClosed()
+	s.expect("AUTH "+h.far, "OK", "AUTH "+h.meta.AdminToken(), "OK", "INFO node", "resp_addr:"+h.entry.RESPAddr)
 }
 
+// testPipelines switches the namespace in the middle of a pipeline, which hands the session off or returns it.
 func (h handoffCluster) testPipelines(t *testing.T) {
-	// The client reads nothing before it has sent everything, and both nodes' replies exceed the sockets' buffers.
-	s, value := openSession(t, h.entry, h.near), strings.Repeat("v", 50_000)
-	const rounds = 200
-	s.send("SET big " + value + "\r\n" + strings.Repeat("GET big\r\n", rounds) + "AUTH " + h.far + "\r\nSET quoted \"a b\\x21\"\r\n" +
-		strings.Repeat("ECHO "+value+"\r\n", rounds) + "GET quoted\r\n")
-	cluster.Must(t, s.Conn.(*net.TCPConn).CloseWrite())
-	for i := range 2*rounds + 4 {
-		want := value
-		switch i {
-		case 0, rounds + 1, rounds + 2:
-			want = "OK"
-		case 2*rounds + 3:
-			want = "a b!"
+	for _, tokens := range [][2]string{{h.near, h.far}, {h.far, h.near}} {
+		// The client reads nothing before it has sent everything, and both nodes' replies exceed the sockets' buffers.
+		s, value := openSession(t, h.entry, tokens[0]), strings.Repeat("v", 50_000)
+		const rounds = 200
+		s.send("SET big " + value + "\r\n" + strings.Repeat("GET big\r\n", rounds) + "AUTH " + tokens[1] + "\r\nSET quoted \"a b\\x21\"\r\n" +
+			strings.Repeat("ECHO "+value+"\r\n", rounds) + "GET quoted\r\n")
+		cluster.Must(t, s.Conn.(*net.TCPConn).CloseWrite())
+		for i := range 2*rounds + 4 {
+			want := value
+			switch i {
+			case 0, rounds + 1, rounds + 2:
+				want = "OK"
+			case 2*rounds + 3:
+				want = "a b!"
+			}
+			if got := s.read(); got != want {
+				t.Fatalf("reply %d is %.50q, want %.50q", i, got, want)
+			}
 		}
-		if got := s.read(); got != want {
-			t.Fatalf("reply %d is %.50q, want %.50q", i, got, want)
-		}
-	}
-	s.expectClosed()
+		s.expectClosed()
 
-	s = openSession(t, h.entry, h.near)
-	s.send("AUTH " + h.far + "\r\nPING\r\nSET \"unbalanced\r\nSET after 1\r\n")
-	if got := fmt.Sprint(s.read(), ",", s.read(), ",", s.read()); got != "OK,PONG,-ERR Protocol error: unbalanced quotes in request" {
-		t.Errorf("a pipeline with malformed input got %q", got)
+		s = openSession(t, h.entry, tokens[0])
+		s.send("AUTH " + tokens[1] + "\r\nPING\r\nSET \"unbalanced\r\nSET after 1\r\n")
+		if got := fmt.Sprint(s.read(), ",", s.read(), ",", s.read()); got != "OK,PONG,-ERR Protocol error: unbalanced quotes in request" {
+			t.Errorf("a pipeline with malformed input got %q", got)
+		}
+		s.expectClosed()
+		openSession(t, h.owner, tokens[1]).expect("EXISTS after", "0")
 	}
-	s.expectClosed()
-	openSession(t, h.owner, h.far).expect("EXISTS after", "0")
 }
 
 func (h handoffCluster) testBlocking(t *testing.T) {
@@ -215,11 +221,12 @@ func (h handoffCluster) testRevocation(t *testing.T) {
 	const secret = "a-token-that-is-revoked"
 	id := h.meta.CreateToken("far", secret)
 	s := openSession(t, h.entry, secret)
-	// Only the proxy closes this connection, because the owner no longer associates it with the revoked token.
-	s.expect("AUTH "+h.far, "OK")
+	renewed := openSession(t, h.entry, secret)
+	renewed.expect("AUTH "+h.far, "OK")
 	_, err := h.meta.Admin().RevokeToken(t.Context(), "far", id, adminapi.WaitApplied(cluster.ReadyWait))
 	cluster.Must(t, err)
 	s.expectClosed()
+	renewed.expect("PING", "PONG")
 }
 
 func TestHandoffOfATLSClient(t *testing.T) {

@@ -292,7 +292,7 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_connections_received", w.Session.ns.state.counters.connections.Load())
 	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
 	w.line("namespace_read_only", bit(ns.ReadOnly))
-	w.line("connection_proxies", w.Session.handoff.proxies)
+	w.line("connection_proxies", bit(w.Session.handoff.proxied()))
 	w.line("namespace_importing", bit(w.Session.namespaceIn(w.handle.Store()).Held()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {

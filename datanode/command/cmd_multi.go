@@ -33,6 +33,7 @@ type transaction struct {
 	open    bool // MULTI has been called.
 	aborted bool // A command was refused since MULTI, so EXEC will fail.
 	moved   bool // The transaction is aborted because its namespace has moved.
+	resent  bool // EXEC was held by a move on another node, and has come here with the queued commands.
 	running bool // EXEC is executing the commands.
 	cmds    []redcon.Command
 	flags   family.Flags // Union of the queued commands' flags.

@@ -265,11 +265,16 @@ func (s *Session) OnEnter(enter func(namespace uint64)) { s.auth.onEnter = enter
 // subscribeBarrier returns a function that waits for other connections' earlier SUBSCRIBE commands, if the planned
 // command publishes and must wait for them. Otherwise it returns nil.
 func (s *Session) subscribeBarrier(p *planned) (wait func(context.Context)) {
-	if s.pubsub.synced || s.pubsub.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
+	if s.pubsub.synced || s.pubsub.onPublish == nil || !s.isPublish(p) {
 		return nil
 	}
 	s.pubsub.synced = true
 	return s.pubsub.onPublish()
+}
+
+// isPublish reports whether a planned command is PUBLISH or SPUBLISH, or the EXEC of a transaction with one of them.
+func (s *Session) isPublish(p *planned) bool {
+	return p.flags&publishes == publishes || s.multi.publishes && s.isExec(p)
 }
 
 func listChannels(kind int) func(*Ctx) {

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/tidwall/redcon"
 )
 
@@ -21,6 +20,10 @@ func (e *Executor) runWithoutBatch(
 	if (first.kind == kindStandalone || first.kind == kindPrimarySession) && first.cmd.Flags&family.FlagBlocking != 0 {
 		s.push.release()
 	}
+	var moving error
+	if first.kind == kindStandalone {
+		moving = s.checkCopy(handle, first)
+	}
 	switch {
 	case first.kind == kindPrimarySession:
 		handle.Release()
@@ -28,13 +31,13 @@ func (e *Executor) runWithoutBatch(
 	case s.writes.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		handle.Release()
 		return e.awaitOwnWrite(ctx, s, plan), true
-	case first.kind == kindStandalone && s.countsMissingData(handle, first):
+	case moving != nil:
 		handle.Release()
 		if s.retry.gaveUp != "" {
 			s.Out.Error(string(s.retry.gaveUp))
 			return 1, true
 		}
-		s.holdForMove(placement.ErrNotArrived)
+		s.holdForMove(moving)
 		return 0, true
 	case first.kind == kindStandalone:
 		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])

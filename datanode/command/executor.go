@@ -41,7 +41,8 @@ type Executor struct {
 	budget            *budget.Node
 	cursors           cursorTables
 	eviction          evictionState
-	blocked           atomic.Int64 // The number of sessions that are blocked on keys.
+	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
+	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.
 	outage            writeOutage
 	publishQueues     [2]publishQueue // One for replicated writes, and one for durable writes.
 	forwardedSessions forwardedSessions

@@ -14,17 +14,15 @@ import (
 // This file decides when a session leaves for another group's node, and converts its state to and from the form in
 // which it travels. Package resp moves the connection, and package handoff talks to the other node.
 
-// proxiesMax is the number of nodes that may copy a client's bytes on their way to the node that serves the session.
-const proxiesMax = 2
-
 const (
-	errHandoffAdmin = Error("ERR this connection was handed off to another node than the one that the client connected to: use a new connection for an admin token")
+	errHandoffAdmin = Error("ERR this connection was handed off to another node, and can't return inside a transaction or while it subscribes, tracks or monitors: use a new connection for an admin token")
 	errHandoffBound = Error("ERR the token's namespace is in another group, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
 	errHandoffEnds  = Error("TRYAGAIN the namespace is in another group, where this connection can't follow, nothing was executed: connect again")
 	errExecMoved    = Error(execAborted + "TRYAGAIN the namespace has moved to another group, nothing was executed")
 )
 
-// Handoff describes a session that must continue on the primary of another group.
+// Handoff describes a session that must continue on another node: on the primary of another group or, if a proxy has
+// handed it to this node, on that proxy.
 type Handoff struct {
 	// Grant names the namespace whose owner takes the session. It is the session's grant or, if the first command is
 	// AUTH or HELLO, the grant that this command asks for.
@@ -42,11 +40,17 @@ func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 // handoffState is a session's part in handoffs.
 type handoffState struct {
 	allowed bool         // The network layer can hand this session off.
-	proxies uint32       // The number of nodes through which the client's bytes arrive.
 	wanted  tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
 	ready   *Handoff
 	requeue uint32 // The number of coming commands that the previous node has already answered with QUEUED.
+	// proxyToken is the ID of the token that the session's proxy checks. It is empty if the client has connected to this node.
+	proxyToken string
+	// subscriptions are those of a session that only passes through this node.
+	subscriptions *atollpb.HandoffSubscriptions
+	displaced     atomic.Bool // See Session.Displaced.
 }
+
+func (h *handoffState) proxied() bool { return h.proxyToken != "" }
 
 // handoffStats counts a node's handoffs, and what moves have done to its sessions.
 type handoffStats struct {
@@ -92,14 +96,20 @@ func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 }
 
 // authenticateHere reports whether this node completes an authentication that yields g. If not, it has either replied
-// with an error or arranged for the owner's node to execute the command.
+// with an error or arranged for another node to execute the command.
+//
+// A session with a proxy returns for every new token if it can, so that the proxy checks the token that is in use.
 func (c *Ctx) authenticateHere(v *tenant.View, g tenant.Grant) bool {
-	switch s := c.Session; {
-	case g.Admin() && s.handoff.proxies > 0:
+	s := c.Session
+	stays := s.multi.running || s.Subscribed() || s.boundToNode(false)
+	switch {
+	case s.handoff.proxied() && !stays && g.TokenID != s.handoff.proxyToken:
+		s.handoff.wanted = g
+	case s.handoff.proxied() && g.Admin():
 		c.Fail(errHandoffAdmin)
 	case s.multi.running || !c.ex.leavesFor(s, v, &g):
 		return true
-	case s.boundToNode(false):
+	case stays:
 		c.Fail(errHandoffBound)
 	case c.ex.proxiesAtLimit(v.Namespace(g.NamespaceID)):
 		c.Fail(errLimitConns)
@@ -124,7 +134,7 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command, partial boo
 	if w := s.block.waiter.Load(); w != nil {
 		cmds[0].Args = w.args
 	}
-	if s.handoff.proxies >= proxiesMax || s.boundToNode(false) || s.replconf.functions {
+	if s.boundToNode(false) || s.pubsub.subs.size() > followedSubscriptionBytesMax || s.replconf.functions {
 		e.stats.handoffs.closed.Add(1)
 		// Clients send a pipeline again if its connection closes, which is only safe if none of it has run.
 		if partial && !s.multi.open && !s.Silenced() {
@@ -136,11 +146,14 @@ func (e *Executor) prepareHandoff(s *Session, cmds []redcon.Command, partial boo
 		return
 	}
 	state := s.travelState()
+	if state.Subscriptions = s.takeSubscriptions(); !s.handoff.proxied() {
+		state.ProxyTokenId = grant.TokenID
+	}
 	if !s.retry.blockedSince.IsZero() {
 		state.BlockedNs = int64(e.env.Clock().Sub(s.retry.blockedSince))
 	}
 	if state.Multi == atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED {
-		state.Queued = uint32(len(s.multi.cmds))
+		state.Queued = uint32(len(s.multi.cmds)) + s.handoff.requeue
 		cmds = slices.Concat(s.multi.cmds, cmds)
 	}
 	s.handoff.ready = &Handoff{Grant: grant, Session: state, Commands: cmds, namespace: e.namespaceState(grant.NamespaceID)}
@@ -153,7 +166,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	state := &atollpb.HandoffSession{
-		Proxies: s.handoff.proxies + 1, RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, ClientId: s.ID,
+		RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, ClientId: s.ID,
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
@@ -169,7 +182,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
 	case t.aborted:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_ABORTED
-	case s.retry.held: // EXEC was sent before the move ended, so it is held and passed on like any other command.
+	case s.retry.held || t.resent: // EXEC was sent before the move ended, so it is held and passed on like any other command.
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 	default:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
@@ -177,12 +190,12 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 	return state
 }
 
-// RefuseHandoff answers the unexecuted commands of a failed handoff with an error, and ends the connection. If it
+// RefuseHandoff answers the n unexecuted commands of a failed handoff with an error, and ends the connection. If it
 // stayed open, the commands after a failed AUTH or MULTI could run in another context than the client intends.
-func (e *Executor) RefuseHandoff(s *Session, h *Handoff, err error) {
+func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 	e.stats.handoffs.failed.Add(1)
 	if text := ErrorText(err); !s.Silenced() {
-		for range h.Commands[h.Session.GetQueued():] {
+		for range n {
 			s.Out.Error(text)
 		}
 	}
@@ -204,9 +217,9 @@ func (e *Executor) Detach(s *Session, h *Handoff) (closed func()) {
 }
 
 // Resume gives a new session the state that another node has handed off. v must be at least as new as that node's
-// view. If the session's token is no longer valid, the error is an Error for the client.
+// view. If the session's token is no longer valid, or it would miss messages, the error is an Error for the client.
 func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSession) error {
-	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) || state.GetProxies() == 0 {
+	if state.GetDb() >= databases || state.GetProtocol() < 2 || state.GetProtocol() > 3 || state.GetReplyMode() > uint32(replySkipping) {
 		return errors.New("the session's state is malformed")
 	}
 	if state.GetTokenId() != "" {
@@ -227,7 +240,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	s.info.mu.Lock()
 	s.info.name, s.info.libName, s.info.libVer, s.info.redirect = state.GetName(), state.GetLibName(), state.GetLibVersion(), state.GetCapaRedirect()
 	s.info.mu.Unlock()
-	s.output.mode, s.handoff.proxies, s.place.watchLost = replyMode(state.GetReplyMode()), state.GetProxies(), state.GetWatchLost()
+	s.output.mode, s.handoff.proxyToken, s.place.watchLost = replyMode(state.GetReplyMode()), state.GetProxyTokenId(), state.GetWatchLost()
 	if blocked := time.Duration(state.GetBlockedNs()); blocked > 0 {
 		s.retry.blockedSince = e.env.Clock().Add(-blocked)
 	}
@@ -235,10 +248,10 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 		s.beginMulti()
 		s.multi.moved = multi == atollpb.HandoffMulti_HANDOFF_MULTI_LOST
 		s.multi.aborted = multi != atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
-		s.handoff.requeue = state.GetQueued()
+		s.multi.resent, s.handoff.requeue = !s.multi.aborted, state.GetQueued()
 	}
 	e.stats.handoffs.received.Add(1)
-	return nil
+	return e.resumeSubscriptions(s, v, state.GetSubscriptions())
 }
 
 // inheritWrites makes WAIT cover the writes that a session made before its namespace moved here. They are part of the

@@ -34,6 +34,7 @@ import (
 //   - On a primary, commands that a replica has forwarded are refused and never held. The replica holds them.
 //   - State that describes the former copy doesn't survive a move, even if the namespace has come back since: positions
 //     in the log are forgotten, watched keys count as changed, and connections that would miss messages are closed.
+//     Subscribers follow their namespace (pubsub_move.go).
 
 const (
 	errSealed     = Error("TRYAGAIN the namespace is being moved to another group, nothing was executed")
@@ -72,22 +73,59 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	if !entered && movedSince(&p.admission, ns) {
 		s.writes = sessionWrites{}
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
-		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode)
+		subscribes := s.Subscribed() && !s.Peer.Sentinel
+		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.leavesFor(s, v, &s.auth.grant)
+		s.handoff.displaced.Store(subscribes)
 	}
 	if ns.Placement != p.admission.Placement {
+		e.prepareArrival(s.ns.state, ns)
 		p.holdEnded = time.Time{}
 	}
 	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
 	p.foreign = ns.Owner() != p.admission.Group
 }
 
-// boundToNode reports whether the session receives messages or a stream from this node, and so can't follow its
+// arrivingMove returns the move that brings or has brought a namespace to this node's group, or 0 if there is none or it
+// began before this process.
+func (e *Executor) arrivingMove(ns *tenant.Namespace) (move uint64) {
+	if open := ns.Placement.GetMove(); open.GetTarget() == e.groupID() {
+		move = open.GetId()
+	} else if ns.Owner() == e.groupID() {
+		move = ns.Placement.GetPlacedBy()
+	}
+	if first := e.firstRevision.Load(); first == 0 || move <= first {
+		return 0
+	}
+	return move
+}
+
+// prepareArrival forgets the scripts and the pause from a namespace's last stay in this group, and begins to retain its
+// messages. It acts once for each move. A session calls it before it executes a command under a new placement. ns may be
+// nil.
+func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
+	r := &st.hub.retained
+	if ns == nil || e.arrivingMove(ns) <= r.move.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if move := e.arrivingMove(ns); move > r.move.Load() {
+		st.scripts.Flush()
+		e.pauses.clear(st.id)
+		st.hub.dropRetained()
+		r.active.Store(true)
+		r.move.Store(move)
+	}
+}
+
+// boundToNode reports whether the session receives invalidations or a stream from this node, and so can't follow its
 // namespace without missing some. Any goroutine may call it.
 //
 // In cluster mode a client tracks keys on each node separately, so followMove only has to empty its cache. Closing the
 // connection would fail the writes of clients that always track, such as rueidis.
 func (s *Session) boundToNode(clusterMode bool) bool {
-	return !s.Peer.Sentinel && (s.Watches() || s.tracking.mode() != nil && !clusterMode || s.place.exporting.Load())
+	tracks := s.tracking.mode() != nil && !clusterMode || s.tracking.isRedirectTarget.Load() && s.Subscribed()
+	return !s.Peer.Sentinel && (tracks || s.push.monitoring.Load() || s.place.exporting.Load())
 }
 
 // checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.
@@ -137,12 +175,21 @@ func (sc *scratch) abandon(parts []batchPart) {
 	sc.ctx = Ctx{}
 }
 
-// countsMissingData reports whether a tenant's command without a transaction would report the size of a copy that has
-// not arrived.
-func (s *Session) countsMissingData(handle StoreHandle, p *planned) bool {
-	g := &s.auth.grant
-	return (p.flags&family.FlagCounts != 0 || p.cmd.Name == "info") && g.Valid() && !g.Admin() && !g.Open() && !s.Peer.Sentinel &&
-		errors.Is(placement.Check(s.place.admission, s.namespaceIn(handle.Store()).Copy()), placement.ErrNotArrived)
+// checkCopy returns why a tenant's command without a transaction must wait for a move, or nil. Such a command must not
+// report the size of a copy that has not arrived, nor publish when the subscribers may be leaving.
+func (s *Session) checkCopy(handle StoreHandle, p *planned) error {
+	var reason error
+	switch g := &s.auth.grant; {
+	case !g.Valid() || g.Admin() || g.Open() || s.Peer.Sentinel:
+	case p.flags&family.FlagCounts != 0 || p.cmd.Name == "info":
+		reason = placement.ErrNotArrived
+	case s.isPublish(p):
+		reason = placement.ErrSealed
+	}
+	if reason != nil && errors.Is(placement.Check(s.place.admission, s.namespaceIn(handle.Store()).Copy()), reason) {
+		return reason
+	}
+	return nil
 }
 
 // holdForMove schedules another attempt at the session's command, which was refused because of a move.
@@ -216,32 +263,37 @@ func (e *Executor) awaitMove(ctx context.Context, s *Session) {
 }
 
 // FollowMoves deals with the sessions that would not notice by themselves that their namespace has moved in view v.
-// Blocked commands are planned again, and connections that receive messages are closed. It checks only the given
-// namespaces, or every namespace if all is true.
+// Blocked commands are planned again, subscribers are woken, and connections that are bound to this node are closed. It
+// checks only the given namespaces, or every namespace if all is true.
 func (e *Executor) FollowMoves(v *tenant.View, namespaces []uint64, all bool) {
+	e.firstRevision.CompareAndSwap(0, v.Revision())
+	for _, id := range namespaces {
+		if ns := v.Namespace(id); ns != nil && e.arrivingMove(ns) != 0 {
+			e.namespaceState(id)
+		}
+		if st, ok := e.stats.namespaces.Load(id); ok && !all {
+			e.followMove(v, st.(*namespaceState))
+		}
+	}
 	if all {
 		for st := range e.namespaceStates {
 			e.followMove(v, st)
-		}
-		return
-	}
-	for _, id := range namespaces {
-		if st, ok := e.stats.namespaces.Load(id); ok {
-			e.followMove(v, st.(*namespaceState))
 		}
 	}
 }
 
 func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
-	if st.count() == 0 && st.blocked.total.Load() == 0 {
-		return
-	}
 	ns := v.Namespace(st.id)
-	if ns == nil || ns.Placement.GetPlacedBy() == 0 {
+	e.prepareArrival(st, ns)
+	e.expireRetained(st, v)
+	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.total.Load() == 0 {
 		return
 	}
 	if by := ns.Placement.GetPlacedBy(); st.placedBy.Swap(by) != by && ns.ClusterMode {
 		e.invalidateAll(st)
+	}
+	if ns.Owner() != e.groupID() && e.pauses.active.Load() {
+		e.pauses.clear(st.id) // Paused sessions follow too.
 	}
 	sessions := st.members()
 	if st.blocked.total.Load() > 0 {
@@ -254,12 +306,15 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		s.info.mu.Unlock()
 		switch w := s.block.waiter.Load(); {
 		case !moved:
-		case s.boundToNode(ns.ClusterMode):
+		case s.boundToNode(ns.ClusterMode), s.Subscribed() && !s.Peer.Sentinel && (ns.ClusterMode || !s.handoff.allowed):
 			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
 			e.stats.handoffs.closed.Add(1)
 			s.Close()
 		case w != nil:
 			w.end(errMoved, false)
+		case s.Subscribed() && !s.Peer.Sentinel:
+			s.handoff.displaced.Store(true)
+			s.push.notify()
 		}
 	}
 }

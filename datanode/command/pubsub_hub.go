@@ -50,7 +50,8 @@ type Message struct {
 
 // hub holds the pub/sub subscriptions of one namespace. Before use, only account.node must be set.
 //
-// The lock order is hub.order, topic.mu, Pushes.mu. hub.mu is never held together with another of these locks.
+// The lock order is retainedMessages.mu, hub.order, topic.mu, Pushes.mu. hub.mu is never held together with one of the
+// last three.
 type hub struct {
 	account   pushAccount
 	live      atomic.Int64 // The number of subscriptions.
@@ -65,6 +66,7 @@ type hub struct {
 	// patternBudgetExceeded counts the messages whose pattern matching stopped at matchStepsMax. Deliver moves the count to the
 	// node's statistics.
 	patternBudgetExceeded atomic.Uint64
+	retained              retainedMessages
 }
 
 // topic is a channel or pattern together with its subscribers.
@@ -112,9 +114,10 @@ func (p *pubsubState) countNew(kind int, names [][]byte) int64 {
 // subscriptions are a session's subscriptions, by kind and name. Only the goroutine that executes the session's
 // commands may access them.
 type subscriptions struct {
-	hub   *hub
-	by    [subscriptionKinds]map[string]*subscription
-	bytes int
+	hub      *hub
+	by       [subscriptionKinds]map[string]*subscription
+	bytes    int
+	placedBy uint64 // The namespace's placement when the session became a subscriber.
 }
 
 // find returns the topic with the given name. If there is none, it creates the topic if create is set, and otherwise
@@ -213,6 +216,7 @@ func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 	s.pubsub.subs.bytes += len(name) + subscriptionOverhead
 	if !s.Subscribed() {
 		h.listeners.Add(1)
+		s.pubsub.subs.placedBy = s.place.admission.Placement.GetPlacedBy()
 	}
 	s.pubsub.counts[kind].Add(1)
 	return true
@@ -408,6 +412,11 @@ func (e *Executor) Deliver(m *Message) int {
 		return 0
 	}
 	st := found.(*namespaceState)
+	if r := &st.hub.retained; r.active.Load() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		e.retain(&st.hub, m)
+	}
 	receivers, bytes := st.hub.send(m, e.disconnectSlow)
 	if n := st.hub.patternBudgetExceeded.Swap(0); n > 0 {
 		e.stats.patternBudgetExceeded.Add(n)

@@ -52,7 +52,7 @@ func Metrics(source func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_handoff_received_total", "Sessions that other nodes have handed off to this node.", func(e *Executor) float64 { return float64(e.stats.handoffs.received.Load()) }),
 			of("atoll_handoff_failed_total", "Sessions that got an error because the primary of their namespace's group was unreachable or refused them.", func(e *Executor) float64 { return float64(e.stats.handoffs.failed.Load()) }),
 			of("atoll_handoff_held_total", "Times that a session began to wait because its namespace was being moved.", func(e *Executor) float64 { return float64(e.stats.handoffs.held.Load()) }),
-			of("atoll_handoff_closed_total", "Connections closed because they could not follow their namespace: they subscribed, tracked, monitored or exported, or had passed two proxies.", func(e *Executor) float64 { return float64(e.stats.handoffs.closed.Load()) }),
+			of("atoll_handoff_closed_total", "Connections closed because they could not follow their namespace: they tracked keys, monitored or exported, or would have missed pub/sub messages.", func(e *Executor) float64 { return float64(e.stats.handoffs.closed.Load()) }),
 		),
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
 	"github.com/atolldb/atoll/internal/retry"
 )
 
@@ -16,6 +17,8 @@ const (
 	// out of file descriptors.
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
+
+	errMaxClients = command.Error("ERR max number of clients reached")
 )
 
 // accept starts a goroutine for each connection until the listener is closed.
@@ -36,7 +39,7 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 		}
 		backoff.Reset()
 		if l.Handoffs {
-			s.wg.Go(func() { s.receive(ctx, nc) })
+			s.Handoffs.Serve(nc, func(in handoff.Inbound) { s.acceptStream(ctx, in) })
 		} else {
 			s.start(l, nc)
 		}
@@ -72,9 +75,9 @@ func (s *Server) start(l Listener, nc net.Conn) {
 }
 
 // register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on
-// another node, or 0. secure sets up TLS, if the connection has it.
-func (s *Server) register(socket net.Conn, peer command.Peer, id int64, secure func(*conn)) *conn {
-	c, displaced := s.admit(socket, peer, id, secure)
+// another node, or 0. setUp adds TLS or the stream, if the connection has one.
+func (s *Server) register(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
+	c, displaced := s.admit(socket, peer, id, setUp)
 	if displaced != nil {
 		s.Sessions.Reject()
 		displaced.session.Close()
@@ -89,17 +92,22 @@ func (s *Server) register(socket net.Conn, peer command.Peer, id int64, secure f
 
 // admit is the part of register that runs under the lock. At MaxClients it picks an unauthenticated connection to
 // displace, which the caller must close. If no connection can be displaced, c is nil.
-func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, secure func(*conn)) (c, displaced *conn) {
+func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() || !s.hasDescriptors(1) {
+	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() {
 		if displaced = s.oldestAnonymous(); displaced == nil {
 			return nil, nil
 		}
 		delete(s.conns, displaced)
 	}
-	c = &conn{server: s, raw: socket, nc: socket, trusted: peer.Loopback}
-	secure(c)
+	return s.newConn(socket, peer, id, setUp), displaced
+}
+
+// newConn creates a connection, and adds it to the server's lists. s.mu must be held.
+func (s *Server) newConn(socket net.Conn, peer command.Peer, id int64, setUp func(*conn)) *conn {
+	c := &conn{server: s, raw: socket, nc: socket, trusted: peer.Loopback}
+	setUp(c)
 	c.out.progress = make(chan struct{}, 1)
 	c.in.init(c.raw, &c.barrier)
 	c.out.writer.init(c.raw)
@@ -110,7 +118,7 @@ func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, secure func
 	if !c.trusted {
 		c.anonymousEntry = s.anonymous.PushBack(c)
 	}
-	return c, displaced
+	return c
 }
 
 // oldestAnonymous removes and returns the oldest unauthenticated connection, or nil. Closing that connection for a new

@@ -96,7 +96,7 @@ func (s *Server) charge(c *conn, size int, anonymous bool) error {
 func (s *Server) enforceMemoryLimit() {
 	var evicted []eviction
 	s.memory.mu.Lock()
-	if bound := int(s.Executor.Edge().MemoryBytes.Load()); s.memory.total+s.Sessions.Aside() > bound || s.memory.anonymous > bound/anonymousShare {
+	if bound := int(s.Executor.Edge().MemoryBytes.Load()); s.memory.total+s.uncharged() > bound || s.memory.anonymous > bound/anonymousShare {
 		evicted = s.reclaim()
 	}
 	s.memory.mu.Unlock()
@@ -137,7 +137,7 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 		// until none is left. Evict the growing connection instead. This spares connections with minimal buffers, and
 		// ordinary commands of other namespaces.
 		evicted = append(evicted, s.evict(c))
-	case m.total+s.Sessions.Aside() > bound || m.anonymous > bound/anonymousShare:
+	case m.total+s.uncharged() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.reclaim()
 	}
 	if c.mem.evicted.Load() {
@@ -222,7 +222,7 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 		return 0, true
 	case c.mem.anonymous || c.mem.unsent >= s.Limits.OutputBytes:
 		return c.mem.unsent, false
-	case m.total+s.Sessions.Aside() <= most:
+	case m.total+s.uncharged() <= most:
 		return c.mem.unsent, true
 	}
 	d := m.backlogs[c.mem.unsentIn]
@@ -282,12 +282,12 @@ func (s *Server) reclaim() (evicted []eviction) {
 			evicted = append(evicted, s.evict(c))
 		}
 	}
-	// Bytes of push messages and tracked keys. Kept in a variable, because an eviction frees that memory only later.
-	pushed := s.Sessions.Aside()
-	if m.total+pushed <= bound {
+	// This is kept in a variable, because an eviction frees that memory only later.
+	uncharged := s.uncharged()
+	if m.total+uncharged <= bound {
 		return evicted
 	}
-	for m.total+pushed > bound-bound/8 && len(sums) > 0 { // Once sums is empty, only CLIENT NO-EVICT connections remain.
+	for m.total+uncharged > bound-bound/8 && len(sums) > 0 { // Once sums is empty, only CLIENT NO-EVICT connections remain.
 		most, sum := uint64(0), -1
 		for namespace, n := range sums {
 			if n > sum {
@@ -300,7 +300,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 			continue
 		}
 		sums[most] -= c.memoryBytes()
-		pushed -= c.pushBytes()
+		uncharged -= c.uncharged()
 		evicted = append(evicted, s.evict(c))
 	}
 	return evicted
@@ -317,17 +317,27 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// pushBytes returns the size of the push messages that are queued for c. A message with several recipients counts in
-// full for each recipient.
-func (c *conn) pushBytes() int {
+// uncharged returns the clients' memory that grows without a call of charge: push messages, tracked keys, and the unread
+// input of handoffs' streams.
+func (s *Server) uncharged() int { return s.Sessions.Aside() + s.Handoffs.Held() }
+
+// uncharged returns c's part of Server.uncharged, without tracked keys. A message with several recipients counts in full
+// for each recipient.
+func (c *conn) uncharged() (bytes int) {
 	if p := c.session.Pushes(); p != nil {
-		return p.Held()
+		bytes = p.Held()
 	}
-	return 0
+	if link := c.link.Load(); link != nil {
+		bytes += link.Held()
+	}
+	if c.stream != nil {
+		bytes += c.stream.Held()
+	}
+	return bytes
 }
 
 // memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
-func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.pushBytes() }
+func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.uncharged() }
 
 // evict marks c as evicted and removes it from the account. If c is executing a command, its buffers can't be freed
 // yet, and are counted in memoryAccount.lingering. s.memory.mu must be held, and the caller must close c after

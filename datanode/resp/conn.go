@@ -15,6 +15,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/tidwall/redcon"
 )
@@ -23,17 +24,21 @@ import (
 // event loop.
 const parkAfter = 64
 
+// streamFD is the value of conn.fd while an event loop serves a stream, which has no descriptor.
+const streamFD = -1
+
 // conn is a client connection. It is served either by its own goroutine, which reads a pipeline, executes it and writes
 // the replies, or by an event loop. In the second case it is called parked.
 type conn struct {
 	server  *Server
-	mu      sync.Mutex // Guards raw, fd, ended and link against goroutines that don't serve the connection.
+	mu      sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
 	raw     net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
-	fd      int        // The socket's descriptor while an event loop serves the connection, and otherwise 0.
+	fd      int        // The socket's descriptor, or streamFD, while an event loop serves the connection, and otherwise 0.
 	ended   bool
-	link    *handoff.Link // Set once another node serves the session.
-	nc      net.Conn      // Either raw, or a TLS connection over it.
-	tls     *tlsTransport // Nil without TLS.
+	link    atomic.Pointer[handoff.Link] // Set once another node serves the session.
+	stream  *multiplex.Stream            // The same as raw, if another node has handed the session off. Otherwise nil.
+	nc      net.Conn                     // Either raw, or a TLS connection over it.
+	tls     *tlsTransport                // Nil without TLS.
 	session *command.Session
 	reader  *Reader
 	trusted bool // The client is local, and may use the default namespace without a token if the cluster allows that.
@@ -56,10 +61,9 @@ type conn struct {
 	hasRead   bool // The socket was already read in this iteration of the loop.
 	readSince int  // Bytes read since the goroutine last called Yield.
 
-	mem      connMemory
-	barrier  barrierMember
-	proxying atomic.Bool // link is set.
-	busy     atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
+	mem     connMemory
+	barrier barrierMember
+	busy    atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
 }
 
 // The values of conn.state, which say whether a goroutine or an event loop serves the connection.
@@ -103,15 +107,13 @@ func (c *conn) begin() {
 // serve runs the connection on the calling goroutine until the connection closes or moves to an event loop. It first
 // sends any replies that an event loop has left unsent, and executes cmds, which may be empty.
 func (c *conn) serve(cmds []redcon.Command) {
-	parked := false
+	parked := false // An event loop or another conn has taken over the socket.
 	defer func() {
 		if r := recover(); r != nil {
 			c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 		}
 		if !parked {
-			_ = c.nc.Close()
-			c.endSending()
-			c.finish()
+			c.close()
 		}
 	}()
 	if !c.endPipeline() { // Even with no replies left, the session may have asked to close.
@@ -138,7 +140,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		c.barrier.executed()
 		cmds = nil
 		if h := c.session.TakeHandoff(); h != nil {
-			c.handOff(h)
+			parked = c.handOff(h)
 			return
 		}
 		if err != nil || !c.endPipeline() {
@@ -158,9 +160,10 @@ func (c *conn) serve(cmds []redcon.Command) {
 	c.hangUp()
 }
 
-// next reads the next pipeline. ok is false if the connection must be closed.
+// next reads the next pipeline, which is empty if the session must follow its namespace first. ok is false if the
+// connection must be closed.
 func (c *conn) next() (cmds []redcon.Command, ok bool) {
-	for {
+	for !c.session.Displaced() {
 		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 		if err == nil {
 			return cmds, true
@@ -183,6 +186,8 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 		}
 		return nil, false
 	}
+	c.server.Executor.Relocate(c.session, c.server.Views.Current())
+	return nil, true
 }
 
 // endPipeline sends the replies of a pipeline, and reports whether the connection stays open.
@@ -211,6 +216,13 @@ func (c *conn) endPipeline() bool {
 	return err == nil && (!unsent || c.awaitRoom() == nil)
 }
 
+// close closes and unregisters a connection that the calling goroutine serves.
+func (c *conn) close() {
+	_ = c.nc.Close()
+	c.endSending()
+	c.finish()
+}
+
 // finish unregisters a closed connection.
 func (c *conn) finish() {
 	s := c.server
@@ -230,14 +242,17 @@ func (c *conn) finish() {
 func (c *conn) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.ended = true; c.link != nil {
-		c.link.Close()
+	c.ended = true
+	if link := c.link.Load(); link != nil {
+		link.Close()
 	}
 	if c.fd > 0 {
 		c.shutdownParked()
 		return
 	}
-	_ = c.raw.Close()
+	if _ = c.raw.Close(); c.fd == streamFD {
+		c.loop.post(c)
+	}
 }
 
 // wake interrupts the connection's wait for input, so that it checks for shutdown, push messages and requests to shrink
@@ -245,7 +260,7 @@ func (c *conn) end() {
 func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.fd > 0 {
+	if c.fd != 0 {
 		c.loop.post(c)
 		return
 	}
@@ -265,15 +280,18 @@ const (
 // Read is the source of the connection's Reader. Every read counts as activity, so that a slowly arriving command
 // doesn't hit the idle timeout.
 func (c *conn) Read(b []byte) (int, error) {
-	if c.fd > 0 {
+	if c.fd != 0 {
 		return c.readParked(b)
 	}
 	b = b[:min(len(b), readStep)]
 	var n int
 	var err error
-	if c.in.raw != nil && c.tls == nil {
+	switch {
+	case c.stream != nil:
+		n, err = c.readStream(b)
+	case c.in.raw != nil && c.tls == nil:
 		n, err = c.in.Read(b)
-	} else {
+	default:
 		n, err = c.nc.Read(b)
 	}
 	if n > 0 {
@@ -385,15 +403,19 @@ func (c *conn) endWriting(left int64, wait time.Duration) {
 	}
 }
 
-// trySendError writes a last error reply to an evicted connection without blocking. It does nothing with TLS, or if a
+// trySendError writes a last error reply to an evicted connection without blocking. It does nothing with TLS, on a proxy, or if a
 // command is executing or other replies are unsent. It may be called from any goroutine.
 func (c *conn) trySendError(text string) {
 	if c.busy.Load() || !c.out.writeMu.TryLock() {
 		return
 	}
 	defer c.out.writeMu.Unlock()
-	if !c.out.hasQueued() && c.tls == nil {
-		c.control(func(fd int) { _, _ = syscall.Write(fd, []byte("-"+text+"\r\n")) })
+	switch reply := []byte("-" + text + "\r\n"); {
+	case c.out.hasQueued() || c.tls != nil || c.link.Load() != nil:
+	case c.stream != nil:
+		_, _ = c.stream.Offer(reply)
+	default:
+		c.control(func(fd int) { _, _ = syscall.Write(fd, reply) })
 	}
 }
 
@@ -414,7 +436,7 @@ func (c *conn) stuck(now time.Time) string {
 // overdue returns the reason why the server's periodic check must close the connection, or "" if it may stay open.
 func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
-	if c.proxying.Load() { // The serving node applies the other timeouts, but a blocked write would hide its close.
+	if c.link.Load() != nil { // The serving node applies the other timeouts, but a blocked write would hide its close.
 		if since := c.out.writingSince.Load(); since != 0 && now.Sub(time.UnixMilli(since)) > limits.WriteTimeout {
 			return "it does not read the replies of the node that serves it"
 		}

@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"context"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -9,6 +10,9 @@ import (
 // gone reports whether the client has closed its side. Nothing reads from a connection while its command is blocked, so
 // the close would otherwise go unnoticed. It may be called from any goroutine.
 func (c *conn) gone() (gone bool) {
+	if c.stream != nil {
+		return c.stream.Ended().Err() != nil
+	}
 	c.control(func(fd int) { gone = hungUp(uintptr(fd)) })
 	return gone
 }
@@ -39,6 +43,9 @@ func (c *conn) vanished(d time.Duration) (yes bool) {
 
 // unread reports whether the socket has unread input.
 func (c *conn) unread() (yes bool) {
+	if c.stream != nil {
+		return c.stream.Held() > 0
+	}
 	c.control(func(fd int) {
 		n, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
 		yes = err == nil && n > 0
@@ -55,6 +62,10 @@ func hungUp(fd uintptr) bool {
 // watchPeer closes the session as soon as the client closes its side, until end is called. It runs while a command is
 // blocked, so that an element for BLPOP, for example, goes to a client that is still connected.
 func (c *conn) watchPeer() (end func()) {
+	if c.stream != nil {
+		stop := context.AfterFunc(c.stream.Ended(), c.session.Close)
+		return func() { stop() }
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	raw := rawConn(c.raw)

@@ -27,7 +27,9 @@ func (l *loop) register(fd int, c *conn) {
 	for fd >= len(l.conns) {
 		l.conns = append(l.conns, make([]*conn, max(64, len(l.conns)))...)
 	}
-	l.conns[fd] = c
+	if fd != streamFD {
+		l.conns[fd] = c
+	}
 	id := c.session.Grant().NamespaceID // Commands that change the namespace, such as AUTH, are never executed in a loop.
 	t := l.tenants[id]
 	if t == nil {
@@ -39,14 +41,16 @@ func (l *loop) register(fd int, c *conn) {
 }
 
 // unregister undoes register.
-func (l *loop) unregister(fd int) {
+func (l *loop) unregister(fd int, c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := l.conns[fd].tenant
+	t := c.tenant
 	if t.conns--; t.conns == 0 {
 		delete(l.tenants, t.namespace)
 	}
-	l.conns[fd] = nil
+	if fd != streamFD {
+		l.conns[fd] = nil
+	}
 }
 
 // schedule decides which of w's ready connections this iteration serves, and requeues the others. A connection's cost

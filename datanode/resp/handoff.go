@@ -2,10 +2,8 @@ package resp
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"io"
-	"net"
 	"os"
 	"strconv"
 	"sync"
@@ -14,17 +12,14 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
-	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/atolldb/atoll/rpc/mtls"
-	"github.com/tidwall/redcon"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 )
 
-// The two ends of a handoff.
+// The proxy's end of a handoff.
 //
 // When the executor finds that a session belongs to another group, the connection becomes a proxy: its goroutine copies
 // the client's bytes to the owner's node, and a second goroutine copies the replies back. The owner's node serves that
-// connection like any client's. What must hold:
+// stream like a client's connection (handoff_receive.go). What must hold:
 //
 //   - The client gets this node's replies before the other node's. Input is copied in the meantime, because a client
 //     may not read before it has sent its whole pipeline.
@@ -32,61 +27,56 @@ import (
 //     replies apply as they do to its own clients.
 //   - The end of the client's input is passed on at once. The other node then answers what it has, or ends a blocked
 //     command.
+//   - If the other node returns the session, the proxy stops copying input and ends the stream. The input that comes
+//     back precedes what is still in the client's socket, so every byte is executed once, and in order.
 
-const (
-	// proxyBytes is the size of each of a proxy's two buffers. It is the largest payload of a TLS record.
-	proxyBytes = recordBytes
+// proxyBytes is the size of each of a proxy's two buffers.
+const proxyBytes = 16 << 10
 
-	errMaxClients = command.Error("ERR max number of clients reached")
-)
-
-// handOff passes the session to another node, and copies bytes until the connection ends. If no node takes the session,
-// the client gets errors. In both cases the caller must close the connection.
-func (c *conn) handOff(h *command.Handoff) {
+// handOff passes the session to another node, and copies bytes until the connection ends or the session returns. If no
+// node takes the session, the client gets errors. If handOff returns true, a new conn has taken over the socket. Otherwise
+// the caller must close the connection.
+func (c *conn) handOff(h *command.Handoff) (replaced bool) {
 	s := c.server
-	defer h.Release()
+	release := sync.OnceFunc(h.Release)
+	defer release()
 	c.leaveBarrier()
 	if _, err := c.flushNoWait(); err != nil {
-		return
+		return false
 	}
-	defer s.proxies.Add(-1)
-	var link *handoff.Link
-	var err error = errMaxClients
-	if s.reserveProxy() {
-		link, err = s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.gone() })
+	if c.stream != nil {
+		c.returnToProxy(h)
+		return false
 	}
+	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.gone() })
 	if err != nil {
-		if suppressed, ok := s.handoffLog.allow(time.Now()); ok {
-			s.Log.Warn("a session could not be handed off", "namespace_id", h.Grant.NamespaceID, "remote_addr", c.session.Peer.Remote, "err", err, "suppressed", suppressed)
-		}
-		s.Executor.RefuseHandoff(c.session, h, err)
-		if _, err := c.send(); err == nil {
-			c.hangUpMidCommand(0)
-		}
-		return
+		c.refuseHandoff(len(h.Commands)-int(h.Session.GetQueued()), err)
+		return false
 	}
 	defer link.Close()
-	c.mu.Lock()
-	c.link = link
-	c.mu.Unlock()
-	c.proxying.Store(true)
-	if !c.closed() {
-		defer s.Executor.Detach(c.session, h)()
-		c.proxy(link, h)
+	if c.link.Store(link); c.closed() {
+		return false
 	}
+	closed := s.Executor.Detach(c.session, h)
+	returned := c.proxy(link, h)
+	if closed(); !returned {
+		c.discardInput()
+		return false
+	}
+	release()
+	return c.takeBack(link)
 }
 
-// reserveProxy counts the second descriptor of a connection that becomes a proxy, and reports whether it fits.
-func (s *Server) reserveProxy() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.proxies.Add(1)
-	return s.hasDescriptors(0)
-}
-
-// hasDescriptors reports whether clients may use the descriptors that they have, and more. s.mu must be held.
-func (s *Server) hasDescriptors(more int) bool {
-	return s.Limits.ClientsMost == 0 || len(s.conns)+int(s.proxies.Load())+more <= s.Limits.ClientsMost
+// refuseHandoff answers n commands with the error of a failed handoff. The caller must close the connection.
+func (c *conn) refuseHandoff(n int, err error) {
+	s := c.server
+	if suppressed, ok := s.handoffLog.allow(time.Now()); ok {
+		s.Log.Warn("a session could not be handed off", "remote_addr", c.session.Peer.Remote, "err", err, "suppressed", suppressed)
+	}
+	s.Executor.RefuseHandoff(c.session, n, err)
+	if _, err := c.send(); err == nil {
+		c.hangUpMidCommand(0)
+	}
 }
 
 func (c *conn) closed() bool {
@@ -95,56 +85,52 @@ func (c *conn) closed() bool {
 	return c.ended
 }
 
-// proxy copies bytes between the client and the link, until the other node has closed the link or the client is gone.
-func (c *conn) proxy(link *handoff.Link, h *command.Handoff) {
+// proxy copies bytes between the client and the link, until the other node has closed the link or returned the session,
+// or the client is gone.
+func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
 	var replies sync.WaitGroup
 	var replied atomic.Bool
 	replies.Go(func() {
-		c.copyReplies(link)
-		link.Close()
+		if returned = errors.Is(c.copyReplies(link), multiplex.ErrMark); !returned {
+			link.Close()
+		}
 		replied.Store(true)
 		c.wake()
 	})
-	// After malformed input the buffer may be partly decoded, so this node sends the error itself, as the last reply.
-	malformed := c.reader.err
 	out := bufio.NewWriterSize(link, proxyBytes)
-	writeCommands(out, h.Commands)
-	if malformed == nil {
-		_, _ = out.Write(c.reader.unparsed())
-	}
+	c.writeUnexecuted(out, h)
 	_ = out.Flush() // If the link has failed, copyReplies ends the connection.
-	h.Commands = nil
-	c.reader.discard()
-	c.session.Abandon()
 	err := c.server.charge(c, 2*proxyBytes, false)
-	if err == nil && malformed == nil {
+	if err == nil {
 		err = c.copyInput(link, out.AvailableBuffer()[:proxyBytes], &replied)
 	}
 	if err != nil {
 		c.end()
 	} else {
-		link.CloseWrite()
+		_ = link.CloseWrite()
 	}
 	replies.Wait()
-	if p, ok := errors.AsType[ProtocolError](malformed); ok {
-		_ = c.writeLocked(redcon.AppendError(nil, p.Error()))
-	}
-	c.discardInput()
+	return returned && !c.closed()
 }
 
-// writeCommands encodes commands from their arguments, because an inline command's bytes have been decoded in place.
-func writeCommands(w *bufio.Writer, cmds []redcon.Command) {
+// writeUnexecuted writes the commands of a handoff and the input behind them, and frees the session's buffers. The commands
+// are encoded from their arguments, because an inline command's bytes have been decoded in place.
+func (c *conn) writeUnexecuted(w *bufio.Writer, h *command.Handoff) {
 	length := func(kind byte, n int) {
 		_, _ = w.Write(append(strconv.AppendInt(append(w.AvailableBuffer(), kind), int64(n), 10), '\r', '\n'))
 	}
-	for i := range cmds {
-		length('*', len(cmds[i].Args))
-		for _, arg := range cmds[i].Args {
+	for _, cmd := range h.Commands {
+		length('*', len(cmd.Args))
+		for _, arg := range cmd.Args {
 			length('$', len(arg))
 			_, _ = w.Write(arg)
 			_, _ = w.WriteString("\r\n")
 		}
 	}
+	_, _ = w.Write(c.reader.remainder())
+	h.Commands = nil
+	c.reader.discard()
+	c.session.Abandon()
 }
 
 // copyInput copies the client's input to the link. It returns nil at the end of the input, when the last reply was sent,
@@ -167,58 +153,74 @@ func (c *conn) copyInput(link *handoff.Link, buf []byte, replied *atomic.Bool) e
 	return nil
 }
 
-// copyReplies sends the replies that are still queued on this node, and then copies those of the other node.
-func (c *conn) copyReplies(link *handoff.Link) {
+// copyReplies sends the replies that are still queued on this node, and then copies those of the other node. It returns
+// the error that has ended the copy.
+func (c *conn) copyReplies(link *handoff.Link) error {
 	if !c.finishSending() {
-		return
+		return errEvicted
 	}
 	c.out.blockedSince.Store(0)
+	if c.tls == nil {
+		var direct nonblockingWriter
+		direct.init(c.raw)
+		link.Bypass(func(b []byte) int {
+			n, _ := direct.offer(b) // The write below gets the same error.
+			return n
+		})
+		defer link.Bypass(nil)
+	}
 	buf := make([]byte, proxyBytes)
 	for {
 		n, err := link.Read(buf)
-		if n > 0 && c.writeLocked(buf[:n]) != nil || err != nil {
-			return
+		if err != nil {
+			return err
+		}
+		c.out.writeMu.Lock()
+		err = c.write(buf[:n])
+		c.out.writeMu.Unlock()
+		if err != nil {
+			return err
 		}
 	}
 }
 
-func (c *conn) writeLocked(b []byte) error {
-	c.out.writeMu.Lock()
-	defer c.out.writeMu.Unlock()
-	return c.write(b)
-}
-
-// receive serves a connection on which another node hands off a session.
-func (s *Server) receive(ctx context.Context, nc net.Conn) {
-	var c *conn
-	taken, err := s.Handoffs.Receive(ctx, nc, func(v *tenant.View, state *atollpb.HandoffSession) error {
-		if s.draining.Load() {
-			return errors.New("the node is stopping")
-		}
-		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr()}
-		if c = s.register(handoff.Socket(nc), peer, state.GetClientId(), func(c *conn) { c.useHandoffTLS(nc) }); c == nil {
-			return errMaxClients
-		}
-		return s.Executor.Resume(c.session, v, state)
-	})
-	if taken && err == nil {
-		c.serve(nil)
-		return
+// takeBack continues a session that the other node has returned. That needs a new conn, because c's session has ended. It
+// reports whether the new conn has taken over the socket.
+func (c *conn) takeBack(link *handoff.Link) bool {
+	s := c.server
+	v, state, err := link.Returned(s.commands)
+	if state == nil {
+		return false
+	}
+	next := s.replace(c)
+	if err == nil {
+		err = s.Executor.Resume(next.session, v, state)
+	}
+	if broken := next.reader.preload(link.Stream); broken != nil { // Part of the input is lost.
+		next.close()
+		return true
 	}
 	if err != nil {
-		s.Log.Debug("a handoff was refused", "remote_addr", nc.RemoteAddr().String(), "err", err)
+		next.refuseHandoff(next.reader.skipCommands()-int(state.GetQueued()), err)
+		next.close()
+		return true
 	}
-	if _ = nc.Close(); c != nil {
-		c.endSending()
-		c.finish()
-	}
+	go next.serve(nil)
+	return true
 }
 
-// useHandoffTLS makes c a TLS connection, if the cluster port has done a handshake on nc.
-func (c *conn) useHandoffTLS(nc net.Conn) {
-	if secured, ok := nc.(*mtls.HandoffConn); ok {
-		c.initTLS(-1)
-		secured.Intercept(c.tls)
-		c.nc = secured
-	}
+// replace unregisters the proxy c, and returns a new conn for its socket.
+func (s *Server) replace(c *conn) *conn {
+	c.endSending()
+	_ = c.raw.SetReadDeadline(time.Time{}) // This undoes the last wake.
+	s.wg.Add(1)
+	s.mu.Lock()
+	next := s.newConn(c.raw, c.session.Peer, c.session.ID, func(next *conn) {
+		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
+			c.tls.in.init(c.raw, &next.barrier)
+		}
+	})
+	s.mu.Unlock()
+	c.finish()
+	return next
 }

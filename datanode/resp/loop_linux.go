@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/tidwall/redcon"
 	"golang.org/x/sys/unix"
 )
@@ -206,7 +207,7 @@ func (c *conn) park() bool {
 	}
 	c.parkDelay = parkAfter
 	raw := rawConn(c.raw)
-	if raw == nil || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
+	if raw == nil && c.stream == nil || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
 		return false
 	}
 	s.startLoops.Do(func() { s.loops.Store(new(newLoops(s))) })
@@ -214,22 +215,24 @@ func (c *conn) park() bool {
 	if len(loops) == 0 || !c.stopPushes() {
 		return false
 	}
+	c.session.Slim()
+	if c.account() != nil {
+		return false
+	}
+	l := loops[int(s.parked.Add(1))%len(loops)]
+	if c.stream != nil {
+		return c.parkStream(l)
+	}
 	var fd int
 	var dupErr error
 	if err := raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) }); err != nil || dupErr != nil {
 		return false
 	}
-	c.session.Slim()
-	if c.account() != nil {
-		_ = syscall.Close(fd)
-		return false
-	}
-	l := loops[int(s.parked.Add(1))%len(loops)]
 	l.register(fd, c)
 	c.mu.Lock()
 	if c.ended || s.draining.Load() || l.add(fd) != nil {
 		c.mu.Unlock()
-		l.unregister(fd)
+		l.unregister(fd, c)
 		_ = syscall.Close(fd)
 		return false
 	}
@@ -241,14 +244,26 @@ func (c *conn) park() bool {
 	return true
 }
 
+// parkStream moves a session that another node has handed off to an event loop. conn.streamInput posts its events.
+func (c *conn) parkStream(l *loop) bool {
+	l.register(streamFD, c)
+	c.mu.Lock()
+	c.fd, c.loop = streamFD, l
+	c.mu.Unlock()
+	c.state.Store(stateIdle)
+	c.streamInput() // The loop finds out what has happened in the meantime, including a close or a shutdown.
+	return true
+}
+
 // detach removes the connection from its event loop, and returns its descriptor. Only the worker that is serving the
 // connection may call it. The caller must hold c.mu until the connection has a new descriptor or is closed, so that
 // other goroutines never see a connection without a descriptor.
 func (c *conn) detach() int {
 	fd := c.fd
 	c.state.Store(stateUnparked)
-	c.loop.unregister(fd)
-	_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // This can't fail, because the descriptor is registered.
+	if c.loop.unregister(fd, c); fd != streamFD {
+		_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // This can't fail, because the descriptor is registered.
+	}
 	c.fd = 0
 	return fd
 }
@@ -269,7 +284,11 @@ func (c *conn) unpark(cmds []redcon.Command) {
 func (c *conn) toGoPoller() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := os.NewFile(uintptr(c.detach()), "connection")
+	fd := c.detach()
+	if fd == streamFD {
+		return nil
+	}
+	f := os.NewFile(uintptr(fd), "connection")
 	nc, err := net.FileConn(f)
 	_ = f.Close()
 	if err != nil {
@@ -287,7 +306,11 @@ func (c *conn) toGoPoller() error {
 // drop closes a connection that the calling event loop worker is serving.
 func (c *conn) drop() {
 	c.mu.Lock()
-	_ = syscall.Close(c.detach())
+	if fd := c.detach(); fd != streamFD {
+		_ = syscall.Close(fd)
+	} else {
+		_ = c.stream.Close()
+	}
 	c.mu.Unlock()
 	c.endSending()
 	c.finish()
@@ -311,19 +334,30 @@ func (c *conn) readParked(b []byte) (int, error) {
 	c.hasRead = true
 	c.barrier.setMarked(true)
 	for {
-		n, err := transfer(syscall.SYS_READ, c.fd, b)
+		n, err := c.transferParked(syscall.SYS_READ, b)
 		switch {
 		case n > 0:
 			return n, nil
 		case err == nil:
 			return 0, io.EOF
-		case errors.Is(err, syscall.EAGAIN):
+		case errors.Is(err, syscall.EAGAIN) || errors.Is(err, multiplex.ErrEmpty):
 			c.barrier.setMarked(false)
 			return 0, errAgain
 		case !errors.Is(err, syscall.EINTR):
 			return 0, err
 		}
 	}
+}
+
+// transferParked reads from or writes to the connection's socket or stream, without blocking.
+func (c *conn) transferParked(call uintptr, b []byte) (int, error) {
+	switch {
+	case c.stream == nil:
+		return transfer(call, c.fd, b)
+	case call == syscall.SYS_READ:
+		return c.stream.TryRead(b)
+	}
+	return c.stream.Offer(b)
 }
 
 // poll waits until connections are ready, and assigns them to w. It returns false if w should exit, because another

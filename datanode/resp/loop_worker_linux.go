@@ -241,7 +241,7 @@ func (w *worker) read(conns []*conn) (n int) {
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
-	if !c.reader.needsInput() || c.server.draining.Load() {
+	if c.stream != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
 	}
 	room, err := c.reader.readBuffer()

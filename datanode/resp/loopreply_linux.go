@@ -47,10 +47,10 @@ func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
 		case !c.mayAnswer():
-		case c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
+		case c.stream == nil && c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
 			s.add(r, c.session.Out.Bytes())
 		default:
-			n, err := transfer(syscall.SYS_WRITE, c.fd, c.session.Out.Bytes())
+			n, err := c.transferParked(syscall.SYS_WRITE, c.session.Out.Bytes())
 			l.answered(r, n, err, now)
 		}
 		if !s.full() && i < len(replies)-1 {

@@ -53,14 +53,15 @@ type subscribeBarrier struct {
 	unused    int           // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
 	scans     atomic.Uint64 // Number of scans that have started.
 
-	mu     sync.Mutex // Guards the fields below.
-	closed bool
-	clean  uint64  // Number of the last scan that found no SUBSCRIBE at all.
-	conns  []*conn // Indexed by key, which is the user data of the connection's epoll events.
-	free   []int32 // Unused keys.
-	marks  []*[marksBlock]atomic.Bool
-	events [loopEvents]syscall.EpollEvent
-	peeked [peekBytes]byte
+	mu      sync.Mutex // Guards the fields below.
+	closed  bool
+	clean   uint64  // Number of the last scan that found no SUBSCRIBE at all.
+	conns   []*conn // Indexed by key, which is the user data of the connection's epoll events.
+	free    []int32 // Unused keys.
+	streams int     // The number of connections that have a stream in place of a socket.
+	marks   []*[marksBlock]atomic.Bool
+	events  [loopEvents]syscall.EpollEvent
+	peeked  [peekBytes]byte
 }
 
 // barrierMember is a connection's state for the subscribeBarrier of its namespace.
@@ -135,7 +136,7 @@ func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 // has reports whether a connection is in the barrier's namespace, or will enter it with its first command.
 func (b *subscribeBarrier) has(c *conn) bool {
 	namespace, _ := c.session.Owner()
-	return !c.proxying.Load() && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace)
+	return c.link.Load() == nil && (namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace)
 }
 
 // openNamespace returns the id of the namespace that local clients may use without a token, or 0 if there is none.
@@ -179,20 +180,24 @@ func (b *subscribeBarrier) add(c *conn) {
 		}
 	}
 	key := b.free[len(b.free)-1]
+	added := c.stream != nil
 	c.control(func(fd int) {
-		e := syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}
 		// An epoll registration belongs to the socket, so it survives the change of descriptor when the connection
 		// moves to an event loop.
-		if syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &e) != nil {
-			return
-		}
-		b.free = b.free[:len(b.free)-1]
-		b.conns[key] = c
-		c.barrier.in, c.barrier.key = b, key
-		mark := b.markOf(key)
-		c.barrier.mark.Store(mark)
-		mark.Store(true) // The connection may have read a SUBSCRIBE before it was added.
+		added = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}) == nil
 	})
+	if !added {
+		return
+	}
+	if c.stream != nil {
+		b.streams++
+	}
+	b.free = b.free[:len(b.free)-1]
+	b.conns[key] = c
+	c.barrier.in, c.barrier.key = b, key
+	mark := b.markOf(key)
+	c.barrier.mark.Store(mark)
+	mark.Store(true) // The connection may have read a SUBSCRIBE before it was added.
 }
 
 func (b *subscribeBarrier) markOf(key int32) *atomic.Bool {
@@ -223,6 +228,9 @@ func (c *conn) leaveBarrierLocked() {
 	b.conns[key] = nil
 	b.markOf(key).Store(false)
 	b.free = append(b.free, key)
+	if c.stream != nil {
+		b.streams--
+	}
 	// Unregister the socket, or adding it again would fail. If its descriptor has changed since it was added, the old
 	// registration stays. That is harmless, because a scan checks the connection behind each event.
 	c.control(func(fd int) {
@@ -290,6 +298,11 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 			break
 		}
 	}
+	for i := 0; b.streams > 0 && i < len(b.conns); i++ {
+		if c := b.conns[i]; c != nil && c.stream != nil && b.unreadSubscribe(c) {
+			add(c)
+		}
+	}
 	for i, block := range b.marks {
 		for k := range block {
 			if !block[k].Load() {
@@ -311,8 +324,11 @@ func (c *conn) excused(by *conn) bool {
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 
-// unreadSubscribe reports whether a connection's socket may contain a SUBSCRIBE. b.mu must be held.
+// unreadSubscribe reports whether a connection's socket or stream may contain a SUBSCRIBE. b.mu must be held.
 func (b *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
+	if c.stream != nil {
+		return c.stream.Held() > 0 && mentionsSubscribe(b.peeked[:c.stream.Peek(b.peeked[:])])
+	}
 	c.control(func(fd int) {
 		n, _, err := unix.Recvfrom(fd, b.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {

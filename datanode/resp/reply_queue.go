@@ -167,7 +167,10 @@ func (c *conn) send() (unsent bool, err error) {
 
 // offer writes as much of b as the socket accepts without blocking, through TLS if needed. writeMu must be held.
 func (c *conn) offer(b []byte) (n int, err error) {
-	if c.tls != nil {
+	switch {
+	case c.stream != nil:
+		return c.stream.Offer(b)
+	case c.tls != nil:
 		return c.tls.offer(c.nc, b)
 	}
 	return c.out.writer.offer(b)

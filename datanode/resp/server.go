@@ -28,7 +28,7 @@ type Limits struct {
 	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
 	Threads     int
 	MaxClients  int // Maximum number of connections. The default is 10,000.
-	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. A proxy takes two. The default is no bound.
+	ClientsMost int // Descriptors for clients, and so the upper bound for MaxClients in CONFIG SET. The default is no bound.
 	// OutputBytes limits the unsent replies of one connection, and the size of a single reply. At the limit, the
 	// connection's commands wait. The default is 1 GiB.
 	OutputBytes int
@@ -85,7 +85,6 @@ type Server struct {
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	draining atomic.Bool
-	proxies  atomic.Int64 // Number of connections that have, or are opening, a second socket for a handoff.
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
@@ -157,6 +156,9 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	own.Wait()
 	s.drain(stop)
+	if s.Handoffs != nil {
+		s.Handoffs.Close()
+	}
 	s.sweepBarriers(true)
 	if loops := s.loops.Load(); loops != nil {
 		closeLoops(*loops)

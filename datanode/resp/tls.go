@@ -114,18 +114,13 @@ func (t *tlsTransport) Read(b []byte) (int, error) {
 // useTLS makes c a TLS connection.
 func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	config := certificates.Current()
-	c.initTLS(handshakeBytes)
+	c.tls = &tlsTransport{Conn: c.raw, left: handshakeBytes}
 	if config.ClientAuth != tls.NoClientCert {
 		c.tls.left = handshakeChainBytes
 	}
-	c.nc = tls.Server(c.tls, config)
-}
-
-// initTLS creates the transport below TLS. left is the limit on the handshake's input, or -1 if the handshake is done.
-func (c *conn) initTLS(left int) {
-	c.tls = &tlsTransport{Conn: c.raw, left: left}
 	c.tls.writer.init(c.raw)
 	c.tls.in.init(c.raw, &c.barrier)
+	c.nc = tls.Server(c.tls, config)
 }
 
 // handshake performs the TLS handshake within AuthTimeout. It does nothing for a connection without TLS.

@@ -2,7 +2,6 @@ package clients
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"strconv"
 	"testing"
@@ -15,9 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-var movesCelery = flag.Bool("moves.celery", false, "also run Celery, which can lose a task when a move closes its connection (docs/clients.md)")
-
-// TestWorkersFollowMoves checks that Sidekiq and asynq workers process every job while their namespace moves.
+// TestWorkersFollowMoves checks that Celery, Sidekiq and asynq workers process every job while their namespace moves.
 // They don't use cluster mode, and always connect to group 1, so their sessions are handed off.
 func TestWorkersFollowMoves(t *testing.T) {
 	sizetest.LongOnly(t)
@@ -28,8 +25,8 @@ func TestWorkersFollowMoves(t *testing.T) {
 	env, life := at.environ(at.resp), cluster.ClientWait+time.Duration(*moves)*cluster.ReadyWait
 	loads := []load{asynqLoad(t, at.resp[0], at.tenant.Password)}
 	jobs := func(name string, d *dialogue) load { return load{name, func(int) error { return d.ask("job") }} }
-	if *movesCelery && cluster.Has(t, "python3-celery", pythonHas("celery")...) {
-		startWorkerFor(t, life, env, python, "-m", "celery", "-A", "move_celery", "worker", "-c", "2", "-l", "info", "--without-gossip", "--without-mingle", "--without-heartbeat")
+	if cluster.Has(t, "python3-celery", pythonHas("celery")...) {
+		startWorkerFor(t, life, env, python, "-m", "celery", "-A", "move_celery", "worker", "-c", "2", "-l", "info")
 		loads = append(loads, jobs("Celery", startDialogue(t, env, python, programs+"/move_celery.py")))
 	}
 	if cluster.Has(t, "sidekiq", "ruby", "-e", "require 'sidekiq'") {

@@ -8,34 +8,25 @@ import (
 	"net"
 )
 
-// HandoffConn is a TLS connection between two data nodes that carries one client's session.
+// HandoffConn is a TLS connection between two data nodes that carries the sessions that one hands off to the other.
 type HandoffConn struct {
 	net.Conn
-	Peer      Peer
-	socket    net.Conn
-	transport *transport
+	Peer Peer
+	tls  *tls.Conn
 }
 
-// transport is the layer below a TLS connection. It can be replaced after the handshake.
-type transport struct{ net.Conn }
+// CloseWrite tells the peer that nothing more is sent.
+func (c *HandoffConn) CloseWrite() error { return c.tls.CloseWrite() }
 
-// Socket returns the TCP connection. Unlike closing c, closing the socket never blocks.
-func (c *HandoffConn) Socket() net.Conn { return c.socket }
-
-// Intercept makes TLS read and write through t, which must wrap Socket. No read or write may be in progress.
-func (c *HandoffConn) Intercept(t net.Conn) { c.transport.Conn = t }
-
-// CloseWrite closes the sending side of the socket. A TLS alert would not do: the peer must be able to notice the close
-// without reading.
-func (c *HandoffConn) CloseWrite() error {
-	if half, ok := c.socket.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return errors.ErrUnsupported
+// Close closes the socket first, because TLS would wait to send its closing alert.
+func (c *HandoffConn) Close() error {
+	err := c.tls.NetConn().Close()
+	_ = c.Conn.Close()
+	return err
 }
 
 // handoffConn checks that the peer of a finished handshake is a data node, and that it speaks the handoff protocol.
-func (i *Identity) handoffConn(conn *tls.Conn, t *transport) (net.Conn, error) {
+func (i *Identity) handoffConn(conn *tls.Conn) (net.Conn, error) {
 	s := conn.ConnectionState()
 	p, err := i.check(s.PeerCertificates)
 	switch {
@@ -46,7 +37,7 @@ func (i *Identity) handoffConn(conn *tls.Conn, t *transport) (net.Conn, error) {
 	case s.NegotiatedProtocol != protoHandoff:
 		return nil, errors.New("the peer didn't negotiate the handoff protocol")
 	}
-	return &HandoffConn{Conn: i.track(conn, p), Peer: p, socket: t.Conn, transport: t}, nil
+	return &HandoffConn{Conn: i.track(conn, p), Peer: p, tls: conn}, nil
 }
 
 // DialHandoff connects to the handoff part of a data node's cluster port. The result is a *HandoffConn.
@@ -59,11 +50,10 @@ func (i *Identity) DialHandoff(ctx context.Context, addr string) (net.Conn, erro
 	if err != nil {
 		return nil, fmt.Errorf("dial handoff: %w", err)
 	}
-	t := &transport{socket}
-	secured := tls.Client(t, config)
+	secured := tls.Client(socket, config)
 	var conn net.Conn
 	if err = secured.HandshakeContext(ctx); err == nil {
-		conn, err = i.handoffConn(secured, t)
+		conn, err = i.handoffConn(secured)
 	}
 	if err != nil {
 		_ = socket.Close()

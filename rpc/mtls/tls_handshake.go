@@ -104,13 +104,12 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: i.serverConfig}
 	return func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
-		t := &transport{raw}
-		conn := tls.Server(t, config)
+		conn := tls.Server(raw, config)
 		err := conn.HandshakeContext(ctx) // the caller has set a deadline
 		if err == nil {
 			var routed net.Conn
 			var part rpc.Part
-			if routed, part, err = i.part(conn, t); err == nil {
+			if routed, part, err = i.part(conn); err == nil {
 				return routed, part, nil
 			}
 		}
@@ -128,13 +127,13 @@ func Declined(err error) bool {
 	return ok && alert.Op == "remote error" && strings.Contains(alert.Err.Error(), "certificate")
 }
 
-func (i *Identity) part(conn *tls.Conn, t *transport) (net.Conn, rpc.Part, error) {
+func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	s := conn.ConnectionState()
 	switch s.NegotiatedProtocol {
 	case protoGRPC:
 		return conn, rpc.PartGRPC, nil
 	case protoHandoff:
-		routed, err := i.handoffConn(conn, t)
+		routed, err := i.handoffConn(conn)
 		return routed, rpc.PartHandoff, err
 	case protoRaft:
 		p, err := i.check(s.PeerCertificates)

@@ -1,13 +1,16 @@
 // Package handoff passes a client's session to a node of the group that owns the client's namespace.
 //
-// The sending node opens one connection per client to the cluster port of the owner's primary, and sends a
+// The node that the client has connected to is the proxy. It opens a stream to the owner's primary, and sends a
 // HandoffRequest with the session's state. The receiver answers with a HandoffResponse. No byte of the client is sent
 // before an accepting response, so a failed attempt has had no effect and can be repeated on any node. From then on the
-// connection carries RESP in both directions: the sender is a proxy, and the receiver serves the connection like a
-// client's. Package command decides when a session leaves, and package resp copies the bytes.
+// stream carries RESP in both directions, and the receiver serves it like a client's connection.
 //
-// A gRPC stream would save the handshake. But it buffers megabytes outside the limit on client memory, and has no
-// socket on which the receiver could see that the client of a blocked command has gone.
+// A receiver never hands a session on, because every move would add another proxy. It returns the session to the proxy,
+// which serves it or hands it off again. Package command decides when a session leaves, and package resp copies the
+// bytes.
+//
+// All streams from one node to another share a connection (package multiplex). A gRPC stream would buffer megabytes
+// outside the limit on client memory, and can't be served by an event loop.
 package handoff
 
 import (
@@ -19,9 +22,11 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/internal/recipient"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/retry"
@@ -32,8 +37,8 @@ import (
 )
 
 const (
-	// messageBytesMax limits a request or a response. The client's names are the only fields whose size it chooses.
-	messageBytesMax = 64 << 10
+	// messageBytesMax limits a request or a response. It has room for a session's names and subscriptions.
+	messageBytesMax = 512 << 10
 	// attemptTimeout limits one attempt, from the dial to the response. Config.TimeoutScale multiplies it.
 	attemptTimeout = 2 * time.Second
 	// The bounds of the backoff between attempts. A new view ends the backoff at once.
@@ -55,15 +60,31 @@ type Config struct {
 
 // Service sends and receives one node's handoffs. It is safe for concurrent use.
 type Service struct {
-	cfg   Config
-	mu    sync.Mutex
-	links map[*Link]struct{}
+	cfg     Config
+	held    atomic.Int64
+	running sync.WaitGroup // Counts the connections.
+
+	mu      sync.Mutex
+	links   map[*Link]struct{}
+	dialed  map[string]*dialedConn // By node ID.
+	conns   map[*multiplex.Conn]struct{}
+	stopped bool
 }
 
-// New returns a Service. Run must be running while its links are in use.
-func New(c Config) *Service { return &Service{cfg: c, links: make(map[*Link]struct{})} }
+// New returns a Service. Run must be running while its links are in use, and the caller must call Close.
+func New(c Config) *Service {
+	return &Service{cfg: c, links: make(map[*Link]struct{}), dialed: make(map[string]*dialedConn), conns: make(map[*multiplex.Conn]struct{})}
+}
 
-// Send passes a session to the primary of its namespace's owner, and returns the connection that the caller must copy
+// Held returns the size of the buffers for all streams' unread input, in bytes. s may be nil.
+func (s *Service) Held() int {
+	if s == nil {
+		return 0
+	}
+	return int(s.held.Load())
+}
+
+// Send passes a session to the primary of its namespace's owner, and returns the link that the caller must copy
 // the client's bytes to. It retries until HoldTimeout has passed, or until abandoned reports that the session no longer
 // waits. After an error nothing has been executed, and command.ErrorText gives the client's reply.
 func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func() bool) (*Link, error) {
@@ -77,9 +98,9 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 			h.Session.BlockedNs = blocked + int64(time.Since(began))
 		}
 		group := v.GroupOf(h.Grant.NamespaceID)
-		conn, err := s.call(ctx, v, group.GetPrimary(), h.Session)
+		stream, err := s.call(ctx, v, group.GetPrimary(), h.Session)
 		if err == nil {
-			return s.newLink(conn, group.GetPrimary(), h.Grant), nil
+			return s.newLink(stream, h.Grant), nil
 		}
 		if _, final := errors.AsType[command.Error](err); final {
 			return nil, err
@@ -99,48 +120,31 @@ func unreachable(g *atollpb.Group) command.Error {
 	return command.Error(fmt.Sprintf("TRYAGAIN the namespace is in group %d, whose primary can't be reached, nothing was executed", tenant.GroupID(g)))
 }
 
-// call makes one attempt to hand a session to a node. With a nil session it only checks that the node answers.
-func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (net.Conn, error) {
-	node := v.Node(nodeID)
-	if node == nil {
-		return nil, fmt.Errorf("the view has no node %q", nodeID)
-	}
+// call makes one attempt to hand a session to a node.
+func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(attemptTimeout))
 	defer cancel()
-	dial := rpc.DialHandoff
-	if s.cfg.Identity != nil {
-		dial = s.cfg.Identity.DialHandoff
-	}
-	conn, err := dial(ctx, node.GetClusterAddr())
+	stream, err := s.open(ctx, v, nodeID)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
 	}
-	request := &atollpb.HandoffRequest{WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, Session: session}
-	if session != nil {
-		request.MinRevision = v.Revision()
+	request := &atollpb.HandoffRequest{
+		WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, MinRevision: v.Revision(), Session: session,
 	}
-	if err := within(ctx, conn, func() error { return s.exchange(ctx, conn, request) }); err != nil {
-		abort(conn)
+	if err := within(ctx, stream, func() error { return exchange(stream, request) }); err != nil {
+		_ = stream.Close()
 		return nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
 	}
-	return conn, nil
+	return stream, nil
 }
 
 // exchange sends a request, and returns nil if the receiver accepts it.
-func (s *Service) exchange(ctx context.Context, conn net.Conn, request *atollpb.HandoffRequest) error {
-	if secured, ok := conn.(*mtls.HandoffConn); ok {
-		if secured.Peer.NodeID != request.GetToNodeId() {
-			return fmt.Errorf("node %s answers at its address", secured.Peer.NodeID)
-		}
-		if err := s.cfg.Enrolled(ctx, secured.Peer); err != nil {
-			return err
-		}
-	}
-	if err := writeMessage(conn, request); err != nil {
+func exchange(stream io.ReadWriter, request *atollpb.HandoffRequest) error {
+	if err := writeMessage(stream, request); err != nil {
 		return err
 	}
 	var response atollpb.HandoffResponse
-	switch err := readMessage(conn, &response); {
+	switch err := readMessage(stream, &response); {
 	case err != nil:
 		return err
 	case response.GetClientError() != "":
@@ -151,63 +155,62 @@ func (s *Service) exchange(ctx context.Context, conn net.Conn, request *atollpb.
 	return nil
 }
 
-// Receive reads the request on a connection that another node has opened, and passes the session to take, together with
+// Inbound is a stream on which another node hands off a session.
+type Inbound struct {
+	*multiplex.Stream
+	conn net.Conn // The connection that carries the stream.
+}
+
+// Receive reads the request on a stream that another node has opened, and passes the session to take, together with
 // a view that is at least as new as the sender's. If take fails with a command.Error, the client gets that reply. After
-// other errors the sender tries again. taken reports whether take has succeeded, which may be the case with an error.
-func (s *Service) Receive(ctx context.Context, conn net.Conn, take func(*tenant.View, *atollpb.HandoffSession) error) (taken bool, err error) {
+// other errors the sender tries again. take may have succeeded although Receive fails.
+func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.View, *atollpb.HandoffSession) error) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(attemptTimeout))
 	defer cancel()
-	err = within(ctx, conn, func() error {
-		if secured, ok := conn.(*mtls.HandoffConn); ok {
-			if err := s.cfg.Enrolled(ctx, secured.Peer); err != nil {
-				return err
-			}
+	return within(ctx, in, func() error {
+		if err := s.checkPeer(ctx, in.conn); err != nil {
+			return err
 		}
 		var request atollpb.HandoffRequest
-		if err := readMessage(conn, &request); err != nil {
+		if err := readMessage(in, &request); err != nil {
 			return err
 		}
 		v, err := s.cfg.Views.Wait(ctx, request.GetMinRevision())
 		if err == nil {
 			err = recipient.Of(&request).Check(v.Cluster().GetClusterId(), s.cfg.NodeID)
 		}
-		if err == nil && request.GetSession() != nil {
+		if err == nil && request.GetSession().GetProxyTokenId() == "" {
+			err = errors.New("the request has no proxy_token_id")
+		}
+		if err == nil {
 			err = take(v, request.GetSession())
-			taken = err == nil
 		}
 		var response atollpb.HandoffResponse
 		if err != nil {
 			final, _ := errors.AsType[command.Error](err)
 			response.Refused, response.ClientError = err.Error(), string(final)
 		}
-		return errors.Join(err, writeMessage(conn, &response))
+		return errors.Join(err, writeMessage(in, &response))
 	})
-	return taken, err
 }
 
-// within calls f, and closes the connection if ctx ends before f returns.
-func within(ctx context.Context, conn net.Conn, f func() error) error {
-	socket := Socket(conn)
-	stop := context.AfterFunc(ctx, func() { _ = socket.Close() })
+// Return tells the proxy to take a session back. The stream's replies must be complete. The proxy then ends its input,
+// and the caller must write everything that it has not executed, and call CloseWrite.
+func (s *Service) Return(stream *multiplex.Stream, session *atollpb.HandoffSession) error {
+	if err := stream.Mark(); err != nil {
+		return err
+	}
+	return writeMessage(stream, &atollpb.HandoffRequest{MinRevision: s.cfg.Views.Revision(), Session: session})
+}
+
+// within calls f, and closes the stream if ctx ends before f returns.
+func within(ctx context.Context, stream io.Closer, f func() error) error {
+	stop := context.AfterFunc(ctx, func() { _ = stream.Close() })
 	err := f()
 	if !stop() {
 		return errors.Join(ctx.Err(), err)
 	}
 	return err
-}
-
-// Socket returns the TCP connection below a handoff connection.
-func Socket(conn net.Conn) net.Conn {
-	if secured, ok := conn.(*mtls.HandoffConn); ok {
-		return secured.Socket()
-	}
-	return conn
-}
-
-// abort closes a handoff connection without blocking.
-func abort(conn net.Conn) {
-	_ = Socket(conn).Close()
-	_ = conn.Close()
 }
 
 func writeMessage(w io.Writer, m proto.Message) error {

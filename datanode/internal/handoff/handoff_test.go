@@ -3,6 +3,7 @@ package handoff
 import (
 	"bytes"
 	"errors"
+	"log/slog"
 	"net"
 	"strings"
 	"sync"
@@ -10,12 +11,30 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"google.golang.org/protobuf/proto"
 )
+
+// connect opens a stream from a Service to itself.
+func connect(t *testing.T, s *Service, accept func(Inbound)) *multiplex.Stream {
+	t.Helper()
+	t.Cleanup(s.Close)
+	near, far := net.Pipe()
+	s.Serve(far, accept)
+	conn, err := s.start(near, nil, func() {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream, err := conn.Open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return stream
+}
 
 // TestReceive checks which requests reach the executor, and what the sender learns about the others.
 func TestReceive(t *testing.T) {
@@ -31,6 +50,7 @@ func TestReceive(t *testing.T) {
 		{"other node", func(r *atollpb.HandoffRequest) { r.ToNodeId = "other" }, "to_node_id", false},
 		{"view that never comes", func(r *atollpb.HandoffRequest) { r.MinRevision++ }, " ", false},
 		{"oversized", func(r *atollpb.HandoffRequest) { r.Session.Name = strings.Repeat("n", messageBytesMax) }, " ", false},
+		{"no proxy token", func(r *atollpb.HandoffRequest) { r.Session.ProxyTokenId = "" }, "proxy_token_id", false},
 		{"unknown database", func(r *atollpb.HandoffRequest) { r.Session.Db = 16 }, "malformed", false},
 		{"replaced secret", func(r *atollpb.HandoffRequest) { r.Session.TokenHash = commandtest.Hash("old") }, "NOAUTH", true},
 		{"admin token", func(r *atollpb.HandoffRequest) {
@@ -40,21 +60,22 @@ func TestReceive(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
 				b := commandtest.New(t)
-				s, session := New(Config{NodeID: commandtest.NodeID, Views: b.Node.Views}), b.Session(t, "")
+				s, session := New(Config{NodeID: commandtest.NodeID, Views: b.Node.Views, Log: slog.New(slog.DiscardHandler)}), b.Session(t, "")
 				request := &atollpb.HandoffRequest{
 					WireVersion: rpc.WireVersion, ClusterId: "cluster", ToNodeId: commandtest.NodeID, MinRevision: b.Node.Views.Revision(),
-					Session: &atollpb.HandoffSession{TokenId: "t-a-rw", TokenHash: commandtest.Hash(commandtest.AWriteSecret), Proxies: 1, Protocol: 2},
+					Session: &atollpb.HandoffSession{TokenId: "t-a-rw", TokenHash: commandtest.Hash(commandtest.AWriteSecret), ProxyTokenId: "t-a-rw", Protocol: 2},
 				}
 				c.change(request)
-				near, far := net.Pipe()
 				var receiver sync.WaitGroup
-				receiver.Go(func() {
-					defer far.Close()
-					_, _ = s.Receive(t.Context(), far, func(v *tenant.View, state *atollpb.HandoffSession) error {
-						return b.Executor.Resume(session, v, state)
+				stream := connect(t, s, func(in Inbound) {
+					receiver.Go(func() {
+						defer in.Close()
+						_ = s.Receive(t.Context(), in, func(v *tenant.View, state *atollpb.HandoffSession) error {
+							return b.Executor.Resume(session, v, state)
+						})
 					})
 				})
-				err := s.exchange(t.Context(), near, request)
+				err := exchange(stream, request)
 				receiver.Wait()
 				_, final := errors.AsType[command.Error](err)
 				if taken := c.want == ""; session.Authenticated() != taken || (err == nil) != taken || final != c.final || !taken && !strings.Contains(err.Error(), c.want) {
@@ -68,12 +89,11 @@ func TestReceive(t *testing.T) {
 // The receiver may not know of a revocation yet, so the proxy itself must stop the client's next bytes (P3).
 func TestLinkStopsAtARevocation(t *testing.T) {
 	b := commandtest.New(t)
-	near, far := net.Pipe()
-	link := New(Config{Views: b.Node.Views}).newLink(near, "node-2", *b.Session(t, commandtest.AWriteSecret).Grant())
+	s := New(Config{Views: b.Node.Views, Log: slog.New(slog.DiscardHandler)})
+	link := s.newLink(connect(t, s, func(Inbound) {}), *b.Session(t, commandtest.AWriteSecret).Grant())
 	f := commandtest.FullView(b.Node.Views.Revision() + 1)
 	f.Tokens = f.Tokens[:1]
 	b.Install(t, f)
-	_ = far.Close() // A write that passes the check fails with another error.
 	if _, err := link.Write([]byte("PING\r\n")); !errors.Is(err, errRevoked) {
 		t.Errorf("the write got %v", err)
 	}

@@ -3,41 +3,52 @@ package handoff
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
-	"net"
 	"slices"
-	"sync"
-	"time"
 
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/multiplex"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// probeEvery is the interval at which Run checks the former primaries that links still lead to.
-const probeEvery = time.Second
+const errViewBehind = command.Error("TRYAGAIN the namespace has left its group, and this node doesn't know the new one yet, nothing was executed")
 
 var errRevoked = errors.New("the session's token or namespace is gone")
 
-// Link is a proxy's connection to the node that serves the session. One goroutine may read while another one writes,
-// and any goroutine may call Close.
+// Link is a proxy's stream to the node that serves the session. A read fails with multiplex.ErrMark when that node
+// returns the session.
 type Link struct {
+	*multiplex.Stream
 	service *Service
-	conn    net.Conn
-	nodeID  string
 	grant   tenant.Grant
 	checked *tenant.View // The view in which Write last found grant valid.
 }
 
-func (s *Service) newLink(conn net.Conn, nodeID string, grant tenant.Grant) *Link {
-	l := &Link{service: s, conn: conn, nodeID: nodeID, grant: grant}
+func (s *Service) newLink(stream *multiplex.Stream, grant tenant.Grant) *Link {
+	l := &Link{Stream: stream, service: s, grant: grant}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.links[l] = struct{}{}
 	return l
 }
 
-// Read reads the session's replies.
-func (l *Link) Read(b []byte) (int, error) { return l.conn.Read(b) }
+// Returned reads the session that the other node returns. It waits up to HoldTimeout for a view that is as new as that
+// node's. If the error is a command.Error, the session is valid, and its unexecuted input can be read.
+func (l *Link) Returned(ctx context.Context) (*tenant.View, *atollpb.HandoffSession, error) {
+	var request atollpb.HandoffRequest
+	if err := readMessage(l, &request); err != nil {
+		return nil, nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, l.service.cfg.HoldTimeout)
+	defer cancel()
+	v, err := l.service.cfg.Views.Wait(ctx, request.GetMinRevision())
+	if err != nil {
+		err = fmt.Errorf("%w: %w", errViewBehind, err)
+	}
+	return v, request.GetSession(), err
+}
 
 // Write sends the client's bytes. Once this node has applied the revocation of the session's token, it closes the link
 // instead, even if the other node doesn't know of the revocation yet (guarantee P3).
@@ -49,7 +60,7 @@ func (l *Link) Write(b []byte) (int, error) {
 		}
 		l.checked = v
 	}
-	return l.conn.Write(b)
+	return l.Stream.Write(b)
 }
 
 // revokedIn ignores the token's expiry. The other node enforces that, and knows if the client has renewed its token.
@@ -58,19 +69,12 @@ func (l *Link) revokedIn(v *tenant.View) bool {
 	return !ok
 }
 
-// CloseWrite tells the other node that the client sends nothing more.
-func (l *Link) CloseWrite() {
-	if half, ok := l.conn.(interface{ CloseWrite() error }); !ok || half.CloseWrite() != nil {
-		l.Close()
-	}
-}
-
 // Close closes the link without blocking.
 func (l *Link) Close() {
 	l.service.mu.Lock()
 	delete(l.service.links, l)
 	l.service.mu.Unlock()
-	abort(l.conn)
+	_ = l.Stream.Close()
 }
 
 func (s *Service) list() []*Link {
@@ -79,15 +83,8 @@ func (s *Service) list() []*Link {
 	return slices.Collect(maps.Keys(s.links))
 }
 
-// Run closes the links that must not go on, until ctx ends.
+// Run closes the links whose tokens are revoked, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	wg.Go(func() {
-		for range retry.Ticks(ctx, probeEvery) {
-			s.closeSilent(ctx)
-		}
-	})
 	var seen *tenant.View
 	for range s.cfg.Views.Updates(ctx) {
 		v, touched, ok := s.cfg.Views.Touched(seen)
@@ -99,37 +96,5 @@ func (s *Service) Run(ctx context.Context) {
 				l.Close()
 			}
 		}
-	}
-}
-
-// closeSilent closes the links to each node that is no longer a primary and doesn't answer. TCP could take many minutes
-// to notice, and never notices a frozen process. A former primary that answers keeps its clients, and forwards their
-// writes like any replica.
-func (s *Service) closeSilent(ctx context.Context) {
-	byNode := make(map[string][]*Link)
-	for _, l := range s.list() {
-		byNode[l.nodeID] = append(byNode[l.nodeID], l)
-	}
-	if len(byNode) == 0 {
-		return
-	}
-	v := s.cfg.Views.Current()
-	for g := range v.Groups() {
-		delete(byNode, g.GetPrimary())
-	}
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	for nodeID, links := range byNode {
-		wg.Go(func() {
-			conn, err := s.call(ctx, v, nodeID, nil)
-			if err == nil {
-				abort(conn)
-			} else if ctx.Err() == nil {
-				s.cfg.Log.Warn("closing the connections that were handed off to a former primary, which doesn't answer", "node_id", nodeID, "connections", len(links), "err", err)
-				for _, l := range links {
-					l.Close()
-				}
-			}
-		})
 	}
 }

@@ -1,0 +1,183 @@
+package command
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Subscribers at a move.
+//
+// Closing a subscriber's connection would tell it that it has missed messages. But a Celery worker then drops its other
+// connections too, and loses the task that one of them is fetching. So subscriptions follow the namespace:
+//
+//   - PUBLISH is held from the seal on, like a write. The source's subscribers therefore have all its messages by the
+//     time that a view names the new owner.
+//   - Publishers may reach the new owner before subscribers do. So its nodes retain the namespace's messages for
+//     HoldTimeout after the switch, and a subscriber that arrives gets those of its channels first.
+//   - A subscriber is disconnected if the retained messages are incomplete, or if it has missed a whole placement.
+
+const (
+	// followedSubscriptionBytesMax limits the subscriptions that travel with a session, including subscriptionOverhead.
+	followedSubscriptionBytesMax = 384 << 10
+	// retainedBytesMax limits one namespace's retained messages. They count as push messages, of whose share of client
+	// memory they may fill one half.
+	retainedBytesMax = pushBytesSoft
+
+	errMessagesMissed = Error("TRYAGAIN the namespace has moved, and this connection's subscriptions could not follow it: connect again")
+)
+
+// retainedMessages are the messages that a namespace has published since it moved to this node's group.
+type retainedMessages struct {
+	move   atomic.Uint64 // The last move that prepareArrival has seen.
+	active atomic.Bool   // messages has all messages since that move.
+
+	mu       sync.Mutex // Guards changes, and is held while a message is delivered or a subscriber arrives.
+	messages []*Message
+	bytes    int
+	expires  time.Time // Zero until the move has been switched.
+}
+
+// expireRetained drops the retained messages HoldTimeout after their move has ended.
+func (e *Executor) expireRetained(st *namespaceState, v *tenant.View) {
+	r := &st.hub.retained
+	if !r.active.Load() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch ns, now := v.Namespace(st.id), e.env.Clock(); {
+	case ns == nil || !r.expires.IsZero() && now.After(r.expires):
+		st.hub.dropRetained()
+	case r.expires.IsZero() && v.Revision() >= r.move.Load() && ns.Placement.GetMove().GetId() != r.move.Load():
+		r.expires = now.Add(e.limits.HoldTimeout)
+	}
+}
+
+// retain adds a message to the retained ones, or drops them all if it doesn't fit. The caller holds their lock.
+func (e *Executor) retain(h *hub, m *Message) {
+	r, size := &h.retained, m.size()
+	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.Pushed()+size) > e.Edge().MemoryBytes.Load()/pushShare/2 {
+		h.dropRetained()
+		return
+	}
+	r.messages, r.bytes = append(r.messages, m.clone()), r.bytes+size
+	h.account.addBytes(size)
+}
+
+// dropRetained ends the retention of messages. The caller holds their lock.
+func (h *hub) dropRetained() {
+	r := &h.retained
+	h.account.addBytes(-r.bytes)
+	r.messages, r.bytes, r.expires = nil, 0, time.Time{}
+	r.active.Store(false)
+}
+
+// Displaced reports whether the session must follow its namespace without waiting for a command. The caller must then
+// call Executor.Relocate and check TakeHandoff. The callback of OnPushes announces that Displaced has become true.
+func (s *Session) Displaced() bool { return s.handoff.displaced.Load() }
+
+// Relocate prepares the handoff of a subscriber whose namespace has moved in view v, or marks its connection for closing.
+func (e *Executor) Relocate(s *Session, v *tenant.View) {
+	s.conn.closing = !e.renewGrant(s, v, e.env.NowMS()) || s.conn.closing
+	s.handoff.displaced.Store(false)
+	if !s.conn.closing && s.place.foreign && (s.Subscribed() || s.handoff.subscriptions != nil) {
+		s.handoff.wanted = s.auth.grant
+		e.prepareHandoff(s, nil, false)
+	}
+}
+
+// size returns the memory of the subscriptions in bytes. s may be nil.
+func (s *subscriptions) size() int {
+	if s == nil {
+		return 0
+	}
+	return s.bytes
+}
+
+// takeSubscriptions ends the subscriptions of a session that leaves, and returns them for the next node. Its queued
+// messages go to its reply buffer.
+func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
+	if !s.Subscribed() {
+		return s.handoff.subscriptions
+	}
+	subs := s.pubsub.subs
+	list := &atollpb.HandoffSubscriptions{
+		Channels: subs.names(toChannel), Patterns: subs.names(toPattern), ShardChannels: subs.names(toShard), PlacedBy: subs.placedBy,
+	}
+	s.unsubscribeAll()
+	s.TakePushes()
+	return list
+}
+
+// resumeSubscriptions subscribes a session that has come from another node, and queues the messages that it has missed. If
+// the namespace is in another group, the session keeps the list for its next handoff.
+func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb.HandoffSubscriptions) error {
+	if list == nil || !s.auth.grant.Valid() {
+		return nil
+	}
+	if e.leavesFor(s, v, &s.auth.grant) {
+		s.handoff.subscriptions = list
+		s.handoff.displaced.Store(true)
+		return nil
+	}
+	r, placed := &s.ns.state.hub.retained, s.place.admission.Placement
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	past := placed.GetPast()
+	complete := r.active.Load() && r.move.Load() == placed.GetPlacedBy() && len(past) > 0 && past[len(past)-1].GetPlacedBy() == list.GetPlacedBy()
+	if !complete || placed.GetAssignment() != nil || s.place.foreign || !e.subscribeAll(s, list) || !e.replay(s, r.messages) {
+		e.stats.handoffs.closed.Add(1)
+		return errMessagesMissed
+	}
+	return nil
+}
+
+// subscribeAll subscribes a session without confirmations. It returns false if that exceeds a limit.
+func (e *Executor) subscribeAll(s *Session, list *atollpb.HandoffSubscriptions) bool {
+	c, h := Ctx{Session: s, ex: e}, &s.ns.state.hub
+	p := c.pushesFor()
+	for kind, names := range [subscriptionKinds][][]byte{toChannel: list.GetChannels(), toPattern: list.GetPatterns(), toShard: list.GetShardChannels()} {
+		if c.refuseSubscriptions(h, kind, names) != "" {
+			return false
+		}
+		for _, name := range names {
+			s.subscribe(h, p, kind, name)
+		}
+	}
+	return true
+}
+
+// replay queues the messages that match a session's subscriptions. It returns false if its patterns take too long.
+func (e *Executor) replay(s *Session, messages []*Message) bool {
+	if s.pubsub.subs == nil {
+		return true
+	}
+	p, by, steps := s.Pushes(), &s.pubsub.subs.by, matchStepsMax
+	send := func(parts ...[]byte) { e.push(s, p, appendPush(nil, p.proto.Load(), parts...)) }
+	for _, m := range messages {
+		if m.Shard {
+			if by[toShard][string(m.Channel)] != nil {
+				send(wordShardMessage, m.Channel, m.Payload)
+			}
+			continue
+		}
+		if by[toChannel][string(m.Channel)] != nil {
+			send(wordMessage, m.Channel, m.Payload)
+		}
+		for pattern := range by[toPattern] {
+			match, complete := datatype.Glob([]byte(pattern), m.Channel, &steps)
+			if !complete {
+				return false
+			}
+			if match {
+				send(wordPatternMessage, []byte(pattern), m.Channel, m.Payload)
+			}
+		}
+	}
+	return true
+}

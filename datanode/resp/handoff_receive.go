@@ -1,0 +1,101 @@
+package resp
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// The serving end of a handoff. Its connections have a stream from the proxy in place of a socket.
+
+// acceptStream starts a goroutine for a session that another node hands off, unless the server is stopping.
+func (s *Server) acceptStream(ctx context.Context, in handoff.Inbound) {
+	s.mu.Lock() // This orders the call of wg.Go before drain's wait.
+	defer s.mu.Unlock()
+	if s.draining.Load() {
+		_ = in.Close()
+		return
+	}
+	s.wg.Go(func() { s.receive(ctx, in) })
+}
+
+// receive serves a stream on which another node hands off a session.
+func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
+	var c *conn
+	err := s.Handoffs.Receive(ctx, in, func(v *tenant.View, state *atollpb.HandoffSession) error {
+		if s.draining.Load() {
+			return errors.New("the node is stopping")
+		}
+		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr()}
+		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream = in.Stream }); c == nil {
+			return errMaxClients
+		}
+		in.OnInput(c.streamInput)
+		return s.Executor.Resume(c.session, v, state)
+	})
+	if err == nil {
+		c.serve(nil)
+		return
+	}
+	s.Log.Debug("a handoff was refused", "remote_addr", in.RemoteAddr().String(), "err", err)
+	if _ = in.Close(); c != nil {
+		c.close()
+	}
+}
+
+// streamInput does for a stream what an epoll event does for a socket.
+func (c *conn) streamInput() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.fd != 0 {
+		if c.stream.Ended().Err() != nil {
+			c.hup.Store(true)
+		}
+		c.loop.post(c)
+	}
+}
+
+// readStream blocks until the stream has input. Like socketReader, it marks the connection only for the read itself.
+func (c *conn) readStream(b []byte) (int, error) {
+	if _, err := c.stream.Read(nil); err != nil {
+		return 0, err
+	}
+	c.barrier.setMarked(true)
+	return c.stream.Read(b)
+}
+
+// returnToProxy gives the session back to the node that the client has connected to. The caller must then close the
+// connection.
+//
+// The proxy learns of that only behind the last reply, and a client may not read before it has sent its whole pipeline.
+// So the input is buffered here until the proxy ends it.
+func (c *conn) returnToProxy(h *command.Handoff) {
+	s := c.server
+	s.Executor.Detach(c.session, h)()
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		if !c.finishSending() || s.Handoffs.Return(c.stream, h.Session) != nil {
+			c.end()
+		}
+	})
+	rest := NewReader(nil, s.Limits.Reader)
+	rest.grown = func() error { return s.charge(c, c.mem.reported+rest.held()-startBytes, false) }
+	err := rest.preload(c.stream)
+	if err != nil {
+		c.end()
+	}
+	if sending.Wait(); err != nil {
+		return
+	}
+	out := bufio.NewWriter(c.stream)
+	c.writeUnexecuted(out, h)
+	if _, _ = out.Write(rest.unparsed()); out.Flush() == nil {
+		_ = c.stream.CloseWrite()
+	}
+}
