@@ -323,11 +323,13 @@ func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesR
 		if r.Name == raftfsm.DefaultNamespace {
 			return raftfsm.Result{}, &raftfsm.Error{Code: raftfsm.CodeForbidden, Field: "name", Message: "the default namespace can't be added"}
 		}
-		group, err := control.ChooseGroup(ctx, state, s.node.control.Reports, 0, nil)
+		command := &raftfsm.CreateNamespace{Name: r.Name, Tokens: []raftfsm.NewToken{token}}
+		group, err := control.ChooseGroup(ctx, state, s.node.control.Reports, command, 0)
 		if err != nil {
 			return raftfsm.Result{}, err
 		}
-		return raft.Propose(ctx, &raftfsm.CreateNamespace{Name: r.Name, Group: group, Tokens: []raftfsm.NewToken{token}}, options)
+		command.Group = group
+		return raft.Propose(ctx, command, options)
 	}
 	if own {
 		return raft.Propose(ctx, &raftfsm.UpdateNamespace{ID: r.NamespaceId, SetNotify: true, NotifyEvents: r.NotifyEvents, Own: true}, options)

@@ -39,7 +39,7 @@ func (t *txn) regroup(history string) {
 	}
 	for _, n := range slices.Collect(t.AllNamespaces()) {
 		// Moves, stale copies and past owners belong to the history of the saved cluster.
-		p := &atollpb.Placement{Owner: placement.Owner(n.Placement), PlacedBy: n.Placement.GetPlacedBy()}
+		p := &atollpb.Placement{Owner: placement.Owner(n.Placement), PlacedBy: n.Placement.GetPlacedBy(), Selector: n.Placement.GetSelector()}
 		switch {
 		case n.Placement == nil && saved == firstGroup:
 			continue

@@ -56,6 +56,7 @@ func (c *RestoreCluster) apply(t *txn) (Result, *Error) {
 	cluster = clone(cluster)
 	cluster.MetadataHistoryId = c.MetadataHistoryID
 	cluster.MetadataNodes = []*atollpb.MetadataNode{c.MetadataNode.record()}
+	cluster.LastGroupIdUnsure = t.Format() >= GroupsFormat
 	t.putCluster(cluster)
 	t.extendGraces(c.GraceUntilMs)
 	t.cancelAllMoves("the metadata was restored from a backup")

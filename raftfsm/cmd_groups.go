@@ -37,6 +37,9 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 	last := max(cluster.LastGroupId, firstGroup)
 	group := &atollpb.Group{Id: cmp.Or(c.ID, last+1), CreatedRevision: t.index}
 	switch {
+	case c.ID == 0 && cluster.LastGroupIdUnsure: // A group with a forgotten group's id would share its backup folder.
+		return Result{}, refuse(CodePrecondition, "id",
+			"the metadata was restored from a backup, which lacks any later group: give an id above %d, and above every group that the cluster has had (see the folder groups/ of the backup destination)", last)
 	case t.Group(group.Id) != nil:
 		return Result{}, refuse(CodeExists, "id", "group %d exists", group.Id)
 	case group.Id <= last || group.Id > GroupIDMax:
@@ -48,7 +51,7 @@ func (c *CreateGroup) apply(t *txn) (Result, *Error) {
 		return Result{}, err
 	}
 	cluster = clone(cluster)
-	cluster.LastGroupId = group.Id
+	cluster.LastGroupId, cluster.LastGroupIdUnsure = group.Id, false
 	t.putCluster(cluster)
 	t.putGroup(group)
 	return t.done(), nil
@@ -174,6 +177,27 @@ func HasMember(group *atollpb.Group, nodeID string) bool {
 // GroupHasLabels reports whether a group has all of the labels, with these values.
 func GroupHasLabels(group *atollpb.Group, labels []SetLabel) bool {
 	return HasLabels(&atollpb.Namespace{Labels: group.Labels}, labels)
+}
+
+// MatchesSelector reports whether a group has all labels of a namespace's group selector.
+func MatchesSelector(n *atollpb.Namespace, group *atollpb.Group) bool {
+	return !slices.ContainsFunc(n.GetPlacement().GetSelector(), func(l *atollpb.Label) bool { return !hasLabel(group.Labels, l.Key, l.Value) })
+}
+
+// setSelector replaces a namespace's group selector.
+func setSelector(n *atollpb.Namespace, selector []SetLabel) *Error {
+	if n.Placement == nil {
+		if len(selector) == 0 {
+			return nil
+		}
+		n.Placement = &atollpb.Placement{}
+	}
+	n.Placement.Selector = nil
+	err := setLabels("group selector", &n.Placement.Selector, selector)
+	if err != nil {
+		err.Field = "group_selector"
+	}
+	return err
 }
 
 // Vacant reports whether a group was added to the cluster and holds no data, because it has no nodes. A group that waits

@@ -34,6 +34,7 @@ func TestGroupsNeedFormat3(t *testing.T) {
 	for _, c := range []Command{
 		&CreateGroup{}, &RemoveGroup{ID: 2}, &RegisterNode{Group: 2}, &CreateInvite{Group: 2}, &CreateNamespace{Group: 2},
 		&CreateNamespace{ClusterMode: true}, &UpdateNamespace{ClusterMode: On}, &ConfigureGroup{Draining: On},
+		&CreateNamespace{GroupSelector: []SetLabel{{Key: "a"}}}, &UpdateNamespace{SetSelector: true},
 	} {
 		if _, err := newCodec().encode(Proposal{Command: c}, GroupsFormat-1); !errors.Is(err, &Error{Code: CodeUpgradePending}) {
 			t.Errorf("%T%+v: %v", c, c, err)
@@ -52,7 +53,20 @@ func TestNodeStaysInItsGroup(t *testing.T) {
 	}
 }
 
-// After a restore of older metadata, a new group can get the id of a forgotten one. The nodes of the forgotten group
+func TestGroupIDIsNotGuessedAfterARestore(t *testing.T) {
+	m := withSecondGroup(t)
+	start := initCluster()
+	token := start.AdminToken
+	token.ID, token.Hash = "restore", slices.Repeat([]byte{9}, HashBytes)
+	m.do(&RestoreCluster{MetadataHistoryID: "restored", MetadataNode: start.MetadataNode, AdminToken: token})
+	m.refused(CodePrecondition, &CreateGroup{})
+	m.do(&CreateGroup{ID: 7})
+	if m.do(&CreateGroup{}); m.State().Group(8) == nil {
+		t.Errorf("the groups are %v", slices.Collect(m.State().Groups()))
+	}
+}
+
+// After a restore of older metadata, an operator can give a new group the id of a forgotten one. The nodes of the forgotten group
 // have the only copy of its data, so they must not be told to discard it.
 func TestDataOfAForgottenGroupIsKept(t *testing.T) {
 	m := withSecondGroup(t)

@@ -2,6 +2,8 @@ package raftfsm
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -102,6 +104,7 @@ type RequestMoves struct {
 	Moves          []MoveOrder // at most MovesMax
 	BytesPerSecond uint64      // the bound on each copy's rate; 0: the source node's default
 	Force          bool        // accept targets with fewer in-sync members than the source's min_insync
+	Drain          uint32      // a group to mark as draining in the same change, or 0
 }
 
 func (c *RequestMoves) fields(f *fields) {
@@ -112,6 +115,7 @@ func (c *RequestMoves) fields(f *fields) {
 	})
 	f.u64(&c.BytesPerSecond)
 	f.boolean(&c.Force)
+	enum(f, &c.Drain)
 }
 
 func (c *RequestMoves) apply(t *txn) (Result, *Error) {
@@ -120,6 +124,11 @@ func (c *RequestMoves) apply(t *txn) (Result, *Error) {
 	}
 	if c.BytesPerSecond != 0 && c.BytesPerSecond < MoveRateMin {
 		return Result{}, refuse(CodeInvalid, "bytes_per_second", "bytes_per_second is %d: it takes at least %d, or 0 for the default", c.BytesPerSecond, MoveRateMin)
+	}
+	if c.Drain != 0 {
+		if _, err := (&ConfigureGroup{GroupID: c.Drain, Draining: On}).apply(t); err != nil {
+			return Result{}, err
+		}
 	}
 	for _, m := range c.Moves {
 		if err := c.request(t, m); err != nil {
@@ -153,19 +162,31 @@ func (c *RequestMoves) request(t *txn, m MoveOrder) *Error {
 	return nil
 }
 
-// checkMove checks the groups of a move, both when it is requested and when an attempt is opened.
+// CheckMove returns an error if the records of the groups rule out a move at present. It is checked both when the move
+// is requested and when an attempt is opened. The error wraps placement.ErrNotReady if it may go away by itself.
+func (r reader) CheckMove(n *atollpb.Namespace, request *atollpb.MoveRequest) error {
+	source, target := r.GroupWith(n), r.Group(request.Target)
+	switch {
+	case source == nil:
+		return errors.New("that group was not found")
+	case target == nil:
+		return fmt.Errorf("group %d was not found", request.Target)
+	case !MatchesSelector(n, target):
+		return fmt.Errorf("group %d lacks the labels of its group selector (see atoll ns update --group-selector)", target.Id)
+	}
+	return placement.CheckGroups(source, target, request.Force)
+}
+
+// checkMove returns the error of CheckMove as a refusal.
 func (t *txn) checkMove(n *atollpb.Namespace, r *atollpb.MoveRequest) *Error {
-	source, target := t.GroupWith(n), t.Group(r.Target)
-	if source == nil {
-		return refuse(CodePrecondition, "namespace", "namespace %q is in group %d, which was not found", n.Name, placement.Owner(n.Placement))
+	err, code := t.CheckMove(n, r), CodePrecondition
+	if err == nil {
+		return nil
 	}
-	if target == nil {
-		return refuse(CodeNotFound, "to", "group %d was not found: namespace %q stays in group %d", r.Target, n.Name, source.Id)
+	if t.Group(r.Target) == nil {
+		code = CodeNotFound
 	}
-	if err := placement.CheckGroups(source, target, r.Force); err != nil {
-		return refuse(CodePrecondition, "to", "namespace %q stays in group %d: %v", n.Name, source.Id, err)
-	}
-	return nil
+	return refuse(code, "to", "namespace %q stays in group %d: %v", n.Name, placement.Owner(n.Placement), err)
 }
 
 func cannotMove(n *atollpb.Namespace, err error) *Error {

@@ -20,10 +20,11 @@ type CreateNamespace struct {
 	Labels     []SetLabel // Added in version 2 of the command.
 	Limits     []SetLimit
 	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 3 of the command.
-	IgnoreSelect bool
-	Eviction     atollpb.EvictionPolicy // Added in version 4 of the command.
-	Group        uint32                 // The owner; 0 means the first group. Added in version 5 of the command.
-	ClusterMode  bool
+	IgnoreSelect  bool
+	Eviction      atollpb.EvictionPolicy // Added in version 4 of the command.
+	Group         uint32                 // The owner; 0 means the first group. Added in version 5 of the command.
+	ClusterMode   bool
+	GroupSelector []SetLabel // The labels that a group needs for the namespace to move there.
 }
 
 func (c *CreateNamespace) fields(f *fields) {
@@ -43,6 +44,7 @@ func (c *CreateNamespace) fields(f *fields) {
 	if f.version >= 5 {
 		enum(f, &c.Group)
 		f.boolean(&c.ClusterMode)
+		list(f, &c.GroupSelector, func(l *SetLabel) { l.fields(f) })
 	}
 }
 
@@ -62,10 +64,7 @@ func (c *CreateNamespace) apply(t *txn) (Result, *Error) {
 		Durability: t.durabilityOfNew(c.Durability), IgnoreSelect: c.IgnoreSelect, Eviction: c.Eviction,
 		Placement: placed, ClusterMode: c.ClusterMode,
 	}
-	if err := setLabels("namespace", &namespace.Labels, c.Labels); err != nil {
-		return Result{}, err
-	}
-	if err := setLimits(namespace, c.Limits); err != nil {
+	if err := cmp.Or(setLabels("namespace", &namespace.Labels, c.Labels), setLimits(namespace, c.Limits), setSelector(namespace, c.GroupSelector)); err != nil {
 		return Result{}, err
 	}
 	if err := validateEviction(namespace, "eviction"); err != nil {
@@ -111,10 +110,12 @@ type UpdateNamespace struct {
 	// holds a limited number of records.
 	Own bool
 	// IgnoreSelect keeps clients in database 0, whichever database they SELECT. Added in version 4 of the command.
-	IgnoreSelect Switch
-	SetEviction  bool // Whether to change Eviction. Added in version 5 of the command.
-	Eviction     atollpb.EvictionPolicy
-	ClusterMode  Switch // Added in version 6 of the command.
+	IgnoreSelect  Switch
+	SetEviction   bool // Whether to change Eviction. Added in version 5 of the command.
+	Eviction      atollpb.EvictionPolicy
+	ClusterMode   Switch // Added in version 6 of the command.
+	SetSelector   bool   // Whether to replace the group selector.
+	GroupSelector []SetLabel
 }
 
 func (c *UpdateNamespace) unaudited() bool { return c.Own }
@@ -153,6 +154,8 @@ func (c *UpdateNamespace) fields(f *fields) {
 	}
 	if f.version >= 6 {
 		enum(f, &c.ClusterMode)
+		f.boolean(&c.SetSelector)
+		list(f, &c.GroupSelector, func(l *SetLabel) { l.fields(f) })
 	}
 }
 
@@ -186,6 +189,11 @@ func (c *UpdateNamespace) apply(t *txn) (Result, *Error) {
 	}
 	if err := c.setEviction(namespace); err != nil {
 		return Result{}, err
+	}
+	if c.SetSelector {
+		if err := setSelector(namespace, c.GroupSelector); err != nil {
+			return Result{}, err
+		}
 	}
 	if !proto.Equal(namespace, old) {
 		t.putNamespace(namespace)

@@ -46,13 +46,14 @@ func (c *RestoreNamespace) apply(t *txn) (Result, *Error) {
 		if err := cmp.Or(ValidateName(c.Name), t.nameFree(c.Name)); err != nil {
 			return Result{}, err
 		}
-		made := t.copyOf(t.NamespaceByName(c.Source), c.Name)
+		source := t.NamespaceByName(c.Source)
+		made := t.copyOf(source, c.Name)
 		// A draining group is accepted, because no other group has the data.
-		if c.Group > firstGroup {
-			if t.Group(c.Group).GetPrimary() == "" {
-				return Result{}, refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", c.Group)
-			}
-			made.Placement = &atollpb.Placement{Owner: c.Group}
+		if c.Group > firstGroup && t.Group(c.Group).GetPrimary() == "" {
+			return Result{}, refuse(CodePrecondition, "group", "group %d doesn't exist, or has no nodes", c.Group)
+		}
+		if selector := source.GetPlacement().GetSelector(); c.Group > firstGroup || len(selector) > 0 {
+			made.Placement = &atollpb.Placement{Owner: c.Group, Selector: selector}
 		}
 		id = t.index
 		t.putNamespace(made)

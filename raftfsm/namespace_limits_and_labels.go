@@ -205,13 +205,13 @@ func validateEviction(namespace *atollpb.Namespace, field string) *Error {
 	return nil
 }
 
-// hasLabel reports whether a namespace has a label of that key and value.
-func hasLabel(namespace *atollpb.Namespace, key, value string) bool {
-	i, found := slices.BinarySearchFunc(namespace.Labels, key, compareLabel)
-	return found && namespace.Labels[i].Value == value
+// hasLabel reports whether sorted labels have one of that key and value.
+func hasLabel(labels []*atollpb.Label, key, value string) bool {
+	i, found := slices.BinarySearchFunc(labels, key, compareLabel)
+	return found && labels[i].Value == value
 }
 
 // HasLabels reports whether a namespace has each of these labels.
 func HasLabels(namespace *atollpb.Namespace, labels []SetLabel) bool {
-	return !slices.ContainsFunc(labels, func(l SetLabel) bool { return !hasLabel(namespace, l.Key, l.Value) })
+	return !slices.ContainsFunc(labels, func(l SetLabel) bool { return !hasLabel(namespace.Labels, l.Key, l.Value) })
 }

@@ -46,6 +46,8 @@ func (o *restoreJob) locateSource(then *tenant.View) error {
 	}
 	group, placedBy := placement.OwnerAt(n.Placement, o.request.GetAtMs())
 	switch {
+	case group != o.group && o.mayHaveMovedHere():
+		placedBy++ // The copy must be from a later move.
 	case group != o.group:
 		return status.Errorf(codes.FailedPrecondition, "namespace %s was in group %d %s, not in group %d: repeat the command with --group %[2]d", o.request.GetSource(), group, o.when(), o.group)
 	case o.target != nil && o.target.ID == o.source && placedBy != n.Placement.GetPlacedBy():
@@ -55,11 +57,20 @@ func (o *restoreJob) locateSource(then *tenant.View) error {
 	return nil
 }
 
+// mayHaveMovedHere reports whether a later move than the record shows may have brought the source to this group. The
+// record of a purged source is that of the last save, so the operator's word and the group's own data decide.
+func (o *restoreJob) mayHaveMovedHere() bool {
+	return o.request.GetGroupNamed() && o.view.Namespace(o.source) == nil
+}
+
 // checkSource fails unless rows, the group's data at the requested time, has the copy of the source that was served
 // then.
 func (o *restoreJob) checkSource(rows *store.Store) error {
-	then := placement.Admission{Group: o.group, Placement: &atollpb.Placement{Owner: o.group, PlacedBy: o.placedBy}}
-	err := placement.Check(then, rows.Copy(o.source))
+	c, placedBy := rows.Copy(o.source), o.placedBy
+	if o.mayHaveMovedHere() {
+		placedBy = max(placedBy, c.Move)
+	}
+	err := placement.Check(placement.Admission{Group: o.group, Placement: &atollpb.Placement{Owner: o.group, PlacedBy: placedBy}}, c)
 	if err == nil {
 		return nil
 	}
@@ -68,7 +79,7 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
 	}
 	if o.view.Namespace(o.source) == nil {
-		reason = "it was moved at about that time or earlier, and the record of its moves was purged with it; restore the cluster's backups to that time, and export it from there"
+		reason = "the record of its moves was purged with it; find its group at that time in the audit log (switch-move), and repeat the command with --group"
 	}
 	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", o.group, o.request.GetSource(), o.when(), reason)
 }

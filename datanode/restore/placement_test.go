@@ -55,6 +55,35 @@ func TestSourceMustHaveBeenServed(t *testing.T) {
 	}
 }
 
+// The last save shows the namespace in group 2. It may have moved afterwards, and has been purged with its record.
+func TestPurgedSourceThatMovedAfterTheSave(t *testing.T) {
+	saved := viewOf(t, &atollpb.Namespace{Id: source, Name: "shop", Placement: &atollpb.Placement{Owner: 2, PlacedBy: 10}})
+	for name, c := range map[string]struct {
+		group     uint32
+		named, ok bool
+		rows      placement.Copy
+	}{
+		"arrived after the save":  {1, true, true, placement.Copy{Move: 20}},
+		"left and returned":       {2, true, true, placement.Copy{Move: 30}},
+		"the group isn't named":   {1, false, false, placement.Copy{Move: 20}},
+		"never there":             {1, true, false, placement.Copy{}},
+		"left before the save":    {1, true, false, placement.Copy{Move: 5}},
+		"arrived, and left again": {1, true, false, placement.Copy{Move: 20, SealedBy: 30}},
+		"still arriving":          {1, true, false, placement.Copy{Phase: placement.Incoming, Move: 20}},
+	} {
+		rows := storetest.Open(t)
+		setCopy(t, rows, source, c.rows)
+		o := &restoreJob{group: c.group, view: viewOf(t), source: source, request: &atollpb.RestoreRequest{Source: "shop", AtMs: 500, GroupNamed: c.named}}
+		err := o.locateSource(saved)
+		if err == nil {
+			err = o.checkSource(rows)
+		}
+		if (err == nil) != c.ok {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 // A restore doesn't begin while its target is being moved, and changes nothing once a move has sealed the target.
 func TestTargetThatMoves(t *testing.T) {
 	from, to := storetest.Open(t), storetest.Open(t)

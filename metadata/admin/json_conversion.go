@@ -88,6 +88,7 @@ func namespaceJSON(n *atollpb.Namespace) adminapi.Namespace {
 		ReadOnly: n.ReadOnly, Limits: limitsJSON(n.Limits), NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect,
 		CreatedAt: timeOf(n.CreatedMs), ModifiedAt: timeOf(cmp.Or(n.ModifiedMs, n.CreatedMs)), ModifiedRevision: n.ModifiedRevision,
 		Labels: labelsJSON(n.Labels), Group: placement.Owner(n.Placement), ClusterMode: n.ClusterMode, Move: moveJSON(n, nil),
+		GroupSelector: labelsJSON(n.Placement.GetSelector()),
 	}
 	if n.Eviction.Evicts() {
 		out.Eviction = n.Eviction.Name()

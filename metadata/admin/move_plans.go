@@ -49,7 +49,7 @@ func (a *api) balanceCluster(ctx context.Context, in *PlanInput) (*reply[adminap
 	if err != nil {
 		return nil, err
 	}
-	return a.queueMoves(ctx, 0, plan, in)
+	return a.queueMoves(ctx, plan, in)
 }
 
 func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[adminapi.MovePlan], error) {
@@ -65,21 +65,7 @@ func (a *api) drainGroup(ctx context.Context, in *drainGroupInput) (*reply[admin
 		first := plan.skipped[0]
 		return nil, newProblem(adminapi.CodePrecondition, "group %d is unchanged, because none of its namespaces can move; %q: %s", g.Id, first.Namespace, first.Reason)
 	}
-	if !g.Draining && !in.DryRun && !a.isRetry(ctx, in.ChangeParams) {
-		// The idempotency key is for the moves. This command can be repeated without one.
-		_, state, err := a.proposeAndRead(ctx, &raftfsm.ConfigureGroup{GroupID: g.Id, Draining: raftfsm.On}, ChangeParams{})
-		if err != nil {
-			return nil, err
-		}
-		// Plan again, because the group may have received a namespace in the meantime.
-		caller := callerOf(ctx)
-		caller.state = state
-		ctx = context.WithValue(ctx, callerKey{}, caller)
-		if plan, err = a.planMoves(ctx, g.Id, &in.PlanInput); err != nil {
-			return nil, err
-		}
-	}
-	return a.queueMoves(ctx, g.Id, plan, &in.PlanInput)
+	return a.queueMoves(ctx, plan, &in.PlanInput)
 }
 
 // planMoves plans the drain of a group, or the balance of the cluster if drained is 0. It checks the moves, and changes
@@ -93,7 +79,7 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 	if err != nil {
 		return nil, a.problem(err)
 	}
-	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force}}
+	plan := &movePlan{command: &raftfsm.RequestMoves{BytesPerSecond: in.Body.BytesPerSecond, Force: in.Body.Force, Drain: drained}}
 	if plan.namespaces, err = a.namespaceLoads(ctx, state); err != nil {
 		return nil, err
 	}
@@ -110,11 +96,6 @@ func (a *api) planMoves(ctx context.Context, drained uint32, in *PlanInput) (*mo
 			plan.skipped = append(plan.skipped, adminapi.Skipped{Group: m.Group, Namespace: state.Namespace(m.ID).Name, Reason: m.Reason})
 		} else {
 			plan.command.Moves = append(plan.command.Moves, raftfsm.MoveOrder{NamespaceID: m.ID, Target: m.To, Reason: m.Reason})
-		}
-	}
-	for n := range state.Moving() {
-		if n.Placement.Request.Target == drained {
-			plan.skipped = append(plan.skipped, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it is being moved to this group: cancel that move, or drain the group again"})
 		}
 	}
 	if !a.isRetry(ctx, in.ChangeParams) {
@@ -157,6 +138,9 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 		if placement.Moving(n.Placement) {
 			one.Group, one.Pinned = n.Placement.Request.Target, true
 		}
+		if len(n.Placement.GetSelector()) > 0 {
+			one.Allows = func(group uint32) bool { return raftfsm.MatchesSelector(n, state.Group(group)) }
+		}
 		list, ids = append(list, one), append(ids, n.Id)
 	}
 	for page := range slices.Chunk(ids, usagePage) {
@@ -182,7 +166,7 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 
 // queueMoves proposes a plan's moves. It builds the response from the state, so that a retry lists the moves of the
 // original request.
-func (a *api) queueMoves(ctx context.Context, drained uint32, plan *movePlan, in *PlanInput) (*reply[adminapi.MovePlan], error) {
+func (a *api) queueMoves(ctx context.Context, plan *movePlan, in *PlanInput) (*reply[adminapi.MovePlan], error) {
 	ctx, result, err := a.proposeOrDryRun(ctx, plan.command, in.ChangeParams, in.TrialParams)
 	if err != nil {
 		return nil, err
@@ -193,14 +177,32 @@ func (a *api) queueMoves(ctx context.Context, drained uint32, plan *movePlan, in
 	}
 	// A command without moves returns the revision of the previous change, which may be another request for moves.
 	queued := len(plan.command.Moves) > 0 || result.Repeated
-	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: plan.skipped}
+	out := adminapi.MovePlan{Moves: []adminapi.PlannedMove{}, Skipped: append(plan.skipped, plan.missed(state)...)}
 	for _, usage := range plan.namespaces {
 		n := state.Namespace(usage.ID)
 		p := n.GetPlacement()
-		if queued && p.GetRequest().GetRevision() == result.Revision || placement.Moving(p) && placement.Owner(p) == drained {
+		if queued && p.GetRequest().GetRevision() == result.Revision || placement.Moving(p) && placement.Owner(p) == plan.command.Drain {
 			out.Moves = append(out.Moves, adminapi.PlannedMove{Move: *moveJSON(n, nil), Bytes: usage.Bytes, CommandsPerSecond: usage.Load})
 		}
 	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.MovePlan]{out}, nil
+}
+
+// missed returns the namespaces that a drain leaves in its group although the planner hasn't skipped them. state has
+// the drain.
+func (p *movePlan) missed(state *raftfsm.State) (missed []adminapi.Skipped) {
+	drained, skipped := p.command.Drain, map[string]bool{}
+	for _, s := range p.skipped {
+		skipped[s.Namespace] = true
+	}
+	for n := range state.Namespaces("") {
+		switch moving := placement.Moving(n.Placement); {
+		case moving && n.Placement.Request.Target == drained:
+			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it is being moved to this group: cancel that move, or drain the group again"})
+		case !moving && placement.Owner(n.Placement) == drained && !skipped[n.Name] && n.Id != state.Cluster().DefaultNamespaceId:
+			missed = append(missed, adminapi.Skipped{Group: drained, Namespace: n.Name, Reason: "it came to the group after the plan was made: drain the group again"})
+		}
+	}
+	return missed
 }

@@ -168,3 +168,39 @@ func TestAssignConflictingCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestDrainIsOneChangeAndObeysSelectors(t *testing.T) {
+	w, nvme := newWorld(t), map[string]string{"disk": "nvme"}
+	w.addMoveTarget()
+	w.must(&raftfsm.ConfigureGroup{GroupID: 2, Labels: new(labelsOf(nvme))})
+	for _, in := range []adminapi.CreateNamespace{{Name: "any", Group: 2}, {Name: "fast", GroupSelector: nvme}} {
+		if _, err := w.client.CreateNamespace(t.Context(), in); err != nil {
+			t.Fatal(err)
+		}
+	}
+	moveFast := func() error {
+		_, err := w.client.MoveNamespace(t.Context(), "fast", adminapi.MoveNamespace{To: 1, Force: true})
+		return err
+	}
+	w.refusedWith("lacks the labels of its group selector", moveFast)
+
+	plan, err := w.client.DrainGroup(t.Context(), 2, adminapi.PlanMoves{})
+	if err != nil || len(plan.Moves) != 1 || plan.Moves[0].Namespace != "any" || len(plan.Skipped) != 1 || !strings.Contains(plan.Skipped[0].Reason, "group selector") {
+		t.Fatalf("%+v, %v", plan, err)
+	}
+	if g := w.State().Group(2); !g.Draining || g.ModifiedRevision != plan.Moves[0].Revision {
+		t.Errorf("the move was queued at revision %d, and the group is %v", plan.Moves[0].Revision, g)
+	}
+	// A plan that was made before "fast" came to the group.
+	early := &movePlan{command: &raftfsm.RequestMoves{Drain: 2}}
+	if missed := early.missed(w.State()); len(missed) != 1 || missed[0].Namespace != "fast" {
+		t.Errorf("missed: %+v", missed)
+	}
+
+	if _, err := w.client.UpdateNamespace(t.Context(), "fast", adminapi.UpdateNamespace{GroupSelector: &map[string]string{}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := moveFast(); err != nil {
+		t.Error(err)
+	}
+}

@@ -63,10 +63,10 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 	}
 	ask := &atollpb.RestoreRequest{
 		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,
+		GroupNamed: in.Body.Group != 0,
 	}
-	again := a.options(ctx, in.ChangeParams)
 	// Skip the check for a retried request, because its restore may already be running or finished.
-	if _, known := state.Recall(again.RequestID, again.Digest); !known {
+	if !a.isRetry(ctx, in.ChangeParams) {
 		if err := a.checkRestore(ctx, command, ask, in.Body.Group); err != nil {
 			return nil, err
 		}

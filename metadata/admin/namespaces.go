@@ -34,7 +34,10 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	if refusal != nil {
 		return nil, a.problem(refusal)
 	}
-	command := &raftfsm.CreateNamespace{Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect, ClusterMode: in.Body.ClusterMode}
+	command := &raftfsm.CreateNamespace{
+		Name: in.Body.Name, Durability: durability, Labels: labelsOf(in.Body.Labels), IgnoreSelect: in.Body.IgnoreSelect,
+		ClusterMode: in.Body.ClusterMode, GroupSelector: labelsOf(in.Body.GroupSelector),
+	}
 	if command.Limits, refusal = limitsOf(in.Body.Limits, func(l adminapi.SetLimit) adminapi.SetLimit { return l }); refusal != nil {
 		return nil, a.problem(refusal)
 	}
@@ -47,7 +50,7 @@ func (a *api) createNamespace(ctx context.Context, in *createNamespaceInput) (*t
 	}
 	command.Tokens = made.list()
 	if !a.isRetry(ctx, in.ChangeParams) {
-		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, in.Body.Group, labelsOf(in.Body.GroupSelector)); err != nil {
+		if command.Group, err = control.ChooseGroup(ctx, callerOf(ctx).state, a.Control.Reports, command, in.Body.Group); err != nil {
 			return nil, a.problem(err)
 		}
 	}
@@ -278,6 +281,9 @@ func (a *api) updateCommand(ctx context.Context, id uint64, in *updateNamespaceI
 	}
 	if events := in.Body.NotifyEvents; events != nil {
 		command.SetNotify, command.NotifyEvents = true, *events
+	}
+	if selector := in.Body.GroupSelector; selector != nil {
+		command.SetSelector, command.GroupSelector = true, labelsOf(*selector)
 	}
 	var refusal *raftfsm.Error
 	command.Limits, refusal = limitsOf(in.Body.Limits, func(l *adminapi.SetLimit) adminapi.SetLimit {

@@ -73,7 +73,7 @@ func examples() map[string]example {
 		"update-namespace": {adminapi.UpdateNamespace{
 			Name: "acme-2", Durability: "local", Labels: map[string]*string{"env": new("test"), "team": nil},
 			Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, Suspended: new(false), ReadOnly: new(true), NotifyEvents: new("Ex"), IgnoreSelect: new(true),
-			Eviction: "allkeys-lfu", ClusterMode: new(true),
+			Eviction: "allkeys-lfu", ClusterMode: new(true), GroupSelector: &map[string]string{"disk": "nvme"},
 		}, adminapi.UpdatedNamespace{Change: change, Namespace: r.bare}},
 		"delete-namespace":        {nil, adminapi.DeletedNamespaceReply{Change: late, Namespace: &r.deleted}},
 		"list-deleted-namespaces": {nil, adminapi.DeletedNamespaceList{Revision: 57, Namespaces: []adminapi.DeletedNamespace{r.deleted}}},

@@ -1,9 +1,9 @@
 package control
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"hash/crc32"
 	"slices"
 	"strings"
 
@@ -42,17 +42,17 @@ func RoomOf(g *atollpb.Group, reports []Report) Room {
 	return room
 }
 
-// ChooseGroup returns the value of CreateNamespace.Group for a new namespace. requested is the group that the caller
-// asks for, or 0. In that case the result is the group with the most free disk space among those that have the
-// selector's labels, have a primary, and are not draining. Groups that serve writes at present come first.
+// ChooseGroup returns the value of c.Group for a new namespace. requested is the group that the caller asks for, or 0.
+// In that case the result is one of the roomiest groups among those that have the selector's labels, have a primary,
+// and are not draining.
 //
 // readReports is called only if there is a choice, so a cluster with one group doesn't depend on it.
-func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(context.Context) ([]Report, error), requested uint32, selector []raftfsm.SetLabel) (uint32, error) {
+func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(context.Context) ([]Report, error), c *raftfsm.CreateNamespace, requested uint32) (uint32, error) {
 	refuse := func(field, format string, args ...any) (uint32, error) {
 		return 0, &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: field, Message: fmt.Sprintf(format, args...)}
 	}
 	if requested != 0 { // The state machine checks everything but the selector.
-		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, selector) {
+		if g := state.Group(requested); g != nil && !raftfsm.GroupHasLabels(g, c.GroupSelector) {
 			return refuse("group_selector", "group %d lacks the labels of group_selector: see atoll group list", requested)
 		}
 		return state.GroupField(requested), nil
@@ -60,7 +60,7 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	var candidates []*atollpb.Group
 	matching := 0
 	for g := range state.Groups() {
-		if !raftfsm.GroupHasLabels(g, selector) {
+		if !raftfsm.GroupHasLabels(g, c.GroupSelector) {
 			continue
 		}
 		// The first group takes namespaces even before its first node has joined.
@@ -80,22 +80,28 @@ func ChooseGroup(ctx context.Context, state *raftfsm.State, readReports func(con
 	if err != nil {
 		return 0, err
 	}
-	return roomiest(candidates, reports).Id, nil
+	return roomiest(candidates, reports, c.Name).Id, nil
 }
 
-// roomiest returns the best group for a new namespace. Among equals it returns the first.
-func roomiest(groups []*atollpb.Group, reports []Report) *atollpb.Group {
-	rank := func(g *atollpb.Group, r Room) int {
-		switch {
-		case r.Serving && !r.Full:
-			return 2
-		case g.Primary != "":
-			return 1
-		}
-		return 0
+// roomiest returns the group for a new namespace. An empty namespace takes no room, so a burst of them would all go to
+// the group with the most. The name's hash therefore picks among the groups with at least four fifths of that room.
+// Groups that don't serve writes at present are chosen only if there is no other.
+func roomiest(groups []*atollpb.Group, reports []Report, name string) *atollpb.Group {
+	rooms := map[*atollpb.Group]Room{}
+	for _, g := range groups {
+		rooms[g] = RoomOf(g, reports)
 	}
-	return slices.MaxFunc(groups, func(a, b *atollpb.Group) int {
-		x, y := RoomOf(a, reports), RoomOf(b, reports)
-		return cmp.Or(cmp.Compare(rank(a, x), rank(b, y)), cmp.Compare(x.FreeBytes, y.FreeBytes))
-	})
+	prefer := func(ok func(*atollpb.Group) bool) {
+		if slices.ContainsFunc(groups, ok) {
+			groups = slices.DeleteFunc(slices.Clone(groups), func(g *atollpb.Group) bool { return !ok(g) })
+		}
+	}
+	prefer(func(g *atollpb.Group) bool { return g.Primary != "" })
+	prefer(func(g *atollpb.Group) bool { return rooms[g].Serving && !rooms[g].Full })
+	var most uint64
+	for _, g := range groups {
+		most = max(most, rooms[g].FreeBytes)
+	}
+	prefer(func(g *atollpb.Group) bool { return rooms[g].FreeBytes >= most-most/5 })
+	return groups[crc32.ChecksumIEEE([]byte(name))%uint32(len(groups))]
 }

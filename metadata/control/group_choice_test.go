@@ -1,6 +1,8 @@
 package control
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -16,15 +18,20 @@ func TestRoomiest(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		reports []Report
-		want    uint32
+		want    []uint32
 	}{
-		{"more room", []Report{node("a", 10, true), node("b", 20, true), node("c", 20, true)}, 2},
-		{"the smallest disk counts", []Report{node("a", 10, true), node("b", 20, true), node("c", 5, true)}, 1},
-		{"a primary is down", []Report{node("a", 10, true), node("b", 20, false), node("c", 20, true)}, 1},
-		{"no reports yet", nil, 1},
+		{"more room", []Report{node("a", 10, true), node("b", 20, true), node("c", 20, true)}, []uint32{2}},
+		{"the smallest disk counts", []Report{node("a", 10, true), node("b", 20, true), node("c", 5, true)}, []uint32{1}},
+		{"a primary is down", []Report{node("a", 10, true), node("b", 20, false), node("c", 20, true)}, []uint32{1}},
+		{"similar room", []Report{node("a", 85, true), node("b", 100, true)}, []uint32{1, 2}},
+		{"no reports yet", nil, []uint32{1, 2}},
 	} {
-		if got := roomiest(groups, tt.reports).Id; got != tt.want {
-			t.Errorf("%s: got group %d, want %d", tt.name, got, tt.want)
+		count := map[uint32]int{}
+		for i := range 100 {
+			count[roomiest(groups, tt.reports, fmt.Sprint("tenant-", i)).Id]++
+		}
+		if len(count) != len(tt.want) || slices.ContainsFunc(tt.want, func(g uint32) bool { return count[g] < 40 }) {
+			t.Errorf("%s: the groups got %v namespaces, want them spread over %v", tt.name, count, tt.want)
 		}
 	}
 }

@@ -187,13 +187,10 @@ func (s *moveScheduler) next(state *raftfsm.State, reports func([]uint64) []Repo
 // for the namespaces in arriving, whose usage must be in the reports. The error wraps placement.ErrNotReady if it may
 // go away by itself.
 func CheckMove(state *raftfsm.State, reports []Report, n *atollpb.Namespace, r *atollpb.MoveRequest, arriving []uint64) error {
-	source, target := state.GroupWith(n), state.Group(r.Target)
-	if source == nil || target == nil {
-		return fmt.Errorf("group %d or group %d was not found", placement.Owner(n.Placement), r.Target)
-	}
-	if err := placement.CheckGroups(source, target, r.Force); err != nil {
+	if err := state.CheckMove(n, r); err != nil {
 		return err
 	}
+	source, target := state.GroupWith(n), state.Group(r.Target)
 	for _, g := range []*atollpb.Group{source, target} {
 		if p := primaryReport(g, reports); !p.Live || p.State < atollpb.NodeState_NODE_STATE_SERVING {
 			return fmt.Errorf("group %d is %w: its primary, node %q, is not serving", g.Id, placement.ErrNotReady, g.Primary)

@@ -16,6 +16,7 @@ type Namespace struct {
 	IgnoreSelect     bool              `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, as in Kvrocks, so clients stay in database 0"`
 	Eviction         string            `json:"eviction,omitempty" doc:"which keys are deleted to stay within the hard limits on bytes and keys, as in Redis' maxmemory-policy; absent for noeviction" example:"allkeys-lru"`
 	Group            uint32            `json:"group,omitempty" doc:"id of the group that owns the namespace; absent only in replies of releases that have a single group" example:"1"`
+	GroupSelector    map[string]string `json:"group_selector,omitempty" doc:"the namespace moves only to groups with all of these labels" example:"{\"disk\":\"nvme\"}"`
 	ClusterMode      bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
 	Move             *Move             `json:"move,omitempty" doc:"the latest move to another group that was requested"`
 	CreatedAt        time.Time         `json:"created_at"`
@@ -85,7 +86,7 @@ type CreateNamespace struct {
 	IgnoreSelect bool `json:"ignore_select,omitempty" doc:"SELECT replies OK but has no effect, so clients stay in database 0"`
 	// Eviction makes the namespace a cache.
 	Eviction string `json:"eviction,omitempty" minLength:"1" doc:"noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl; the default is noeviction, and any other policy needs a hard limit on bytes or keys" example:"allkeys-lru"`
-	// Without Group and GroupSelector, the namespace goes to the group with the most room.
+	// Without Group and GroupSelector, the namespace goes to one of the groups with the most room.
 	Group         uint32            `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"id of the group that is to own the namespace; the default is the group with the most room" example:"1"`
 	GroupSelector map[string]string `json:"group_selector,omitempty" doc:"only a group with all of these labels may own the namespace" example:"{\"disk\":\"nvme\"}"`
 	ClusterMode   bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
@@ -112,6 +113,8 @@ type UpdateNamespace struct {
 	NotifyEvents *string `json:"notify_events,omitempty" maxLength:"64" doc:"which keyspace notifications to publish in the namespace, using the letters of Redis' notify-keyspace-events; empty means none" example:"Ex"`
 	// Eviction takes effect at once: a namespace that is above its limits begins to delete keys.
 	Eviction string `json:"eviction,omitempty" minLength:"1" doc:"noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl; any policy but noeviction needs a hard limit on bytes or keys" example:"allkeys-lru"`
+	// GroupSelector doesn't move the namespace, even if its present group lacks the labels.
+	GroupSelector *map[string]string `json:"group_selector,omitempty" doc:"replaces the labels that a group needs for the namespace to move there; an empty object allows all groups" example:"{\"disk\":\"nvme\"}"`
 	// ClusterMode is for applications that are configured for Redis Cluster.
 	ClusterMode *bool `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
 }

@@ -4401,14 +4401,15 @@ type RestoreRequest struct {
 	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
 	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // must equal rpc.WireVersion
 	Op            RestoreOp              `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.RestoreOp" json:"op,omitempty"`
-	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                      // the name that the source namespace had at that time
-	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`             // Unix milliseconds; 0: now
-	TargetId      uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"` // the namespace that receives the data
-	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                         // the target must be empty, and receives the functions too
-	Only          string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                          // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
-	TokenId       string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`    // of the operator, for the log
-	Revision      uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                // of a view that has the target
-	Id            string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                             // for RESTORE_OP_STOP
+	Source        string                 `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`                             // the name that the source namespace had at that time
+	AtMs          int64                  `protobuf:"varint,6,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                    // Unix milliseconds; 0: now
+	TargetId      uint64                 `protobuf:"varint,7,opt,name=target_id,json=targetId,proto3" json:"target_id,omitempty"`        // the namespace that receives the data
+	Copy          bool                   `protobuf:"varint,8,opt,name=copy,proto3" json:"copy,omitempty"`                                // the target must be empty, and receives the functions too
+	Only          string                 `protobuf:"bytes,9,opt,name=only,proto3" json:"only,omitempty"`                                 // restore only keys that match this pattern, over the current ones; empty: replace the whole namespace
+	TokenId       string                 `protobuf:"bytes,10,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`           // of the operator, for the log
+	Revision      uint64                 `protobuf:"varint,11,opt,name=revision,proto3" json:"revision,omitempty"`                       // of a view that has the target
+	Id            string                 `protobuf:"bytes,12,opt,name=id,proto3" json:"id,omitempty"`                                    // for RESTORE_OP_STOP
+	GroupNamed    bool                   `protobuf:"varint,13,opt,name=group_named,json=groupNamed,proto3" json:"group_named,omitempty"` // the operator has said that the source was in this node's group at that time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4525,6 +4526,13 @@ func (x *RestoreRequest) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *RestoreRequest) GetGroupNamed() bool {
+	if x != nil {
+		return x.GroupNamed
+	}
+	return false
 }
 
 type RestoreResponse struct {
@@ -5707,7 +5715,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\bRestored\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
-	"\x04only\x18\x03 \x01(\tR\x04only\"\xce\x02\n" +
+	"\x04only\x18\x03 \x01(\tR\x04only\"\xef\x02\n" +
 	"\x0eRestoreRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5723,7 +5731,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\btoken_id\x18\n" +
 	" \x01(\tR\atokenId\x12\x1a\n" +
 	"\brevision\x18\v \x01(\x04R\brevision\x12\x0e\n" +
-	"\x02id\x18\f \x01(\tR\x02id\"\xdf\x02\n" +
+	"\x02id\x18\f \x01(\tR\x02id\x12\x1f\n" +
+	"\vgroup_named\x18\r \x01(\bR\n" +
+	"groupNamed\"\xdf\x02\n" +
 	"\x0fRestoreResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x16.atoll.v1.RestoreStateR\x05state\x12\x16\n" +

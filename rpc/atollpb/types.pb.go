@@ -763,6 +763,7 @@ type Placement struct {
 	Stale         []*StaleCopy           `protobuf:"bytes,5,rep,name=stale,proto3" json:"stale,omitempty"`                        // at most one for each group, sorted by group
 	Past          []*PastOwner           `protobuf:"bytes,6,rep,name=past,proto3" json:"past,omitempty"`                          // oldest first, bounded
 	Assignment    *Assignment            `protobuf:"bytes,7,opt,name=assignment,proto3" json:"assignment,omitempty"`              // set if placed_by is the revision of an operator's assignment, and not of a move
+	Selector      []*Label               `protobuf:"bytes,8,rep,name=selector,proto3" json:"selector,omitempty"`                  // sorted by key; the namespace moves only to groups with all of these labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -842,6 +843,13 @@ func (x *Placement) GetPast() []*PastOwner {
 func (x *Placement) GetAssignment() *Assignment {
 	if x != nil {
 		return x.Assignment
+	}
+	return nil
+}
+
+func (x *Placement) GetSelector() []*Label {
+	if x != nil {
+		return x.Selector
 	}
 	return nil
 }
@@ -2115,9 +2123,11 @@ type ClusterInfo struct {
 	// Since format version 2. Unset: no backups are scheduled.
 	Backups *BackupSchedule `protobuf:"bytes,12,opt,name=backups,proto3" json:"backups,omitempty"`
 	// Since format version 3. The highest id that a group has ever had. 0 means 1.
-	LastGroupId   uint32 `protobuf:"varint,13,opt,name=last_group_id,json=lastGroupId,proto3" json:"last_group_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LastGroupId uint32 `protobuf:"varint,13,opt,name=last_group_id,json=lastGroupId,proto3" json:"last_group_id,omitempty"`
+	// The metadata was restored from a backup, and no group has been created since. Higher ids may have been used.
+	LastGroupIdUnsure bool `protobuf:"varint,14,opt,name=last_group_id_unsure,json=lastGroupIdUnsure,proto3" json:"last_group_id_unsure,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ClusterInfo) Reset() {
@@ -2239,6 +2249,13 @@ func (x *ClusterInfo) GetLastGroupId() uint32 {
 		return x.LastGroupId
 	}
 	return 0
+}
+
+func (x *ClusterInfo) GetLastGroupIdUnsure() bool {
+	if x != nil {
+		return x.LastGroupIdUnsure
+	}
+	return false
 }
 
 // BackupSchedule sets the destination, interval and retention of backups. Storage credentials are in each node's configuration.
@@ -2431,7 +2448,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\rignore_select\x18\x10 \x01(\bR\fignoreSelect\x124\n" +
 	"\beviction\x18\x11 \x01(\x0e2\x18.atoll.v1.EvictionPolicyR\beviction\x121\n" +
 	"\tplacement\x18\x12 \x01(\v2\x13.atoll.v1.PlacementR\tplacement\x12!\n" +
-	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\x9d\x02\n" +
+	"\fcluster_mode\x18\x13 \x01(\bR\vclusterMode\"\xca\x02\n" +
 	"\tPlacement\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\rR\x05owner\x12\x1b\n" +
 	"\tplaced_by\x18\x02 \x01(\x04R\bplacedBy\x12/\n" +
@@ -2441,7 +2458,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x04past\x18\x06 \x03(\v2\x13.atoll.v1.PastOwnerR\x04past\x124\n" +
 	"\n" +
 	"assignment\x18\a \x01(\v2\x14.atoll.v1.AssignmentR\n" +
-	"assignment\"-\n" +
+	"assignment\x12+\n" +
+	"\bselector\x18\b \x03(\v2\x0f.atoll.v1.LabelR\bselector\"-\n" +
 	"\n" +
 	"Assignment\x12\x1f\n" +
 	"\vbegin_empty\x18\x01 \x01(\bR\n" +
@@ -2560,7 +2578,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fcluster_addr\x18\x02 \x01(\tR\vclusterAddr\x12\x1b\n" +
 	"\thttp_addr\x18\x03 \x01(\tR\bhttpAddr\x12 \n" +
-	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xc1\x04\n" +
+	"\vincarnation\x18\x04 \x01(\tR\vincarnation\"\xf2\x04\n" +
 	"\vClusterInfo\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12.\n" +
@@ -2577,7 +2595,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	" \x01(\bR\frequireToken\x12C\n" +
 	"\x12default_durability\x18\v \x01(\x0e2\x14.atoll.v1.DurabilityR\x11defaultDurability\x122\n" +
 	"\abackups\x18\f \x01(\v2\x18.atoll.v1.BackupScheduleR\abackups\x12\"\n" +
-	"\rlast_group_id\x18\r \x01(\rR\vlastGroupId\"\xb5\x01\n" +
+	"\rlast_group_id\x18\r \x01(\rR\vlastGroupId\x12/\n" +
+	"\x14last_group_id_unsure\x18\x0e \x01(\bR\x11lastGroupIdUnsure\"\xb5\x01\n" +
 	"\x0eBackupSchedule\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\tR\x05place\x12\x19\n" +
 	"\bevery_ms\x18\x02 \x01(\x03R\aeveryMs\x12\x1b\n" +
@@ -2697,27 +2716,28 @@ var file_atoll_v1_types_proto_depIdxs = []int32{
 	14, // 15: atoll.v1.Placement.stale:type_name -> atoll.v1.StaleCopy
 	15, // 16: atoll.v1.Placement.past:type_name -> atoll.v1.PastOwner
 	11, // 17: atoll.v1.Placement.assignment:type_name -> atoll.v1.Assignment
-	4,  // 18: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
-	3,  // 19: atoll.v1.Token.role:type_name -> atoll.v1.Role
-	20, // 20: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
-	20, // 21: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
-	20, // 22: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
-	22, // 23: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
-	20, // 24: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
-	5,  // 25: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
-	21, // 26: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
-	18, // 27: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
-	19, // 28: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
-	23, // 29: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
-	8,  // 30: atoll.v1.Group.labels:type_name -> atoll.v1.Label
-	25, // 31: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	1,  // 32: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
-	27, // 33: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	8,  // 18: atoll.v1.Placement.selector:type_name -> atoll.v1.Label
+	4,  // 19: atoll.v1.MoveRequest.state:type_name -> atoll.v1.MoveState
+	3,  // 20: atoll.v1.Token.role:type_name -> atoll.v1.Role
+	20, // 21: atoll.v1.GroupNode.member:type_name -> atoll.v1.Member
+	20, // 22: atoll.v1.GroupTerm.primary:type_name -> atoll.v1.Member
+	20, // 23: atoll.v1.GroupRecord.primary:type_name -> atoll.v1.Member
+	22, // 24: atoll.v1.GroupRecord.before:type_name -> atoll.v1.GroupTerm
+	20, // 25: atoll.v1.GroupRecord.in_sync:type_name -> atoll.v1.Member
+	5,  // 26: atoll.v1.GroupRecord.failover:type_name -> atoll.v1.Failover
+	21, // 27: atoll.v1.GroupRecord.nodes:type_name -> atoll.v1.GroupNode
+	18, // 28: atoll.v1.Group.epochs:type_name -> atoll.v1.EpochStart
+	19, // 29: atoll.v1.Group.promotion:type_name -> atoll.v1.Promotion
+	23, // 30: atoll.v1.Group.record:type_name -> atoll.v1.GroupRecord
+	8,  // 31: atoll.v1.Group.labels:type_name -> atoll.v1.Label
+	25, // 32: atoll.v1.ClusterInfo.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	1,  // 33: atoll.v1.ClusterInfo.default_durability:type_name -> atoll.v1.Durability
+	27, // 34: atoll.v1.ClusterInfo.backups:type_name -> atoll.v1.BackupSchedule
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_types_proto_init() }

@@ -155,12 +155,13 @@ func (w *Worker) followView() {
 	}
 }
 
-// reconcile brings the pending namespaces in line with the view. It starts and stops transfers first, because the other
-// steps wait for the disk and for the metadata service.
+// reconcile brings the pending namespaces in line with the view. It reports stray copies, and starts and stops
+// transfers first, because the other steps wait for the disk and for the metadata service.
 func (w *Worker) reconcile(ctx context.Context) {
 	p, ids := w.primary, slices.Sorted(maps.Keys(w.pending))
 	for _, id := range ids {
-		a, _ := p.admission(id)
+		a, ok := p.admission(id)
+		w.setStray(id, ok && placement.Stray(a, p.store.Copy(id))) // A report without it would say that all is well.
 		m := placement.Sends(a, p.epoch)
 		if s := w.sending[id]; s != nil && (s.move != m.GetId() || s.history != a.History) {
 			w.stopSending(id)
@@ -191,7 +192,6 @@ func (w *Worker) reconcileCopy(ctx context.Context, id uint64) (again bool, err 
 	p := w.primary
 	a, ok := p.admission(id)
 	if !ok {
-		w.setStray(id, false)
 		return false, nil
 	}
 	defer func() { w.setStray(id, placement.Stray(a, p.store.Copy(id))) }()

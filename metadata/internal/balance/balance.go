@@ -29,6 +29,9 @@ const (
 	// roomFactor is how many times its size a namespace needs in free space. For a while, the target has the rows both
 	// in its log and in its tables.
 	roomFactor = 2
+	// targetsTried is the number of least used groups that are tried for a namespace, among those that can take it. It
+	// keeps a plan for 100 groups and 100,000 namespaces quick.
+	targetsTried = 4
 )
 
 // Group is a group that takes part in a plan.
@@ -47,7 +50,11 @@ type Namespace struct {
 	Bytes  uint64
 	Load   uint64 // Commands per second.
 	Pinned bool   // It counts towards its group's usage, but can't be moved.
+	// Allows reports whether the namespace may move to a group. Nil allows all.
+	Allows func(group uint32) bool
 }
+
+func (n Namespace) allows(g *group) bool { return n.Allows == nil || n.Allows(g.ID) }
 
 // Move is a planned move. To is 0 if the namespace has to stay, and Reason then says why.
 type Move struct {
@@ -127,13 +134,15 @@ func Drain(source uint32, targets []Group, namespaces []Namespace, movesMax int)
 	for _, n := range leaving {
 		var best *group
 		for _, g := range all {
-			if g.fits(n) && (best == nil || cmp.Or(cmp.Compare(g.utilization(n, 1), best.utilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
+			if g.fits(n) && n.allows(g) && (best == nil || cmp.Or(cmp.Compare(g.utilization(n, 1), best.utilization(n, 1)), received[g.ID]-received[best.ID]) < 0) {
 				best = g
 			}
 		}
 		switch {
 		case len(all) == 0:
 			plan = append(plan, Move{n, 0, "no other group can take it: each is draining, not serving, lacks the selector's labels, or has too few in-sync members"})
+		case !slices.ContainsFunc(all, n.allows):
+			plan = append(plan, Move{n, 0, "no group that can take it has the labels of its group selector (see atoll ns update --group-selector)"})
 		case best == nil:
 			plan = append(plan, Move{n, 0, fmt.Sprintf("no group has %d bytes free, twice its size", roomFactor*n.Bytes)})
 		case movesMax == 0:
@@ -175,17 +184,22 @@ func Balance(groups []Group, namespaces []Namespace, movesMax int) []Move {
 // bestMove returns the index of the source's namespace to move, and its target. The target is nil if no move helps.
 func bestMove(source *group, all []*group) (index int, target *group) {
 	targets := slices.DeleteFunc(slices.Clone(all), func(g *group) bool { return g == source || !g.Accepts(source.ID) })
-	// Trying only the least used targets keeps a plan for 100 groups and 100,000 namespaces quick.
 	slices.SortStableFunc(targets, func(a, b *group) int { return cmp.Compare(a.present(), b.present()) })
-	targets = targets[:min(len(targets), 4)]
 	before := source.present()
 	best := before
 	for i, n := range source.movable {
 		left := source.utilization(n, -1)
 		moved := max(float64(n.Bytes)/source.fairBytes, float64(n.Load)/source.fairLoad)
+		tried := 0
 		for _, g := range targets {
-			if after := max(left, g.utilization(n, 1)); after < best && before-after >= gainMin*moved && g.fits(n) {
+			if !g.fits(n) || !n.allows(g) {
+				continue
+			}
+			if after := max(left, g.utilization(n, 1)); after < best && before-after >= gainMin*moved {
 				index, target, best = i, g, after
+			}
+			if tried++; tried == targetsTried {
+				break
 			}
 		}
 	}

@@ -27,6 +27,14 @@ func inFirst(sizes ...uint64) (list []Namespace) {
 	return list
 }
 
+// only allows the namespaces to move to a single group.
+func only(id uint32, list []Namespace) []Namespace {
+	for i := range list {
+		list[i].Allows = func(group uint32) bool { return group == id }
+	}
+	return list
+}
+
 func text(plan []Move) string {
 	var parts []string
 	for _, m := range plan {
@@ -49,9 +57,10 @@ func TestBalance(t *testing.T) {
 		{"the fewest moves", disks(100, 100), inFirst(1, 1, 4, 2), "3>2"},
 		{"shares follow the disks", disks(100, 300), inFirst(1, 1, 1, 1), "1>2 2>2 3>2"},
 		{"one namespace can't be split", disks(100, 100), inFirst(9), ""},
-		{"a nearly empty cluster", disks(100, 100), []Namespace{{1, 1, 1000, 5, false}, {2, 1, 1000, 5, false}}, ""},
-		{"by load", disks(100, 100), []Namespace{{1, 1, 0, 900, false}, {2, 1, 0, 800, false}, {3, 2, 0, 100, false}}, "2>2"},
-		{"pinned", disks(100, 100), []Namespace{{1, 1, gib, 0, true}, {2, 1, gib, 0, false}}, "2>2"},
+		{"a nearly empty cluster", disks(100, 100), []Namespace{{1, 1, 1000, 5, false, nil}, {2, 1, 1000, 5, false, nil}}, ""},
+		{"by load", disks(100, 100), []Namespace{{1, 1, 0, 900, false, nil}, {2, 1, 0, 800, false, nil}, {3, 2, 0, 100, false, nil}}, "2>2"},
+		{"pinned", disks(100, 100), []Namespace{{1, 1, gib, 0, true, nil}, {2, 1, gib, 0, false, nil}}, "2>2"},
+		{"a selector", disks(100, 100, 100, 100, 100, 100), only(6, inFirst(1, 1)), "1>6"},
 		{"the target refuses", refusing, inFirst(1, 1), ""},
 		{"the target has little room", full, inFirst(2, 2, 1, 1), "3>2"},
 	} {
@@ -72,6 +81,8 @@ func TestDrain(t *testing.T) {
 		{"largest first", disks(1, 100, 100)[1:], inFirst(1, 3, 2), 9, "2>2 3>3 1>3"},
 		{"empty namespaces are spread", disks(1, 100, 100)[1:], inFirst(0, 0), 9, "1>2 2>3"},
 		{"what doesn't fit stays", disks(1, 10)[1:], inFirst(6, 4, 2, 1), 9, "1>0 2>2 3>0 4>2"},
+		{"a selector", disks(1, 100, 100)[1:], only(3, inFirst(1, 1)), 9, "1>3 2>3"},
+		{"a selector that no target matches", disks(1, 100)[1:], only(3, inFirst(1)), 9, "1>0"},
 		{"no target", nil, inFirst(1), 9, "1>0"},
 		{"the maximum", disks(1, 100)[1:], inFirst(2, 1), 1, "1>2 2>0"},
 	} {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -161,8 +162,8 @@ func nsCreate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
 	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
 	c.Flags().BoolVar(&clusterMode, "cluster-mode", false, "clients see a Redis Cluster with one shard")
-	addGroupFlag(c.Flags(), &group, "id of the group that is to own the namespace (default: the group with the most room)")
-	c.Flags().StringArrayVar(&selector, "group-selector", nil, "choose among the groups with this label, KEY=VALUE; may be repeated")
+	addGroupFlag(c.Flags(), &group, "id of the group that is to own the namespace (default: one of those with the most room)")
+	c.Flags().StringArrayVar(&selector, "group-selector", nil, "place and later move it only among the groups with this label, KEY=VALUE; may be repeated")
 	return c
 }
 
@@ -231,6 +232,7 @@ func nsShow(p *cli.Program) *cobra.Command {
 func nsUpdate(p *cli.Program) *cobra.Command {
 	var settings settingFlags
 	var durability, readOnly, notify, ignoreSelect, clusterMode string
+	var selector []string
 	var c *cobra.Command
 	c = adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
@@ -251,8 +253,15 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 			if c.Flags().Changed("notify-events") {
 				in.NotifyEvents = &notify
 			}
-			if durability+readOnly+ignoreSelect+clusterMode+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
-				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events, --read-only or --cluster-mode")
+			if slices.Equal(selector, []string{"none"}) {
+				in.GroupSelector = &map[string]string{}
+			} else if labels, err := parseLabels("--group-selector", selector); err != nil {
+				return err
+			} else if len(labels) > 0 {
+				in.GroupSelector = &labels
+			}
+			if durability+readOnly+ignoreSelect+clusterMode+in.Eviction == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits)+len(selector) == 0 {
+				return errors.New("nothing to change: give --durability, --eviction, --ignore-select, --label, --limit, --notify-events, --read-only, --cluster-mode or --group-selector")
 			}
 			return a.updateNamespace(ctx, args[0], in)
 		})
@@ -261,6 +270,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
 	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
 	c.Flags().StringVar(&clusterMode, "cluster-mode", "", "on (clients see a Redis Cluster with one shard) or off")
+	c.Flags().StringArrayVar(&selector, "group-selector", nil, "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; none removes that")
 	c.Flags().StringVar(&notify, "notify-events", "", "keyspace events to publish, in the letters of Redis' notify-keyspace-events; '' for none")
 	return c
 }

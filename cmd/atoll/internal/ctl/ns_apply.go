@@ -248,14 +248,12 @@ func (d namespaceSpec) creation() applyStep {
 	if s.update != nil {
 		in.Eviction = s.update.Eviction
 	}
+	in.GroupSelector = d.GroupSelector
 	in.IgnoreSelect = d.IgnoreSelect != nil && *d.IgnoreSelect
 	in.ClusterMode = d.ClusterMode != nil && *d.ClusterMode
 	if d.Group != nil {
 		in.Group = *d.Group
 		s.notef("group: %d", in.Group)
-	}
-	if in.GroupSelector = d.GroupSelector; len(in.GroupSelector) > 0 {
-		s.notef("group-selector: %s", labelsText(in.GroupSelector))
 	}
 	if d.Limits != nil {
 		in.Limits = map[string]adminapi.SetLimit{}
@@ -321,6 +319,10 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	if d.ClusterMode != nil && *d.ClusterMode != n.ClusterMode {
 		s.update.ClusterMode = d.ClusterMode
 		s.notef("cluster-mode: %t -> %t", n.ClusterMode, *d.ClusterMode)
+	}
+	if d.GroupSelector != nil && !maps.Equal(d.GroupSelector, n.GroupSelector) {
+		s.update.GroupSelector = &d.GroupSelector
+		s.notef("group-selector: %s -> %s", cmp.Or(labelsText(n.GroupSelector), "none"), cmp.Or(labelsText(d.GroupSelector), "none"))
 	}
 	if len(s.Changes) == 0 {
 		s.update = nil

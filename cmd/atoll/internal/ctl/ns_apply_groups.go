@@ -3,6 +3,7 @@ package ctl
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -23,12 +24,13 @@ func (a *adminCall) checkOwners(ctx context.Context, want manifest, have []admin
 			labels[g.ID] = g.Labels
 		}
 	}
-	owners := map[string]uint32{}
+	byName := map[string]adminapi.Namespace{}
 	for _, n := range have {
-		owners[n.Name] = max(n.Group, 1) // Older releases don't name their only group.
+		byName[n.Name] = n
 	}
 	for _, d := range want.Namespaces {
-		owner, exists := owners[d.Name]
+		n, exists := byName[d.Name]
+		owner := max(n.Group, 1) // Older releases don't name their only group.
 		if d.Group != nil && *d.Group == 0 {
 			return fmt.Errorf("%s: namespace %q: group is 0: group numbers begin at 1", d.location, d.Name)
 		}
@@ -40,7 +42,7 @@ func (a *adminCall) checkOwners(ctx context.Context, want manifest, have []admin
 				d.location, d.Name, owner, *d.Group, d.Name, *d.Group)
 		}
 		for key, value := range d.GroupSelector {
-			if has, ok := labels[owner][key]; !ok || has != value {
+			if has, ok := labels[owner][key]; (!ok || has != value) && !maps.Equal(d.GroupSelector, n.GroupSelector) {
 				return fmt.Errorf("%s: namespace %q is in group %d, which doesn't match %s, and ns apply doesn't move it: change the file, or use atoll ns move",
 					d.location, d.Name, owner, labelsText(d.GroupSelector))
 			}

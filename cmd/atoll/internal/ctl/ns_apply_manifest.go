@@ -40,7 +40,8 @@ type namespaceSpec struct {
 	Suspended    *bool              `yaml:"suspended,omitempty"`
 	Tokens       *[]tokenSpec       `yaml:"tokens,omitempty"`
 
-	// Group and GroupSelector place a new namespace. For an existing namespace they must agree with its owner.
+	// Group and GroupSelector place a new namespace. For an existing namespace, Group and a changed GroupSelector must
+	// agree with its owner.
 	Group         *uint32           `yaml:"group,omitempty"`
 	GroupSelector map[string]string `yaml:"group-selector,omitempty"`
 
@@ -219,6 +220,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	return namespaceSpec{
 		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
 		Eviction: cmp.Or(n.Eviction, adminapi.NoEviction), ClusterMode: &n.ClusterMode, Group: new(max(n.Group, 1)), Tokens: &list,
+		GroupSelector: n.GroupSelector,
 	}
 }
 

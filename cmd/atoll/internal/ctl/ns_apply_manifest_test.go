@@ -109,7 +109,7 @@ func TestEverySettingIsDeclared(t *testing.T) {
 	if steps, err = diffNamespaces(d, nil, existing); err != nil || len(steps) != 1 || steps[0].create == nil || len(steps[0].tokens) != 1 {
 		t.Fatalf("%+v, %v", steps, err)
 	}
-	complete(t, *steps[0].create, "Token", "GroupSelector") // Tokens have their own requests, and a selector isn't stored.
+	complete(t, *steps[0].create, "Token") // Tokens have their own requests.
 	complete(t, *steps[0].tokens[0].create, "Secret", "AllowShort", "Hash")
 	if !strings.Contains(text, "hash: x\n") {
 		t.Errorf("the hash is not in\n%s", text)

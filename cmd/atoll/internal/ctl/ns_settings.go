@@ -195,6 +195,12 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	if n.Group > 1 {
 		t.Add("group", n.Group)
 	}
+	if len(n.GroupSelector) > 0 {
+		t.Add("group-selector", labelsText(n.GroupSelector))
+	}
+	if m := n.Move; m != nil && (!m.Ended() || m.State == adminapi.MoveFailed) {
+		t.Add("move", fmt.Sprintf("to group %d: %s", m.To, m.State))
+	}
 	if n.Eviction != "" {
 		t.Add("eviction", n.Eviction)
 	}
