@@ -41,6 +41,10 @@ func TestSimulate(t *testing.T) {
 		}
 		w := newWorld(budget{writes: 30, moves: 8, failovers: int8(random.IntN(4)), forced: int8(random.IntN(4) / 3), restores: int8(random.IntN(5) / 3)})
 		var schedule []string
+		if i%3 == 0 {
+			schedule = []string{"(both groups have copies, and the source's seal is not replicated)"}
+			w.arriveBeforeDisaster()
+		}
 		for range scheduleSteps {
 			s, before := urn[random.IntN(len(urn))], w
 			if s.do(&w); w == before {

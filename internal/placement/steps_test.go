@@ -82,6 +82,20 @@ func (w *world) open() {
 	w.change(Open(p, w.now.epochs[owner-1], w.now.epochs[2-owner], w.moment()))
 }
 
+// arriveBeforeDisaster runs a move up to the request for the switch, and allows a failover and a restore. Few random
+// schedules would reach these faults at this point by themselves.
+func (w *world) arriveBeforeDisaster() {
+	w.open()
+	w.learn(&w.groups[0].primary)
+	w.learn(&w.groups[1].primary)
+	w.begin(1)
+	w.seal(0)
+	w.arrive(1)
+	w.replicate(1)
+	w.askSwitch(1)
+	w.left.failovers, w.left.restores = max(w.left.failovers, 1), 1
+}
+
 func (w *world) learn(n *node) { n.view = w.now.at(n.view.revision + 1) }
 
 // commit appends a change of the Copy to the primary's log. Only a complete copy keeps its rows.
