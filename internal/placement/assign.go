@@ -18,7 +18,7 @@ func Covers(s *atollpb.StaleCopy, history string, c Copy) bool {
 }
 
 // Stray reports whether a primary's copy disagrees with its view in a way that no move resolves: the group owns the
-// namespace and can't serve it, or holds rows that it neither needs nor may drop.
+// namespace and can't serve it, or has rows that it doesn't need and that no listing allows it to drop.
 func Stray(a Admission, c Copy) bool {
 	switch err := Check(a, c); {
 	case errors.Is(err, ErrOtherGroup):
@@ -52,7 +52,7 @@ func Newest(copies map[uint32]Copy) (newest uint32, conflict []uint32) {
 }
 
 // Assign makes a group the owner without a move, and cancels any move. The group's primary then adopts the copy that it
-// has. The caller must know that no group serves the namespace, or is about to.
+// has. The caller must know that no group serves the namespace's clients, or is about to.
 func Assign(p *atollpb.Placement, group uint32, beginEmpty bool, at Moment) *atollpb.Placement {
 	next := clone(End(p, Cancelled, "the namespace was assigned to a group", at))
 	place(next, group, at.Revision, at)

@@ -63,7 +63,7 @@ func (c *Controller) runMoves(ctx context.Context) {
 type moveScheduler struct {
 	term                 uint64
 	stallMax, blockedMax time.Duration
-	timers, previous     map[moveStage]moveTimer // of this step and the one before, so that unused timers are dropped
+	timers, previous     map[moveStage]moveTimer // Those of this step and the one before. A timer that a step doesn't use is dropped.
 }
 
 // moveStage identifies an attempt, or the wait after it.
@@ -75,7 +75,7 @@ type moveStage struct {
 type moveTimer struct {
 	since    time.Time // when the stage was first seen, or its attempt last advanced
 	progress uint64    // the highest sum of the phases and byte counts that the primaries have reported
-	blocked  time.Time // since when a queued move can't be opened; zero: it can
+	blocked  time.Time // when a queued move was first found unable to open, or zero if it can open
 }
 
 // step returns the commands to propose. reports returns the nodes' reports with the usage of the given namespaces.

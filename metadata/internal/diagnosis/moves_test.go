@@ -63,9 +63,13 @@ func TestFindMoveProblems(t *testing.T) {
 			`stray_copy: is in group 1, and the groups \[2\] keep .*; atoll ns assign acme --to 1 discards them`,
 		},
 		{
-			"a newer stray copy", func(c twoGroups) { c.stray(c.p2, placement.Complete, 3, 0) },
-			"stray_copy: is in group 1, but group 2 has a copy that may be newer.*atoll ns assign acme --to 1 --force.*",
+			"an unsealed copy beside the one that is served", func(c twoGroups) { c.stray(c.p2, placement.Complete, 3, 0) },
+			`namespace_conflict: has copies in the groups \[1 2\].*atoll ns suspend acme.*atoll ns assign acme --to GROUP --force.*`,
 		},
+		{"an unsealed copy beside a refused one", func(c twoGroups) {
+			c.stray(c.n1, placement.Complete, 2, 0)
+			c.stray(c.p2, placement.Complete, 3, 0)
+		}, `namespace_conflict: has copies in the groups \[1 2\].*`},
 		{"a stray copy of a deleted namespace", func(c twoGroups) {
 			c.stray(c.p2, placement.Complete, 3, 0)
 			c.apply(&raftfsm.DeleteNamespace{ID: c.acme, PurgeAtMs: 1 << 50})
