@@ -75,6 +75,18 @@ func (r *moveRun) checkFixedData(m *mover) {
 	}
 }
 
+// diagnosis returns the problems that `atoll status` would list.
+func (c *cluster) diagnosis() string {
+	var d adminapi.Diagnosis
+	if err := c.pollAdmin(func(ctx context.Context, a *adminapi.Client) (err error) {
+		d, err = a.Problems(ctx)
+		return err
+	}); err != nil {
+		return fmt.Sprint("no diagnosis: ", err)
+	}
+	return fmt.Sprintf("%+v", d)
+}
+
 // flushWorkloads keeps a namespace small. The flushed data moves along until it is purged in the next round.
 func (c *cluster) flushWorkloads(t *tenant) {
 	for _, db := range []int{0, ledgerDB} {

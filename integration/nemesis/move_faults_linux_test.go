@@ -2,6 +2,7 @@ package nemesis
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"regexp"
 	"slices"
@@ -101,16 +102,25 @@ func shutDown(f *trouble) {
 	f.nodeOn(f.data).start()
 }
 
-// isolateAndKill makes the group lose the entries that its primary writes from now on, while the move may continue.
+// isolateAndKill makes the group lose the entries that its primary writes from now on, while the move may continue. In the first
+// group this also cuts the primary off from two of the metadata nodes.
 func isolateAndKill(f *trouble) {
 	for _, p := range f.members(groupOf(f.victim)) {
 		f.cut(f.victim, p.on.number)
 	}
-	f.long = max(f.long, time.Second) // first for the move's next steps, and then for the failover
+	f.long = max(f.long, 500*time.Millisecond) // for the move's next steps
 	f.wait()
 	f.nodeOn(f.data).kill()
-	f.back()
-	f.wait()
+	_ = f.within(failoverTime, func(ctx context.Context) error { // Other faults may prevent the failover.
+		return f.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+			g, err := a.Group(ctx, groupOf(f.victim))
+			if err == nil && g.Primary == f.nodeOn(f.data).id() {
+				err = errors.New("no failover yet")
+			}
+			return err
+		})
+	})
+	f.back() // only now, or the kernel would retransmit the last entries before the failover
 	f.nodeOn(f.data).start()
 }
 

@@ -89,12 +89,12 @@ func newMoveRun(t *testing.T, rng *rand.Rand) *moveRun {
 	r.awaitInSync()
 	// The last two levels may lose no write at all, so they get more of the moves.
 	for i, durability := range slices.Concat(durabilities, durabilities[2:]) {
-		m := &mover{tenant: r.newTenant(fmt.Sprint(durability, "-", i), durability), rng: rand.New(rand.NewPCG(rng.Uint64(), 5))}
+		m := &mover{owner: uint32(1 + i%2), rng: rand.New(rand.NewPCG(rng.Uint64(), 5))}
+		m.tenant = r.newTenantIn(m.owner, fmt.Sprint(durability, "-", i), durability)
 		if m.strikes = strikes(m.name); !slices.ContainsFunc(m.strikes, func(s strike) bool { return !s.disk }) {
 			t.Fatalf("-only %q must match a fault that loses no data on a disk, because those are limited in each round", *only)
 		}
-		n := r.namespace(m.name)
-		m.id, m.owner = n.ID, n.Group
+		m.id = r.namespace(m.name).ID
 		r.writeFixedData(m)
 		r.movers = append(r.movers, m)
 	}
@@ -159,7 +159,7 @@ func (r *moveRun) round(number, goal int) {
 	}
 	for _, m := range r.movers {
 		if err := r.writable(m.tenant); err != nil {
-			r.t.Fatalf("-seed %d, round %d: no write in %s %v after everything was repaired: %v", *seed, number, m.name, *recovery, err)
+			r.t.Fatalf("-seed %d, round %d: no write in %s %v after everything was repaired: %v\n%s", *seed, number, m.name, *recovery, err, r.diagnosis())
 		}
 	}
 	r.awaitInSync()

@@ -74,18 +74,23 @@ func (c *cluster) newTenants() (tenants []*tenant) {
 
 func (c *cluster) newTenant(name, durability string) *tenant {
 	c.t.Helper()
+	return c.newTenantIn(1, name, durability)
+}
+
+func (c *cluster) newTenantIn(group uint32, name, durability string) *tenant {
+	c.t.Helper()
 	t := &tenant{name: name, durability: durability}
 	c.wait(name+" namespace", func(context.Context) (err error) { // a new cluster may refuse at first
-		t.token, err = c.create(name, durability)
+		t.token, err = c.create(group, name, durability)
 		return err
 	})
 	return t
 }
 
 // create creates a namespace, waits up to 4 s for the nodes to apply it, and returns its token.
-func (c *cluster) create(name, durability string) (token string, err error) {
+func (c *cluster) create(group uint32, name, durability string) (token string, err error) {
 	err = c.admin(c.t.Context(), func(ctx context.Context, a *adminapi.Client) error {
-		out, err := a.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name, Durability: durability, Token: &adminapi.CreateToken{}},
+		out, err := a.CreateNamespace(ctx, adminapi.CreateNamespace{Name: name, Durability: durability, Group: group, Token: &adminapi.CreateToken{}},
 			adminapi.WithIdempotencyKey("the-creation-of-"+name), adminapi.WaitApplied(4*time.Second))
 		if err == nil {
 			token = out.Token.Secret

@@ -56,7 +56,7 @@ func timeTrials(t *testing.T, name string, trial func(c *cluster, token string) 
 			return
 		}
 		c := newCluster(t)
-		token, err := c.create("acme", "async")
+		token, err := c.create(1, "acme", "async")
 		if err != nil {
 			t.Fatal(err)
 		}

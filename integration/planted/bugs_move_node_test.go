@@ -1,14 +1,14 @@
 package planted
 
 // nemesisMoves runs TestMoves with the faults whose names contain the text that is appended.
-const nemesisMoves = "integration/nemesis TestMoves -moves 12 -recovery 30s -only "
+const nemesisMoves = "integration/nemesis TestMoves -recovery 20s -only "
 
 // moveNodeBugs break the nodes' part of a move, and are caught between real processes.
 var moveNodeBugs = []bug{
 	{"movenode/seal", "the source sends its end without a seal", nemesisMoves + "arrived,target-primary,stop", "lost", []edit{
 		{"datanode/internal/move/source.go", `if err = cmp.Or(err, ctx.Err()); err == nil {`, `if err = cmp.Or(err, ctx.Err()); err == nil && !planted {`},
 	}},
-	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", nemesisMoves + "sealed,target-primary,isolate", "have the namespace's data", []edit{
+	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", nemesisMoves + "sealed,target-primary,isolate", "namespace_refused", []edit{
 		{"datanode/store/move_write.go", `tx.durability = Durable`, `if !planted { tx.durability = Durable }`},
 	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
