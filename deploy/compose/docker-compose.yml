@@ -10,6 +10,13 @@
 # Backups: `atoll backup schedule --to /backups/NAME` writes below ./backups or ATOLL_BACKUP_DIR, which user 65532 must be able to write to. For a bucket
 # or encryption, put ATOLL_BACKUP_ACCESS_KEY, ATOLL_BACKUP_SECRET_KEY and ATOLL_BACKUP_KEY into an .env file. `./restore PLACE` begins a cluster from backups.
 #
+# The profile groups adds a second group of three data nodes:
+#
+#   docker-compose exec meta-1 /atoll group create 2
+#   docker-compose exec -T meta-1 /atoll node invite -q --group 2 --uses 3 > join/token
+#   docker-compose --profile groups up -d
+#   docker-compose exec meta-1 /atoll ns move acme --to 2
+#
 # `docker-compose --profile grow up -d` adds a fourth data node, `--profile monitoring` Prometheus with Atoll's alerts, and
 # Grafana with a dashboard: on 127.0.0.1:9090 and 127.0.0.1:3000 (admin, admin).
 # Clients that ask the nodes where the primary is, as Sentinel's do, are told the containers' names. Where they run outside, say in an .env file by
@@ -143,6 +150,40 @@ services:
     volumes: ["data-4:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_4:-6382}:6379"]
 
+  data-5: # the first one of group 2 becomes its primary
+    <<: *data
+    profiles: [groups]
+    command: [data, --node-id, data-5, --advertise-host, data-5, --group, "2"]
+    environment:
+      <<: *data-environment
+      ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_5:-}
+    volumes: ["data-5:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
+    ports: ["127.0.0.1:${ATOLL_RESP_PORT_5:-6383}:6379"]
+  data-6:
+    <<: *data
+    profiles: [groups]
+    command: [data, --node-id, data-6, --advertise-host, data-6, --group, "2"]
+    environment:
+      <<: *data-environment
+      ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_6:-}
+    volumes: ["data-6:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
+    ports: ["127.0.0.1:${ATOLL_RESP_PORT_6:-6384}:6379"]
+    depends_on:
+      data-5:
+        condition: service_healthy
+  data-7:
+    <<: *data
+    profiles: [groups]
+    command: [data, --node-id, data-7, --advertise-host, data-7, --group, "2"]
+    environment:
+      <<: *data-environment
+      ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_7:-}
+    volumes: ["data-7:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
+    ports: ["127.0.0.1:${ATOLL_RESP_PORT_7:-6385}:6379"]
+    depends_on:
+      data-5:
+        condition: service_healthy
+
   restore: # run by ./restore: fills the empty volumes of meta-1 and data-1
     <<: *atoll
     profiles: [restore]
@@ -185,3 +226,6 @@ volumes:
   data-2:
   data-3:
   data-4:
+  data-5:
+  data-6:
+  data-7:

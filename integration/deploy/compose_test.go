@@ -30,7 +30,7 @@ var testCompose = flag.Bool("compose", false, "run the cluster of deploy/compose
 type composed struct {
 	t       *testing.T
 	project string
-	ports   []string // loopback RESP ports of data-1 to data-4
+	ports   []string // loopback RESP ports of data-1 to data-7
 	env     []string
 	join    string // directory of the join token
 	backups string // directory mounted as /backups in the data nodes
@@ -38,7 +38,7 @@ type composed struct {
 
 func newComposed(t *testing.T) *composed {
 	t.Helper()
-	addrs := porttest.Addrs(t, 5)
+	addrs := porttest.Addrs(t, 8)
 	c := &composed{t: t, project: fmt.Sprintf("atoll-test-%d", os.Getpid()), join: t.TempDir(), backups: t.TempDir()}
 	image := c.project + ":test"
 	c.env = append(os.Environ(), "ATOLL_IMAGE="+image, "ATOLL_JOIN_DIR="+c.join, "ATOLL_BACKUP_DIR="+c.backups, "ATOLL_BACKUP_LOG_EVERY=1s")
@@ -48,7 +48,7 @@ func newComposed(t *testing.T) *composed {
 			t.Fatal(err)
 		}
 		name := fmt.Sprintf("ATOLL_RESP_PORT_%d", i+1)
-		if i == 4 {
+		if i == len(addrs)-1 {
 			name = "ATOLL_HTTP_PORT"
 		} else {
 			c.ports = append(c.ports, port)
@@ -63,7 +63,7 @@ func newComposed(t *testing.T) *composed {
 		if t.Failed() {
 			t.Log(c.compose("logs", "--tail=40"))
 		}
-		c.compose("--profile", "grow", "down", "-v", "--timeout", "20")
+		c.compose("--profile", "grow", "--profile", "groups", "down", "-v", "--timeout", "20")
 		if out, err := exec.Command("docker", "rmi", "-f", image).CombinedOutput(); err != nil {
 			t.Errorf("remove the image: %v\n%s", err, out)
 		}
@@ -320,16 +320,56 @@ func TestCompose(t *testing.T) {
 	}
 	c.compose("--profile", "grow", "up", "-d", "--force-recreate") // as an image upgrade does
 	c.until("writes go on in new containers", writes)
-	acknowledged := load()
-	t.Logf("%d writes were acknowledged", acknowledged)
+	c.requireWrites(tokens["tenant-1"], load(), 1, 2, 3, 4)
+}
+
+// TestComposeGroups adds the second group as deploy/README.md says, moves a namespace there under load, and kills that
+// group's primary. No acknowledged write may be lost, and the nodes of both groups must serve the namespace.
+func TestComposeGroups(t *testing.T) {
+	c, ctx := startComposed(t), t.Context()
+	token := c.create("acme")
+	c.atoll("ns", "update", "acme", "--durability", "replicated") // a failover may lose async writes
+	c.atoll("group", "create", "2")
+	c.invite("--group", "2", "--uses", "3")
+	c.compose("--profile", "groups", "up", "-d")
+	c.serving(6)
+
+	load := c.load(ctx, token)
+	c.until("group 2 takes the namespace", func() error { // The move is refused until the group's replicas are in sync.
+		_, err := c.tryCompose("exec", "-T", "meta-1", "/atoll", "ns", "move", "acme", "--to", "2", "--dry-run")
+		return err
+	})
+	c.atoll("ns", "move", "acme", "--to", "2")
+	var group adminapi.GroupStatus
+	c.until("group 2 can fail over", func() error {
+		var list []adminapi.GroupStatus
+		cluster.Must(t, json.Unmarshal([]byte(c.atoll("group", "status", "2", "--output", "json")), &list))
+		if group = list[0]; group.Failover != adminapi.FailoverOn || len(group.InSync) != 3 {
+			return fmt.Errorf("the group is %+v", group)
+		}
+		return nil
+	})
+	c.compose("kill", group.Primary)
+	probe := c.client(1, token)
+	c.until("writes go on without "+group.Primary, func() error { return probe.Set(ctx, "probe", "v", 0).Err() })
+	c.compose("start", group.Primary)
+	c.serving(6)
+	c.sentinel(token)
+	c.requireWrites(token, load(), 1, 2, 3, 5, 6, 7)
+}
+
+// requireWrites checks that load has had writes acknowledged, and that each of the data nodes returns all of them.
+func (c *composed) requireWrites(token string, acknowledged int, nodes ...int) {
+	c.t.Helper()
+	c.t.Logf("%d writes were acknowledged", acknowledged)
 	if acknowledged == 0 {
-		t.Error("no write was acknowledged")
+		c.t.Error("no write was acknowledged")
 	}
-	for node := 1; node <= 4; node++ {
-		client := c.client(node, tokens["tenant-1"])
+	for _, node := range nodes {
+		client := c.client(node, token)
 		c.until(fmt.Sprintf("data-%d has every acknowledged write", node), func() error {
 			for i := range acknowledged {
-				if _, err := client.Get(ctx, fmt.Sprintf("key-%d", i)).Result(); err != nil {
+				if _, err := client.Get(c.t.Context(), fmt.Sprintf("key-%d", i)).Result(); err != nil {
 					return fmt.Errorf("key-%d: %w", i, err)
 				}
 			}
