@@ -28,13 +28,14 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 	if u == nil || r.UsesBegin || last.report.Incarnation != r.Incarnation {
 		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, sweepAt: sweepMin}
 	}
+	// Only new entries are looked up in the state. Every active namespace is reported each second, and this runs under mu.
 	for _, use := range r.TokenUses {
-		if state.Token(use.TokenId) != nil {
+		if u.tokens[use.TokenId] != nil || state.Token(use.TokenId) != nil {
 			u.tokens[use.TokenId] = use
 		}
 	}
 	for _, use := range r.NamespaceUses {
-		if state.Namespace(use.NamespaceId) != nil {
+		if u.namespaces[use.NamespaceId] != nil || state.Namespace(use.NamespaceId) != nil {
 			u.namespaces[use.NamespaceId] = use
 		}
 	}
