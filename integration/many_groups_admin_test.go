@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // NAMESPACE ADD chooses a group as `ns create` does, whichever node gets the command. The other subcommands reach a
@@ -17,8 +18,9 @@ func TestNamespaceCommandWithSeveralGroups(t *testing.T) {
 	groups := cluster.StartGroups(t, 1, 1)
 	meta := groups[0].Meta
 	for _, owner := range groups {
-		other := fmt.Sprint(3 - owner.ID)
-		meta.MustCLI("group", "drain", other)
+		for _, g := range groups {
+			g.Update(adminapi.UpdateGroup{Draining: new(g != owner)})
+		}
 		for _, entry := range groups {
 			name := fmt.Sprintf("in-%d-through-%d", owner.ID, entry.ID)
 			admin, secret := openSession(t, entry.Nodes[0], meta.AdminToken()), "the-secret-of-"+name
@@ -32,8 +34,9 @@ func TestNamespaceCommandWithSeveralGroups(t *testing.T) {
 			admin.expect("NAMESPACE DEL "+name, "OK")
 			openSession(t, entry.Nodes[0], "").expect("AUTH new-"+secret, "-WRONGPASS")
 		}
-		meta.MustCLI("group", "drain", other, "--undo")
 	}
+	groups[1].Update(adminapi.UpdateGroup{Draining: new(true)})
+	openSession(t, groups[0].Nodes[0], meta.AdminToken()).expect("NAMESPACE ADD late the-secret-of-late", "-ERR no group takes new namespaces")
 }
 
 // The refused start changes nothing: without the flag, the node is back in its group with its data.

@@ -362,7 +362,7 @@ func recordFlushes(r *atollpb.NamespacesRequest) *raftfsm.RecordFlushes {
 // isResult reports whether a refusal with this code is returned as a NamespacesResult rather than as a gRPC error.
 func isResult(c raftfsm.Code) bool {
 	switch c {
-	case raftfsm.CodeConflict, raftfsm.CodePrecondition, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending:
+	case raftfsm.CodeConflict, raftfsm.CodeRequestReused, raftfsm.CodeUpgradePending:
 		return false
 	}
 	return true
