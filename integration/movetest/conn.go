@@ -2,6 +2,7 @@ package movetest
 
 import (
 	"crypto/sha1" //nolint:gosec // Redis names scripts by their SHA-1.
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
@@ -35,6 +36,7 @@ type movingConn struct {
 	rng     *rand.Rand
 
 	inMulti, watching bool
+	mayLag            bool     // The session may still be on a node that hasn't seen the last switch.
 	scripts           []string // The texts that may be in the script cache.
 }
 
@@ -60,7 +62,7 @@ func (m *movingConn) Do(commands ...[]string) (replies []compare.Value, err erro
 			}
 		}
 		m.cluster.count(o)
-		reply, err := m.conn.Do(args)
+		reply, err := m.send(args)
 		if err != nil {
 			return nil, err
 		}
@@ -124,8 +126,23 @@ func (m *movingConn) move() error {
 	if err := m.cluster.move(m.t.Context(), m.name, m.owner); err != nil {
 		return err
 	}
-	_, err = m.conn.Do(loads...)
+	m.mayLag = true
+	if len(loads) > 0 {
+		_, err = m.send(loads...)
+	}
 	return err
+}
+
+// send sends commands of one kind. Until the source sees the switch, it answers MULTI and SCRIPT itself, so that the move
+// would come after them instead of before. DBSIZE waits for the new owner.
+func (m *movingConn) send(commands ...[]string) ([]compare.Value, error) {
+	if name := strings.ToUpper(commands[0][0]); m.mayLag && (name == "MULTI" || name == "SCRIPT") {
+		if r, err := m.conn.Do([]string{"DBSIZE"}); err != nil || r[0].Kind != ':' {
+			return nil, errors.Join(err, fmt.Errorf("DBSIZE after a move: %v", r))
+		}
+		m.mayLag = false
+	}
+	return m.conn.Do(commands...)
 }
 
 // cachedScripts returns the commands that load the scripts which are in the cache now, and forgets the other scripts.
