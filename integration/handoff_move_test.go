@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"strconv"
 	"strings"
@@ -113,6 +114,30 @@ func TestConnectionsOutlastMoves(t *testing.T) {
 	if got := blocked.read(); got != "jobs one" {
 		t.Errorf("the blocked client got %q", got)
 	}
+}
+
+// A subscriber's connection is in the middle of a message when the session leaves: first the owner, then a remote node.
+func TestSlowSubscriberAtAMove(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 1, 1)
+	entry, token := groups[0].Nodes[0], groups[0].CreateNamespace("acme")
+	subscriber, publisher := openSession(t, entry, token), openSession(t, entry, token)
+	cluster.Must(t, subscriber.Conn.(*net.TCPConn).SetReadBuffer(64<<10))
+	subscriber.expect("SUBSCRIBE news", "subscribe")
+	large := strings.Repeat("INCR injected\r\n", 500_000)
+	for _, to := range []uint32{2, 1} {
+		publisher.send(fmt.Sprintf("*3\r\n$7\r\nPUBLISH\r\n$4\r\nnews\r\n$%d\r\n%s\r\n", len(large), large))
+		publisher.read()
+		moveAndWait(groups[0].Meta, "acme", to)
+		publisher.ask("PUBLISH news small")
+		publisher.expect("PING", "PONG")
+		if got := subscriber.readWithin() + "," + subscriber.readWithin(); got != "message news "+large+",message news small" {
+			t.Fatalf("after the move to group %d, the subscriber got %d bytes: %.100q", to, len(got), got)
+		}
+	}
+	publisher.expect("EXISTS injected", "0")
 }
 
 // readWithin is read with a new deadline. It returns the text of an error instead of ending the test.

@@ -47,7 +47,7 @@ type handoffState struct {
 	proxyToken string
 	// subscriptions are those of a session that only passes through this node.
 	subscriptions *atollpb.HandoffSubscriptions
-	displaced     atomic.Bool // See Session.Displaced.
+	mustRelocate  atomic.Bool // See Session.MustRelocate.
 }
 
 func (h *handoffState) proxied() bool { return h.proxyToken != "" }
@@ -203,16 +203,20 @@ func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 }
 
 // Detach ends a session on this node after another node has taken it. Its connection's buffers still count for the
-// namespace of h.Grant. The caller must call closed when the connection ends.
-func (e *Executor) Detach(s *Session, h *Handoff) (closed func()) {
-	e.stats.handoffs.sent.Add(1)
-	e.stats.handoffs.proxies.Add(1)
+// namespace of h.Grant.
+func (e *Executor) Detach(s *Session, h *Handoff) {
 	e.sessions.Remove(s)
 	s.deauthenticate(e.env.Clock())
 	s.auth.grant = h.Grant
 	s.info.mu.Lock()
 	s.info.grant = h.Grant
 	s.info.mu.Unlock()
+}
+
+// CountProxy counts a connection that has become a proxy, until ended is called.
+func (e *Executor) CountProxy() (ended func()) {
+	e.stats.handoffs.sent.Add(1)
+	e.stats.handoffs.proxies.Add(1)
 	return func() { e.stats.handoffs.proxies.Add(-1) }
 }
 
@@ -250,7 +254,9 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 		s.multi.aborted = multi != atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 		s.multi.resent, s.handoff.requeue = !s.multi.aborted, state.GetQueued()
 	}
-	e.stats.handoffs.received.Add(1)
+	if s.handoff.proxied() {
+		e.stats.handoffs.received.Add(1)
+	}
 	return e.resumeSubscriptions(s, v, state.GetSubscriptions())
 }
 

@@ -75,7 +75,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
 		subscribes := s.Subscribed() && !s.Peer.Sentinel
 		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.leavesFor(s, v, &s.auth.grant)
-		s.handoff.displaced.Store(subscribes)
+		s.handoff.mustRelocate.Store(subscribes)
 	}
 	if ns.Placement != p.admission.Placement {
 		e.prepareArrival(s.ns.state, ns)
@@ -313,7 +313,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		case w != nil:
 			w.end(errMoved, false)
 		case s.Subscribed() && !s.Peer.Sentinel:
-			s.handoff.displaced.Store(true)
+			s.handoff.mustRelocate.Store(true)
 			s.push.notify()
 		}
 	}

@@ -15,8 +15,8 @@ import (
 // Closing a subscriber's connection would tell it that it has missed messages. But a Celery worker then drops its other
 // connections too, and loses the task that one of them is fetching. So subscriptions follow the namespace:
 //
-//   - PUBLISH is held from the seal on, like a write. The source's subscribers therefore have all its messages by the
-//     time that a view names the new owner.
+//   - PUBLISH is held from the seal on, like a write. So the source's primary has delivered its messages by the time
+//     that a view names the new owner. Nothing waits for messages between the nodes of a group, which are best-effort.
 //   - Publishers may reach the new owner before subscribers do. So its nodes retain the namespace's messages for
 //     HoldTimeout after the switch, and a subscriber that arrives gets those of its channels first.
 //   - A subscriber is disconnected if the retained messages are incomplete, or if it has missed a whole placement.
@@ -24,8 +24,8 @@ import (
 const (
 	// followedSubscriptionBytesMax limits the subscriptions that travel with a session, including subscriptionOverhead.
 	followedSubscriptionBytesMax = 384 << 10
-	// retainedBytesMax limits one namespace's retained messages. They count as push messages, of whose share of client
-	// memory they may fill one half.
+	// retainedBytesMax limits one namespace's retained messages. Those of all namespaces may use half of the memory
+	// that is allowed for push messages.
 	retainedBytesMax = pushBytesSoft
 
 	errMessagesMissed = Error("TRYAGAIN the namespace has moved, and this connection's subscriptions could not follow it: connect again")
@@ -77,17 +77,24 @@ func (h *hub) dropRetained() {
 	r.active.Store(false)
 }
 
-// Displaced reports whether the session must follow its namespace without waiting for a command. The caller must then
-// call Executor.Relocate and check TakeHandoff. The callback of OnPushes announces that Displaced has become true.
-func (s *Session) Displaced() bool { return s.handoff.displaced.Load() }
+// MustRelocate reports whether the session must follow its namespace without waiting for a command. The caller must then
+// call Executor.Relocate and check TakeHandoff. The callback of OnPushes announces that MustRelocate has become true.
+func (s *Session) MustRelocate() bool { return s.handoff.mustRelocate.Load() }
 
 // Relocate prepares the handoff of a subscriber whose namespace has moved in view v, or marks its connection for closing.
 func (e *Executor) Relocate(s *Session, v *tenant.View) {
-	s.conn.closing = !e.renewGrant(s, v, e.env.NowMS()) || s.conn.closing
-	s.handoff.displaced.Store(false)
-	if !s.conn.closing && s.place.foreign && (s.Subscribed() || s.handoff.subscriptions != nil) {
+	if !e.renewGrant(s, v, e.env.NowMS()) {
+		s.conn.closing = true
+	}
+	s.handoff.mustRelocate.Store(false)
+	switch passing := s.handoff.subscriptions != nil; {
+	case s.conn.closing:
+	case (passing || s.Subscribed()) && e.leavesFor(s, v, &s.auth.grant):
 		s.handoff.wanted = s.auth.grant
 		e.prepareHandoff(s, nil, false)
+	case passing: // The namespace has moved again, so the session has missed a placement.
+		e.stats.handoffs.closed.Add(1)
+		s.conn.closing = true
 	}
 }
 
@@ -122,7 +129,7 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 	}
 	if e.leavesFor(s, v, &s.auth.grant) {
 		s.handoff.subscriptions = list
-		s.handoff.displaced.Store(true)
+		s.handoff.mustRelocate.Store(true)
 		return nil
 	}
 	r, placed := &s.ns.state.hub.retained, s.place.admission.Placement

@@ -139,6 +139,9 @@ func (e *Executor) forgetNamespace(st *namespaceState) {
 		e.stats.deleted.plus(&c, 1)
 		st.scripts.Close()
 		st.libraries.Close()
+		st.hub.retained.mu.Lock()
+		defer st.hub.retained.mu.Unlock()
+		st.hub.dropRetained()
 	}
 }
 

@@ -107,12 +107,12 @@ func (c *conn) begin() {
 // serve runs the connection on the calling goroutine until the connection closes or moves to an event loop. It first
 // sends any replies that an event loop has left unsent, and executes cmds, which may be empty.
 func (c *conn) serve(cmds []redcon.Command) {
-	parked := false // An event loop or another conn has taken over the socket.
+	takenOver := false // An event loop or another conn has taken over the socket.
 	defer func() {
 		if r := recover(); r != nil {
 			c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 		}
-		if !parked {
+		if !takenOver {
 			c.close()
 		}
 	}()
@@ -140,7 +140,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		c.barrier.executed()
 		cmds = nil
 		if h := c.session.TakeHandoff(); h != nil {
-			parked = c.handOff(h)
+			takenOver = c.handOff(h)
 			return
 		}
 		if err != nil || !c.endPipeline() {
@@ -152,7 +152,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if c.reader.large() {
 			c.parkDelay = parkAfter // A client that sends large commands would delay the other connections of an event loop.
 		}
-		if parked = c.park(); parked {
+		if takenOver = c.park(); takenOver {
 			return
 		}
 		c.startPushes()
@@ -163,7 +163,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 // next reads the next pipeline, which is empty if the session must follow its namespace first. ok is false if the
 // connection must be closed.
 func (c *conn) next() (cmds []redcon.Command, ok bool) {
-	for !c.session.Displaced() {
+	for !c.session.MustRelocate() {
 		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 		if err == nil {
 			return cmds, true

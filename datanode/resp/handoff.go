@@ -30,8 +30,13 @@ import (
 //   - If the other node returns the session, the proxy stops copying input and ends the stream. The input that comes
 //     back precedes what is still in the client's socket, so every byte is executed once, and in order.
 
-// proxyBytes is the size of each of a proxy's two buffers.
-const proxyBytes = 16 << 10
+const (
+	// proxyBytes is the size of each of a proxy's two buffers.
+	proxyBytes = 16 << 10
+	// returnedBytesPerSecond limits the input that comes back for one connection. A long pipeline that changes its token
+	// again and again travels back and forth each time, and would otherwise fill the connection between the nodes.
+	returnedBytesPerSecond = 64 << 20
+)
 
 // handOff passes the session to another node, and copies bytes until the connection ends or the session returns. If no
 // node takes the session, the client gets errors. If handOff returns true, a new conn has taken over the socket. Otherwise
@@ -57,9 +62,10 @@ func (c *conn) handOff(h *command.Handoff) (replaced bool) {
 	if c.link.Store(link); c.closed() {
 		return false
 	}
-	closed := s.Executor.Detach(c.session, h)
+	s.Executor.Detach(c.session, h)
+	ended := s.Executor.CountProxy()
 	returned := c.proxy(link, h)
-	if closed(); !returned {
+	if ended(); !returned {
 		c.discardInput()
 		return false
 	}
@@ -153,10 +159,20 @@ func (c *conn) copyInput(link *handoff.Link, buf []byte, replied *atomic.Bool) e
 	return nil
 }
 
+// finishOutput waits until a detached session's replies and its last push message are sent, and reports whether that has
+// worked. Nothing else writes to the connection afterwards.
+func (c *conn) finishOutput() bool {
+	if !c.finishSending() {
+		return false
+	}
+	c.out.routines.Wait()
+	return !c.closed()
+}
+
 // copyReplies sends the replies that are still queued on this node, and then copies those of the other node. It returns
 // the error that has ended the copy.
 func (c *conn) copyReplies(link *handoff.Link) error {
-	if !c.finishSending() {
+	if !c.finishOutput() {
 		return errEvicted
 	}
 	c.out.blockedSince.Store(0)
@@ -204,6 +220,10 @@ func (c *conn) takeBack(link *handoff.Link) bool {
 		next.refuseHandoff(next.reader.skipCommands()-int(state.GetQueued()), err)
 		next.close()
 		return true
+	}
+	select {
+	case <-time.After(time.Duration(len(next.reader.unparsed())) * time.Second / returnedBytesPerSecond):
+	case <-s.commands.Done():
 	}
 	go next.serve(nil)
 	return true

@@ -63,6 +63,9 @@ func (c *conn) streamInput() {
 
 // readStream blocks until the stream has input. Like socketReader, it marks the connection only for the read itself.
 func (c *conn) readStream(b []byte) (int, error) {
+	if c.stream.Held() == 0 {
+		c.barrier.setMarked(false)
+	}
 	if _, err := c.stream.Read(nil); err != nil {
 		return 0, err
 	}
@@ -77,10 +80,10 @@ func (c *conn) readStream(b []byte) (int, error) {
 // So the input is buffered here until the proxy ends it.
 func (c *conn) returnToProxy(h *command.Handoff) {
 	s := c.server
-	s.Executor.Detach(c.session, h)()
+	s.Executor.Detach(c.session, h)
 	var sending sync.WaitGroup
 	sending.Go(func() {
-		if !c.finishSending() || s.Handoffs.Return(c.stream, h.Session) != nil {
+		if !c.finishOutput() || s.Handoffs.Return(c.stream, h.Session) != nil {
 			c.end()
 		}
 	})

@@ -48,8 +48,10 @@ const (
 	payloadBytesMax = 16 << 10
 	// windowBytes limits the unread bytes in one direction of a stream. A stream's rate is at most a window per round trip.
 	windowBytes = 256 << 10
-	// queueBytesMax limits the frames that wait to be written. It bounds how long bulk streams delay another stream.
+	// queueBytesMax limits the frames that wait to be written. Writes of up to shortWriteBytes may use as much again, so
+	// that bulk streams can't keep ordinary commands out of the queue.
 	queueBytesMax   = 256 << 10
+	shortWriteBytes = 4 << 10
 	readBufferBytes = 64 << 10
 	// With less than gatherBytes queued, the writing goroutine first lets the other runnable goroutines add their frames.
 	gatherBytes = 16 << 10

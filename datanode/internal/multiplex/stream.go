@@ -186,7 +186,11 @@ func (s *Stream) Offer(b []byte) (int, error) {
 }
 
 func (s *Stream) offer(b []byte) (n int, err error) {
-	for n < len(b) && s.writeErr == nil && s.credit > 0 && len(s.conn.queue) < queueBytesMax {
+	limit := queueBytesMax
+	if len(b) <= shortWriteBytes {
+		limit *= 2
+	}
+	for n < len(b) && s.writeErr == nil && s.credit > 0 && len(s.conn.queue) < limit {
 		size := min(len(b)-n, s.credit, payloadBytesMax)
 		s.conn.enqueue(frameData, s.id, size, b[n:n+size])
 		n, s.credit = n+size, s.credit-size
