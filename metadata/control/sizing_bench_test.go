@@ -68,10 +68,6 @@ func BenchmarkSizing(b *testing.B) {
 		measure(b, fmt.Sprint("report of ", active), receive)
 	}
 	measure(b, "controller pass", func(b *testing.B) { c.step(b.Context(), term) })
-	measure(b, "choice of a group", func(b *testing.B) {
-		_, err := ChooseGroup(b.Context(), state, c.Reports, 0, nil)
-		must(b, err)
-	})
 }
 
 // measure runs f as a sub-benchmark that also reports the process's CPU time, which other load on the machine affects less.
