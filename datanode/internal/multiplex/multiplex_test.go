@@ -12,8 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // pair is both ends of a connection.
@@ -57,7 +58,7 @@ func expectRead(t *testing.T, s *Stream, want string, wantErr error) {
 
 // Many streams echo several windows at once, in pieces of random sizes. A sink takes a random part of what it is offered.
 func TestStreamsCarryTheirBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := newPair(t)
 		var wg sync.WaitGroup
 		for seed := range byte(12) {
@@ -91,14 +92,14 @@ func TestStreamsCarryTheirBytes(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if synctest.Wait(); p.held.Load() != 0 || len(p.near.streams)+len(p.far.streams) != 0 {
+		if bubbletest.Wait(); p.held.Load() != 0 || len(p.near.streams)+len(p.far.streams) != 0 {
 			t.Errorf("%d bytes and %d streams are left", p.held.Load(), len(p.near.streams)+len(p.far.streams))
 		}
 	})
 }
 
 func TestUnreadStreamHoldsOneWindowAndDelaysNoOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := newPair(t)
 		flood, unread := p.open(t)
 		var wg sync.WaitGroup
@@ -107,7 +108,7 @@ func TestUnreadStreamHoldsOneWindowAndDelaysNoOther(t *testing.T) {
 				t.Errorf("wrote %d bytes, %v", n, err)
 			}
 		})
-		if synctest.Wait(); unread.Held() != windowBytes || p.held.Load() != windowBytes {
+		if bubbletest.Wait(); unread.Held() != windowBytes || p.held.Load() != windowBytes {
 			t.Errorf("the stream holds %d bytes, and all hold %d", unread.Held(), p.held.Load())
 		}
 		near, far := p.open(t)
@@ -121,7 +122,7 @@ func TestUnreadStreamHoldsOneWindowAndDelaysNoOther(t *testing.T) {
 }
 
 func TestMarksDeadlinesAndEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := newPair(t)
 		near, far := p.open(t)
 		_ = far.SetReadDeadline(time.Now().Add(time.Hour)) // Heartbeats keep the idle connection open.
@@ -157,7 +158,7 @@ func frame(kind byte, id uint64, length int) []byte {
 
 // runWith gives a Conn its input, after which the peer is silent. It returns why the Conn has ended.
 func runWith(t *testing.T, input []byte) (err error) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		var held atomic.Int64
 		var streams []*Stream
