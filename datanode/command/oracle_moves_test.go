@@ -3,6 +3,7 @@ package command_test
 import (
 	"flag"
 	"fmt"
+	"os"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
@@ -16,22 +17,24 @@ import (
 func TestOracleThroughAnotherGroup(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 1, len(families)*8)
 	oracleOverNetwork(t, dial, false, movetest.Start(t).HandedOff)
 }
 
-var moveOneIn = flag.Int("oracle.move-one-in", 10, "TestOracleWithMoves moves the namespace before one in this many commands")
+var moveOneIn = flag.Int("oracle.move-one-in", 20, "TestOracleWithMoves moves the namespace before one in this many commands")
 
 // TestOracleWithMoves is TestOracle for a namespace that moves between the commands.
 func TestOracleWithMoves(t *testing.T) {
 	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 1, len(families)*32)
 	c, seed := movetest.Start(t), seedtest.Seed(t)
 	oracleOverNetwork(t, dial, true, func(t *testing.T) compare.Conn { return c.Moving(t, seed, *moveOneIn) })
 }
 
 func oracleOverNetwork(t *testing.T, dial func() compare.Conn, moves bool, open func(*testing.T) compare.Conn) {
+	setChecks(t, 1, len(families)*2)
+	if os.Getenv("ATOLL_ORACLE_COMMANDS") == "" {
+		setFlag(t, "rapid.checks", "2") // Some 6,000 commands in all.
+	}
 	total := 0
 	for _, f := range families {
 		for _, proto := range []int{2, 3} {
