@@ -11,6 +11,9 @@ var moveNodeBugs = []bug{
 	{"movenode/arrival", "the target asks for the switch before its replicas have the copy", nemesisMoves + "sealed,target-primary,isolate", "namespace_refused", []edit{
 		{"datanode/store/move_write.go", `tx.durability = Durable`, `if !planted { tx.durability = Durable }`},
 	}},
+	{"movenode/leftover", "a group reports a stale copy as dropped, and keeps it", nemesisMoves + "copying,source-replica,stop", "a copy is left over", []edit{
+		{"datanode/internal/move/worker.go", `	if next == c {`, `	if next == c || planted {`},
+	}},
 	{"movenode/successor", "a metadata leader runs no moves that were queued before its election", "integration TestDrainSurvivesLeaderChange", "finishing the drain", []edit{
 		{"metadata/control/moves.go", `if scheduler == nil || scheduler.term != term {`, `if scheduler == nil || scheduler.term != term { for range c.node.State().Moving() { if planted { return } }`},
 	}},
