@@ -162,8 +162,11 @@ func (w *world) reseal(g int) {
 	if c, ok := Reseal(me.primary.view.admission(g), me.primary.rows.Copy); ok && !me.leased {
 		me.primary.commit(c)
 	}
-	// From now on, restored metadata is no excuse for serving the stale copy.
-	if me.primary.view == w.now && w.now.history == "h1" && w.now.placement.GetMove() == nil && !me.leased {
+	// From now on, restored metadata must not bring the stale copy back. A copy that a forced promotion has revived after
+	// its drop is no longer listed, so it stays unsealed.
+	p := w.now.placement
+	revived := Owner(p) != groupID(g) && StaleIn(p, groupID(g)) == nil
+	if me.primary.view == w.now && w.now.history == "h1" && p.GetMove() == nil && !me.leased && !revived {
 		me.sealLost = false
 	}
 }
@@ -295,12 +298,16 @@ func (w *world) assign(to int) {
 		}
 		w.acked &= chosen.writes
 	}
+	beginEmpty := !copies[groupID(to)].IsComplete()
+	if beginEmpty { // The operator accepts that. The group may have a listed copy, and drop it before it sees the assignment.
+		w.acked = 0
+	}
 	for g := range w.groups {
 		// A command that is still running began before the assignment, so it counts as part of the discarded history.
 		w.groups[g].primary.idle, w.groups[g].sealLost = w.now.revision, false
 	}
 	if !serves || to != owner {
-		p = Assign(p, groupID(to), !copies[groupID(to)].IsComplete(), w.moment())
+		p = Assign(p, groupID(to), beginEmpty, w.moment())
 	}
 	w.change(Discard(p, []uint32{groupID(1 - to)}, 0, w.moment()), nil)
 	w.accepted = true // The owner refuses the namespace until it has adopted its copy.
