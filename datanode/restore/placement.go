@@ -78,7 +78,7 @@ func (o *restoreJob) checkSource(rows *store.Store) error {
 	if errors.Is(err, placement.ErrSealed) {
 		reason = "it was being switched to another group; choose a time a few seconds earlier or later"
 	}
-	if o.view.Namespace(o.source) == nil {
+	if o.view.Namespace(o.source) == nil && !o.request.GetGroupNamed() {
 		reason = "the record of its moves was purged with it; find its group at that time in the audit log (switch-move), and repeat the command with --group"
 	}
 	return fmt.Errorf("group %d wasn't serving namespace %s %s: %s", o.group, o.request.GetSource(), o.when(), reason)

@@ -130,6 +130,7 @@ func plannable(state *raftfsm.State, reports []control.Report, selector []raftfs
 func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balance.Namespace, error) {
 	var list []balance.Namespace
 	var ids []uint64
+	matching := make(map[string]map[uint32]bool) // The groups that match each selector.
 	for n := range state.AllNamespaces() {
 		if n.State != atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
 			continue
@@ -138,8 +139,16 @@ func (a *api) namespaceLoads(ctx context.Context, state *raftfsm.State) ([]balan
 		if placement.Moving(n.Placement) {
 			one.Group, one.Pinned = n.Placement.Request.Target, true
 		}
-		if len(n.Placement.GetSelector()) > 0 {
-			one.Allows = func(group uint32) bool { return raftfsm.MatchesSelector(n, state.Group(group)) }
+		if selector := n.Placement.GetSelector(); len(selector) > 0 {
+			key := fmt.Sprint(selector)
+			if matching[key] == nil {
+				matching[key] = make(map[uint32]bool)
+				for g := range state.Groups() {
+					matching[key][g.Id] = raftfsm.MatchesSelector(n, g)
+				}
+			}
+			groups := matching[key]
+			one.Allows = func(group uint32) bool { return groups[group] }
 		}
 		list, ids = append(list, one), append(ids, n.Id)
 	}

@@ -16,7 +16,7 @@ const strayCopiesMax = 1024
 type Copies struct {
 	Refused  bool                      // The owner's primary has reported that it can't serve the namespace.
 	Adopting bool                      // It will serve the namespace once it has carried out an assignment.
-	ByGroup  map[uint32]placement.Copy // the owner's copy, the stray ones, and the listed ones that a switch left behind
+	ByGroup  map[uint32]placement.Copy // the owner's copy, the stray ones that may be newer, and the listed ones that a switch left behind
 	Stray    []uint32                  // the groups other than the owner that have a stray copy
 	Unknown  []uint32                  // the groups with nodes whose primary has not reported on the namespace's present record
 }
@@ -35,7 +35,7 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 		all := report.StrayCopies
 		cutOff := stray == nil && len(all) >= strayCopiesMax && all[len(all)-1].NamespaceId < n.Id
 		switch {
-		case !report.Live || report.State < atollpb.NodeState_NODE_STATE_SERVING || report.ViewRevision < max(n.ModifiedRevision, g.Epoch) || cutOff:
+		case !report.Live || report.State < atollpb.NodeState_NODE_STATE_SERVING || report.ViewRevision < max(n.ModifiedRevision, g.Epoch) || report.StrayCopiesPending || cutOff:
 			c.Unknown = append(c.Unknown, g.Id)
 		case stray != nil && owns:
 			c.Refused, c.ByGroup[g.Id] = true, placement.CopyOf(stray)
@@ -44,6 +44,12 @@ func CopiesOf(state *raftfsm.State, reports []Report, n *atollpb.Namespace) Copi
 			c.Stray, c.ByGroup[g.Id] = append(c.Stray, g.Id), placement.CopyOf(stray)
 		case owns:
 			c.ByGroup[g.Id] = placement.Copy{Move: p.GetPlacedBy(), History: history}
+		}
+	}
+	// The metadata knows how its own moves ended. A copy of theirs that a failover has revived is stale, even if unsealed.
+	for _, g := range c.Stray {
+		if _, known := c.ByGroup[placement.Owner(p)]; known && !c.Refused && c.ByGroup[g].History == history {
+			delete(c.ByGroup, g)
 		}
 	}
 	return c

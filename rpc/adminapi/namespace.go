@@ -87,7 +87,7 @@ type CreateNamespace struct {
 	// Eviction makes the namespace a cache.
 	Eviction string `json:"eviction,omitempty" minLength:"1" doc:"noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl; the default is noeviction, and any other policy needs a hard limit on bytes or keys" example:"allkeys-lru"`
 	// Without Group and GroupSelector, the namespace goes to one of the groups with the most room.
-	Group         uint32            `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"id of the group that is to own the namespace; the default is the group with the most room" example:"1"`
+	Group         uint32            `json:"group,omitempty" minimum:"1" maximum:"1000000" doc:"id of the group that is to own the namespace; the default is one of the groups with the most room" example:"1"`
 	GroupSelector map[string]string `json:"group_selector,omitempty" doc:"only a group with all of these labels may own the namespace" example:"{\"disk\":\"nvme\"}"`
 	ClusterMode   bool              `json:"cluster_mode,omitempty" doc:"clients see a Redis Cluster with one shard, and get MOVED from nodes that don't serve the namespace"`
 }

@@ -1571,9 +1571,10 @@ type NodeReport struct {
 	Moves               []*MoveProgress   `protobuf:"bytes,38,rep,name=moves,proto3" json:"moves,omitempty"`                                                                // only from a primary: the open moves of which its group is the source or the target
 	// Only from a primary, the first 1,024 by namespace id: the copies that disagree with its view. Those are the namespaces that the group owns but refuses (other
 	// than for the seal of an open move), and the copies that it holds although it isn't the owner, the target of the open move, or able to drop them.
-	StrayCopies   []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	StrayCopies        []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
+	StrayCopiesPending bool          `protobuf:"varint,40,opt,name=stray_copies_pending,json=strayCopiesPending,proto3" json:"stray_copies_pending,omitempty"` // a new primary, or one with restored metadata, has not checked its copies yet
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -1807,6 +1808,13 @@ func (x *NodeReport) GetStrayCopies() []*CopyReport {
 		return x.StrayCopies
 	}
 	return nil
+}
+
+func (x *NodeReport) GetStrayCopiesPending() bool {
+	if x != nil {
+		return x.StrayCopiesPending
+	}
+	return false
 }
 
 // MoveProgress is a primary's view of an open move. The leader aborts a move whose phase and bytes_copied stay the same for a minute on both sides.
@@ -4635,7 +4643,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
 	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
-	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xf5\b\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xa7\t\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -4669,7 +4677,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x06health\x18$ \x01(\v2\x14.atoll.v1.DataHealthR\x06health\x12%\n" +
 	"\x04disk\x18% \x01(\v2\x11.atoll.v1.DiskUseR\x04disk\x12,\n" +
 	"\x05moves\x18& \x03(\v2\x16.atoll.v1.MoveProgressR\x05moves\x127\n" +
-	"\fstray_copies\x18' \x03(\v2\x14.atoll.v1.CopyReportR\vstrayCopies\"\xf7\x01\n" +
+	"\fstray_copies\x18' \x03(\v2\x14.atoll.v1.CopyReportR\vstrayCopies\x120\n" +
+	"\x14stray_copies_pending\x18( \x01(\bR\x12strayCopiesPending\"\xf7\x01\n" +
 	"\fMoveProgress\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12)\n" +

@@ -40,6 +40,10 @@ func (w *Worker) track(t *transfer) (untrack func()) {
 			delete(w.transfers, t)
 			w.ended = append(w.ended, t.namespace)
 		})
+		select {
+		case w.transferEnded <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -94,6 +98,16 @@ func (w *Worker) setStray(id uint64, stray bool) {
 		NamespaceId: id, Phase: uint32(c.Phase), Move: c.Move, SealedBy: c.SealedBy, History: c.History,
 		Keys: uint64(max(w.primary.store.Usage(id).Keys, 0)),
 	}
+}
+
+// Checked reports whether the worker has looked for stray copies in the node's present role and metadata history.
+func (w *Worker) Checked() bool {
+	now := w.asPrimary(w.cfg.Views.Current())
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	was := w.checked
+	return now.store == nil || now.store == was.store && now.epoch == was.epoch &&
+		now.view.Cluster().GetMetadataHistoryId() == was.view.Cluster().GetMetadataHistoryId()
 }
 
 // Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are

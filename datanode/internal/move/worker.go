@@ -51,9 +51,12 @@ type Worker struct {
 	sending map[uint64]*sender
 	senders sync.WaitGroup
 
+	transferEnded chan struct{} // Wakes Run.
+
 	mu        sync.Mutex
 	transfers map[*transfer]bool             // Those in progress, in either direction.
 	strays    map[uint64]*atollpb.CopyReport // By namespace.
+	checked   primary                        // The role for which strays is complete.
 	// The namespaces whose transfer has ended since Run last looked. The transfer may have changed the copy after the
 	// last change of the view, as a late seal does.
 	ended []uint64
@@ -62,7 +65,7 @@ type Worker struct {
 // NewWorker returns a Worker. Call Run on it.
 func NewWorker(c Config) *Worker {
 	return &Worker{
-		cfg: c, pending: make(map[uint64]bool), sending: make(map[uint64]*sender),
+		cfg: c, pending: make(map[uint64]bool), sending: make(map[uint64]*sender), transferEnded: make(chan struct{}, 1),
 		transfers: make(map[*transfer]bool), strays: make(map[uint64]*atollpb.CopyReport),
 	}
 }
@@ -113,6 +116,7 @@ func (w *Worker) Run(ctx context.Context) {
 			return
 		case <-viewChanged:
 		case <-roleChanged:
+		case <-w.transferEnded:
 		case <-tick.C:
 		}
 	}
@@ -141,6 +145,7 @@ func (w *Worker) followView() {
 	}
 	w.mu.Lock()
 	clear(w.strays)
+	w.checked = primary{}
 	w.mu.Unlock()
 	if now.store == nil {
 		return
@@ -156,7 +161,8 @@ func (w *Worker) followView() {
 }
 
 // reconcile brings the pending namespaces in line with the view. It reports stray copies, and starts and stops
-// transfers first, because the other steps wait for the disk and for the metadata service.
+// transfers first, because the other steps wait for the disk and for the metadata service. Of those steps, clearing seals
+// comes first, because clients wait for it.
 func (w *Worker) reconcile(ctx context.Context) {
 	p, ids := w.primary, slices.Sorted(maps.Keys(w.pending))
 	for _, id := range ids {
@@ -170,8 +176,11 @@ func (w *Worker) reconcile(ctx context.Context) {
 			w.startSending(ctx, id, a)
 		}
 	}
+	w.mu.Lock()
+	w.checked = p
+	w.mu.Unlock()
 	began := time.Now()
-	for _, id := range ids {
+	for _, id := range p.sealedFirst(ids) {
 		// Don't let many slow steps delay the next transfer. The remaining namespaces stay pending.
 		if ctx.Err() != nil || time.Since(began) > recheckEvery && w.cfg.Views.Current() != p.view {
 			return
@@ -184,6 +193,19 @@ func (w *Worker) reconcile(ctx context.Context) {
 			delete(w.pending, id)
 		}
 	}
+}
+
+// sealedFirst moves the namespaces whose seal is to be cleared to the front.
+func (p primary) sealedFirst(ids []uint64) []uint64 {
+	front := 0
+	for i, id := range ids {
+		a, _ := p.admission(id)
+		if _, ok := placement.Unseal(a, p.store.Copy(id)); ok {
+			ids[front], ids[i] = ids[i], ids[front]
+			front++
+		}
+	}
+	return ids
 }
 
 // reconcileCopy takes the steps that the view asks of the group's copy of a namespace. again is true if time alone may

@@ -45,7 +45,11 @@ func (f *finder) checkCopies(n *atollpb.Namespace) {
 	switch {
 	case c.Adopting:
 	case conflict != nil:
-		f.add(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes; its owner is group %d%s", conflict, owner, unknown),
+		var move uint64
+		for _, g := range conflict {
+			move = max(move, c.ByGroup[g].Move)
+		}
+		f.add(namespaceConflict, subject, fmt.Sprintf("has copies in the groups %v, and any of them may have its latest writes, depending on how move %d ended; its owner is group %d%s", conflict, move, owner, unknown),
 			fmt.Sprintf("atoll ns suspend %s, find the current copy as docs/namespace-moves.md describes, then %sGROUP --force and atoll ns resume %[1]s", n.Name, assign))
 	case c.Refused && newest != 0:
 		f.add(namespaceRefused, subject, fmt.Sprintf("is refused by its owner, group %d; group %d has the newest complete copy%s", owner, newest, unknown),

@@ -64,8 +64,16 @@ func TestFindMoveProblems(t *testing.T) {
 		},
 		{
 			"an unsealed copy beside the one that is served", func(c twoGroups) { c.stray(c.p2, placement.Complete, 3, 0) },
-			`namespace_conflict: has copies in the groups \[1 2\].*atoll ns suspend acme.*atoll ns assign acme --to GROUP --force.*`,
+			`namespace_conflict: has copies in the groups \[1 2\].*move 3 ended.*atoll ns suspend acme.*atoll ns assign acme --to GROUP --force.*`,
 		},
+		{"a dropped copy that a failover has revived", func(c twoGroups) {
+			c.stray(c.p2, placement.Complete, 3, 0)
+			c.p2.StrayCopies[0].History = c.State.Cluster().GetMetadataHistoryId()
+		}, `stray_copy: .*`},
+		{"a refused copy, and a primary that has not checked its own", func(c twoGroups) {
+			c.stray(c.n1, placement.Complete, 0, 3)
+			c.p2.StrayCopiesPending = true
+		}, `namespace_refused: .*the groups \[2\] have not reported.*`},
 		{"an unsealed copy beside a refused one", func(c twoGroups) {
 			c.stray(c.n1, placement.Complete, 2, 0)
 			c.stray(c.p2, placement.Complete, 3, 0)

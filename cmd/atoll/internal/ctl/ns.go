@@ -270,7 +270,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
 	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
 	c.Flags().StringVar(&clusterMode, "cluster-mode", "", "on (clients see a Redis Cluster with one shard) or off")
-	c.Flags().StringArrayVar(&selector, "group-selector", nil, "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; none removes that")
+	c.Flags().StringArrayVar(&selector, "group-selector", nil, "let it move only to groups with this label, KEY=VALUE; may be repeated, and replaces the selector; \"none\" removes the selector")
 	c.Flags().StringVar(&notify, "notify-events", "", "keyspace events to publish, in the letters of Redis' notify-keyspace-events; '' for none")
 	return c
 }
