@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
@@ -116,6 +117,9 @@ func (s *Store) updateCaches(rows []cachedRow) {
 // updateRowCache writes a row to the row cache, and reports whether the cache knew that the row already existed.
 func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	switch {
+	case r.ns.Copy().Phase == placement.Incoming: // A move's rows would evict those that other tenants use.
+		s.rowCache.Drop(n)
+		return false
 	case r.element:
 		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.ElementRow)
 	case r.member && len(r.value) > rowcache.WriteThroughMax && isPiece(r.key):

@@ -13,8 +13,11 @@ import (
 )
 
 const (
-	// ExportBatchBytes is the size at which an Export ends a batch. A batch exceeds it by at most one row.
+	// ExportBatchBytes is the size at which an Export ends a batch of the log. A batch exceeds it by at most one row.
 	ExportBatchBytes = 128 << 10
+	// exportRowsBytes is the same for a range of rows. Reading or writing a batch delays other tenants' commands, so it
+	// should take about as long as one of those.
+	exportRowsBytes = 16 << 10
 	// exportScanBytes limits the log that one call of Export.Log reads, which may all belong to other namespaces.
 	exportScanBytes = 1 << 20
 )
@@ -114,7 +117,7 @@ func (x *Export) Rows() (batch []byte, err error) {
 	var next []byte
 	work := yieldBudget{yield: s.opts.Yield}
 	for k, v := range s.scanRows(x.nextRow, x.endRow) {
-		if len(x.batch.records) >= ExportBatchBytes {
+		if len(x.batch.records) >= exportRowsBytes {
 			next = bytes.Clone(k)
 			break
 		}

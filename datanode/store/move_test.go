@@ -240,6 +240,23 @@ func TestMoveBackForgetsCachedRows(t *testing.T) {
 	}
 }
 
+func TestIncomingRowsAreNotCached(t *testing.T) {
+	a, b, key := storetest.Open(t), storetest.Open(t), []byte("k")
+	write(t, a, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), key, str("v")) })
+	for _, step := range (&storeMove{t: t, id: 10, from: a, to: b}).steps() {
+		step()
+	}
+	before, _ := b.Read()
+	read(b, tenant, func(tx *store.Tx) {
+		if _, ok := tx.Get(tx.DB(0), key); !ok {
+			t.Error("the key has not arrived")
+		}
+	})
+	if after, _ := b.Read(); after.RowHits != before.RowHits {
+		t.Error("the move has put its row into the row cache")
+	}
+}
+
 func TestCopyRefusesTransactions(t *testing.T) {
 	moving := &atollpb.Placement{Move: &atollpb.Move{Id: 10, Target: 2}}
 	for _, c := range []struct {

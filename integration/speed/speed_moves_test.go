@@ -19,6 +19,7 @@ import (
 
 var (
 	speedMoves    = flag.Int("speed.moves", 100, "moves of a small namespace whose pauses are measured; a large one is moved a tenth as often")
+	speedMoveRate = flag.Uint64("speed.move-rate", 0, "bound on the rate of moves, in MiB per second; 0 for none")
 	speedMoveKeys = flag.Int("speed.move-keys", 1_000_000, "keys of the large namespace that is moved")
 )
 
@@ -92,7 +93,7 @@ func (m *mover) move() (took time.Duration) {
 	var began time.Time
 	m.meta.Until("accepting the move", func(ctx context.Context) error { // It waits for the reports of both primaries.
 		began = time.Now()
-		_, err := m.admin.MoveNamespace(ctx, "acme", adminapi.MoveNamespace{To: uint32(m.owner + 1)})
+		_, err := m.admin.MoveNamespace(ctx, "acme", adminapi.MoveNamespace{To: uint32(m.owner + 1), BytesPerSecond: *speedMoveRate << 20})
 		return err
 	})
 	for ; ; time.Sleep(cluster.PollEvery) { // The controller ends a move that makes no progress.
