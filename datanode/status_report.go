@@ -47,8 +47,7 @@ func (r *reportSource) Report() *atollpb.NodeReport {
 		r.lag.record(time.Now(), s.Log().State())
 	}
 	report := r.n.buildReport(&r.purges)
-	report.StrayCopiesPending = !r.n.moves.Checked()
-	report.Moves, report.StrayCopies = r.n.moves.Report()
+	report.Moves, report.StrayCopies, report.StrayCopiesPending = r.n.moves.Report()
 	report.Health = r.n.health()
 	if s := r.n.member.Store(); s != nil {
 		report.Health.ImportIdleMs = r.imports.idle(s, report.ImportingNamespaces, time.Now())

@@ -140,6 +140,24 @@ func TestSlowSubscriberAtAMove(t *testing.T) {
 	publisher.expect("EXISTS injected", "0")
 }
 
+// A blocked command's timeout doesn't start again in the new group, so it ends although the namespace keeps moving.
+func TestBlockedCommandTimesOutDuringMoves(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	groups := cluster.StartGroups(t, 1, 1)
+	s := openSession(t, groups[0].Nodes[0], groups[0].CreateNamespace("acme"))
+	s.send("BLPOP jobs 3\r\n")
+	reply := make(chan string, 1)
+	go func() { reply <- s.readWithin() }()
+	for to := uint32(2); len(reply) == 0; to = 3 - to {
+		moveAndWait(groups[0].Meta, "acme", to)
+	}
+	if got := <-reply; got != "(nil)" {
+		t.Errorf("BLPOP got %q", got)
+	}
+}
+
 // readWithin is read with a new deadline. It returns the text of an error instead of ending the test.
 func (s rawSession) readWithin() string {
 	_ = s.Conn.SetDeadline(time.Now().Add(cluster.ReadyWait))
@@ -177,7 +195,7 @@ func waitingClients(t *testing.T, p *cluster.Process, token, suffix string) func
 	}
 	idle := open("SELECT 2", "OK", "CLIENT SETNAME idle", "OK", "SET k two", "OK")
 	multi, watch := open("MULTI", "OK", "SET lost 1", "QUEUED"), open("WATCH k", "OK")
-	closed := []rawSession{open("HELLO 3", "proto", "CLIENT TRACKING ON", "OK"), open("MONITOR", "OK")}
+	closed := []rawSession{open("SUBSCRIBE +switch-master", "subscribe"), open("HELLO 3", "proto", "CLIENT TRACKING ON", "OK"), open("MONITOR", "OK")}
 	pop, read := open(), open("XADD stream"+suffix+" 1-1 f old", "1-1")
 	pop.send("BLPOP jobs" + suffix + " 0\r\nPING\r\n")
 	read.send("XREAD BLOCK 0 STREAMS stream" + suffix + " $\r\n")

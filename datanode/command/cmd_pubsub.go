@@ -65,6 +65,9 @@ func subscribing(kind int) func(*Ctx) {
 			c.Fail(refusal)
 			return
 		}
+		if areSentinelEvents(names) {
+			c.Session.pubsub.sentinelEvents.Store(true)
+		}
 		p := c.pushesFor()
 		for _, name := range names {
 			if c.Session.subscribe(h, p, kind, name) {

@@ -202,7 +202,7 @@ func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 	s.conn.closing = true
 }
 
-// Detach ends a session on this node after another node has taken it. Its connection's buffers still count for the
+// Detach ends a session on this node when it continues on another. Its connection's buffers still count for the
 // namespace of h.Grant.
 func (e *Executor) Detach(s *Session, h *Handoff) {
 	e.sessions.Remove(s)

@@ -118,14 +118,15 @@ func (e *Executor) prepareArrival(st *namespaceState, ns *tenant.Namespace) {
 	}
 }
 
-// boundToNode reports whether the session receives invalidations or a stream from this node, and so can't follow its
+// boundToNode reports whether the session receives invalidations, Sentinel events or a stream from this node, and so can't follow its
 // namespace without missing some. Any goroutine may call it.
 //
 // In cluster mode a client tracks keys on each node separately, so followMove only has to empty its cache. Closing the
 // connection would fail the writes of clients that always track, such as rueidis.
 func (s *Session) boundToNode(clusterMode bool) bool {
-	tracks := s.tracking.mode() != nil && !clusterMode || s.tracking.isRedirectTarget.Load() && s.Subscribed()
-	return !s.Peer.Sentinel && (tracks || s.push.monitoring.Load() || s.place.exporting.Load())
+	tracks := s.tracking.mode() != nil && !clusterMode
+	listens := s.Subscribed() && (s.tracking.isRedirectTarget.Load() || s.pubsub.sentinelEvents.Load())
+	return !s.Peer.Sentinel && (tracks || listens || s.push.monitoring.Load() || s.place.exporting.Load())
 }
 
 // checkOwner refuses a command that needs the data or the channels of a namespace that this node doesn't serve.

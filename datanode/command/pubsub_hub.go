@@ -87,10 +87,12 @@ type subscription struct {
 
 // pubsubState is a session's side of pub/sub.
 type pubsubState struct {
-	subs      *subscriptions // Nil until the session subscribes to something.
-	counts    [subscriptionKinds]atomic.Int64
-	onPublish func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by OnPublish.
-	synced    bool                         // onPublish was called in this pipeline.
+	subs   *subscriptions // Nil until the session subscribes to something.
+	counts [subscriptionKinds]atomic.Int64
+	// sentinelEvents is set once the session has subscribed to Sentinel events, which each node announces by itself.
+	sentinelEvents atomic.Bool
+	onPublish      func() func(context.Context) // Keeps a PUBLISH from overtaking earlier SUBSCRIBE commands. Set by OnPublish.
+	synced         bool                         // onPublish was called in this pipeline.
 }
 
 // count returns the number that SUBSCRIBE and PSUBSCRIBE report. It excludes shard channels.

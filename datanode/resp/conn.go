@@ -113,6 +113,9 @@ func (c *conn) serve(cmds []redcon.Command) {
 			c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 		}
 		if !takenOver {
+			if h := c.session.TakeHandoff(); h != nil {
+				h.Release()
+			}
 			c.close()
 		}
 	}()

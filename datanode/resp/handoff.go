@@ -106,6 +106,7 @@ func (c *conn) proxy(link *handoff.Link, h *command.Handoff) (returned bool) {
 	out := bufio.NewWriterSize(link, proxyBytes)
 	c.writeUnexecuted(out, h)
 	_ = out.Flush() // If the link has failed, copyReplies ends the connection.
+	out.Reset(nil)  // A failed flush leaves bytes in the buffer, which copyInput reuses.
 	err := c.server.charge(c, 2*proxyBytes, false)
 	if err == nil {
 		err = c.copyInput(link, out.AvailableBuffer()[:proxyBytes], &replied)

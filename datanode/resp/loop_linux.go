@@ -219,7 +219,10 @@ func (c *conn) park() bool {
 	if c.account() != nil {
 		return false
 	}
-	l := loops[int(s.parked.Add(1))%len(loops)]
+	l := c.loop // That loop may still have a posted event for c, so c never changes its loop.
+	if l == nil {
+		l = loops[int(s.parked.Add(1))%len(loops)]
+	}
 	if c.stream != nil {
 		return c.parkStream(l)
 	}

@@ -285,7 +285,7 @@ func TestMoveThereAndBack(t *testing.T) {
 			t.Error("the stale copy was dropped during its grace period")
 		}
 		c.await("the drop", func() bool { return len(c.record().Stale) == 0 })
-		if moves, strays := c.nodes[2].worker.Load().Report(); c.nodes[2].keys() != 0 || len(moves)+len(strays) > 0 {
+		if moves, strays, _ := c.nodes[2].worker.Load().Report(); c.nodes[2].keys() != 0 || len(moves)+len(strays) > 0 {
 			t.Errorf("%d keys are left, and the report has %v and %v", c.nodes[2].keys(), moves, strays)
 		}
 	})
@@ -430,7 +430,7 @@ func TestTenantWritesFasterThanTheMove(t *testing.T) {
 // An owner without rows reports that, until an operator accepts an empty namespace.
 func TestAssignment(t *testing.T) {
 	runCluster(t, func(t *testing.T, c *testCluster) {
-		strays := func() int { _, list := c.nodes[2].worker.Load().Report(); return len(list) }
+		strays := func() int { _, list, _ := c.nodes[2].worker.Load().Report(); return len(list) }
 		assign := func(empty bool) {
 			c.change(func(p *atollpb.Placement, at placement.Moment) (*atollpb.Placement, error) {
 				return placement.Assign(p, 2, empty, at), nil

@@ -100,21 +100,15 @@ func (w *Worker) setStray(id uint64, stray bool) {
 	}
 }
 
-// Checked reports whether the worker has looked for stray copies in the node's present role and metadata history.
-func (w *Worker) Checked() bool {
+// Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
+// sorted by namespace. pending is true until the worker has checked all copies in the present epoch and metadata history.
+func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport, pending bool) {
 	now := w.asPrimary(w.cfg.Views.Current())
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was := w.checked
-	return now.store == nil || now.store == was.store && now.epoch == was.epoch &&
-		now.view.Cluster().GetMetadataHistoryId() == was.view.Cluster().GetMetadataHistoryId()
-}
-
-// Report returns the progress of this node's transfers, and its copies that disagree with the view. Both lists are
-// sorted by namespace.
-func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.CopyReport) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	pending = now.store != nil && (now.store != was.store || now.epoch != was.epoch ||
+		now.view.Cluster().GetMetadataHistoryId() != was.view.Cluster().GetMetadataHistoryId())
 	for t := range w.transfers {
 		m := &atollpb.MoveProgress{
 			NamespaceId: t.namespace, MoveId: t.move, Phase: t.phase, BytesCopied: t.copied, BytesExpected: t.expected, LagBytes: t.lagBytes,
@@ -129,5 +123,5 @@ func (w *Worker) Report() (moves []*atollpb.MoveProgress, strays []*atollpb.Copy
 	for _, id := range ids[:min(len(ids), straysMax)] {
 		strays = append(strays, w.strays[id])
 	}
-	return moves, strays
+	return moves, strays, pending
 }

@@ -56,7 +56,7 @@ type Worker struct {
 	mu        sync.Mutex
 	transfers map[*transfer]bool             // Those in progress, in either direction.
 	strays    map[uint64]*atollpb.CopyReport // By namespace.
-	checked   primary                        // The role for which strays is complete.
+	checked   primary                        // The store, epoch and view for which all copies have been checked.
 	// The namespaces whose transfer has ended since Run last looked. The transfer may have changed the copy after the
 	// last change of the view, as a late seal does.
 	ended []uint64
