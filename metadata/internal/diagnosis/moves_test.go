@@ -3,6 +3,7 @@ package diagnosis
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/internal/placement"
@@ -94,12 +95,12 @@ func TestFindMoveProblems(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := newTwoGroups(t)
 			tt.fault(c)
-			got := ""
+			var got strings.Builder
 			for _, p := range Find(c.Input) {
-				got += fmt.Sprintf("%s: %s; %s\n", p.Code, p.Summary, p.Action)
+				fmt.Fprintf(&got, "%s: %s; %s\n", p.Code, p.Summary, p.Action)
 			}
-			if !regexp.MustCompile("^" + tt.want + "\n?$").MatchString(got) {
-				t.Errorf("found %q, want %q", got, tt.want)
+			if !regexp.MustCompile("^" + tt.want + "\n?$").MatchString(got.String()) {
+				t.Errorf("found %q, want %q", &got, tt.want)
 			}
 		})
 	}
