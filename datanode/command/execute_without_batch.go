@@ -8,8 +8,8 @@ import (
 )
 
 // runWithoutBatch handles the first planned commands if they can't run in a local batch now. There are three such
-// cases: the commands go to the primary, they need no transaction, or they must wait until this replica has applied the
-// session's last write or a move's data.
+// cases: the commands go to the primary, they need no transaction, or they must wait for a move or until this replica has
+// applied the session's last write.
 //
 // runWithoutBatch then releases the store handle and returns the number of commands answered. In any other case it
 // does nothing, and handled is false.

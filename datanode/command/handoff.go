@@ -207,7 +207,7 @@ func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 func (e *Executor) Detach(s *Session, h *Handoff) {
 	e.sessions.Remove(s)
 	s.deauthenticate(e.env.Clock())
-	s.auth.grant = h.Grant
+	s.auth.grant, s.handoff.subscriptions = h.Grant, nil
 	s.info.mu.Lock()
 	s.info.grant = h.Grant
 	s.info.mu.Unlock()

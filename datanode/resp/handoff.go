@@ -135,7 +135,7 @@ func (c *conn) writeUnexecuted(w *bufio.Writer, h *command.Handoff) {
 		}
 	}
 	_, _ = w.Write(c.reader.remainder())
-	h.Commands = nil
+	h.Commands, h.Session = nil, nil // Neither is counted as client memory, and h lives as long as the proxy.
 	c.reader.discard()
 	c.session.Abandon()
 }
