@@ -104,8 +104,8 @@ var faults = []fault{
 		f.cut(f.victim, other)
 		f.cut(other, f.victim)
 		f.wait()
-		f.mend(f.victim, other)
-		f.mend(other, f.victim)
+		f.reconnect(f.victim, other)
+		f.reconnect(other, f.victim)
 	}},
 	{"make the machine's network slow and lossy", false, func(f *trouble) {
 		l := link{loss: f.rng.Float64() / 5, delay: time.Duration(f.rng.IntN(100)) * time.Millisecond, jitter: time.Duration(1+f.rng.IntN(100)) * time.Millisecond}
@@ -199,8 +199,8 @@ func (f *trouble) processes() []*process {
 	return slices.DeleteFunc(slices.Concat(f.meta, f.data), func(p *process) bool { return p.on.number != f.victim })
 }
 
-func (f *trouble) cut(from, to int)  { f.net.set(from, to, link{cut: true}) }
-func (f *trouble) mend(from, to int) { f.net.set(from, to, link{}) }
+func (f *trouble) cut(from, to int)       { f.net.set(from, to, link{cut: true}) }
+func (f *trouble) reconnect(from, to int) { f.net.set(from, to, link{}) }
 
 // losePages discards data that the killed data node hasn't fsynced.
 func (f *trouble) losePages() {
@@ -235,7 +235,7 @@ func (f *trouble) boot() {
 
 // back restores the machine's links to the other machines and to the clients.
 func (f *trouble) back() {
-	f.each(func(other int) { f.mend(f.victim, other); f.mend(other, f.victim) }, clients)
+	f.each(func(other int) { f.reconnect(f.victim, other); f.reconnect(other, f.victim) }, clients)
 }
 
 // each calls call for every machine except the victim, and then for the machines in more.

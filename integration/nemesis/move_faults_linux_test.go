@@ -136,7 +136,7 @@ func cutGroupsApart(f *trouble) {
 	}
 	between(f.cut)
 	f.wait()
-	between(f.mend)
+	between(f.reconnect)
 }
 
 func killMetadataNode(f *trouble) {
