@@ -126,7 +126,11 @@ func serve(t *testing.T, i *Identity, enrolled func(Peer) error) *server {
 	go func() { served <- g.Serve(s.mux.GRPC()) }()
 	t.Cleanup(func() {
 		g.Stop()
-		if err := errors.Join(<-served, s.mux.Close()); err != nil {
+		err := <-served
+		if errors.Is(err, grpc.ErrServerStopped) { // A test that needs only the handshake can end before Serve begins.
+			err = nil
+		}
+		if err := errors.Join(err, s.mux.Close()); err != nil {
 			t.Error(err)
 		}
 	})
