@@ -64,6 +64,7 @@ type NamespaceUsage struct {
 	Limited           uint64   `json:"limited" doc:"number of commands that a hard limit has refused or delayed since the nodes started"`
 	OverSoft          []string `json:"over_soft,omitempty" doc:"names of the soft limits that some live node reports as exceeded"`
 
+	LimitedAt     *time.Time        `json:"limited_at,omitempty" doc:"when a hard limit last refused or delayed a command; absent if that has not happened"`
 	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"percentage of each hard limit in use, rounded down, by name; connections and rates are limited per node, and the busiest node is reported"`
 }
 
@@ -72,6 +73,7 @@ type NamespaceUsage struct {
 type NamespaceList struct {
 	Revision   uint64      `json:"revision"`
 	Namespaces []Namespace `json:"namespaces"`
+	Total      int         `json:"total,omitempty" doc:"number of namespaces in the cluster that are not deleted, regardless of the filters"`
 	Next       string      `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; empty on the last page"`
 }
 

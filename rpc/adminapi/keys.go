@@ -1,0 +1,136 @@
+package adminapi
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+)
+
+// Text is a tenant's byte string, or a part of it, in the form that Escape returns.
+type Text struct {
+	Text      string `json:"text" doc:"UTF-8 text, in which \\xHH stands for one byte; any other backslash stands for itself"`
+	Bytes     uint64 `json:"bytes" doc:"length of the whole string"`
+	Truncated bool   `json:"truncated,omitempty" doc:"text is only a part of the string"`
+}
+
+// The types of keys.
+const (
+	TypeString    = "string"
+	TypeHash      = "hash"
+	TypeList      = "list"
+	TypeSet       = "set"
+	TypeSortedSet = "zset"
+	TypeStream    = "stream"
+	TypeJSON      = "json"
+	TypeBloom     = "bloom"
+)
+
+// Key describes one key of a namespace.
+type Key struct {
+	Name  Text   `json:"name"`
+	Type  string `json:"type" enum:"string,hash,list,set,zset,stream,json,bloom"`
+	TTLMs int64  `json:"ttl_ms,omitempty" doc:"milliseconds until the key expires; absent if it never does"`
+	Bytes uint64 `json:"bytes" doc:"size of the key and its value, as MEMORY USAGE reports it"`
+	Items uint64 `json:"items,omitempty" doc:"number of fields, elements, members or entries; absent for a string or a JSON document"`
+}
+
+// Database is a numbered database that has keys.
+type Database struct {
+	DB   uint32 `json:"db"`
+	Keys uint64 `json:"keys"`
+}
+
+// KeyList is one page of keys. A request examines a bounded number of keys, so a page that is short or empty may still
+// have a successor.
+type KeyList struct {
+	Keys      []Key      `json:"keys"`
+	Databases []Database `json:"databases" doc:"the namespace's databases that have keys"`
+	Next      string     `json:"next,omitempty" doc:"pass this as the after parameter to continue the scan, also after an empty page; absent when the scan is complete"`
+}
+
+// KeyValue is one page of a key's value.
+type KeyValue struct {
+	Key     Key     `json:"key"`
+	Text    *Text   `json:"text,omitempty" doc:"a part of a string, or of an indented JSON document"`
+	Offset  uint64  `json:"offset,omitempty" doc:"position of text in the whole value, in bytes"`
+	Entries []Entry `json:"entries,omitempty" doc:"the items of the other types"`
+	Next    string  `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; absent on the last page"`
+}
+
+// Entry is one item of a value.
+type Entry struct {
+	Name   Text    `json:"name" doc:"a hash's field, a list's index, a member of a set or a sorted set, a stream entry's id, or a property of a Bloom filter"`
+	Value  *Text   `json:"value,omitempty" doc:"the field's value, the list's element, the member's score or the property's value"`
+	Fields []Entry `json:"fields,omitempty" doc:"the fields of a stream entry"`
+	More   uint64  `json:"more,omitempty" doc:"number of a stream entry's fields that are left out"`
+}
+
+// LargestKeys are the largest keys of a sample.
+type LargestKeys struct {
+	Keys    []Key  `json:"keys" doc:"the largest first"`
+	Sampled uint64 `json:"sampled" doc:"number of keys that were measured"`
+	Total   uint64 `json:"total" doc:"number of keys in the database"`
+}
+
+// KeyCount is the outcome of one bounded step of counting or deleting the keys with a prefix.
+type KeyCount struct {
+	Count uint64 `json:"count" doc:"number of keys that this request has counted or deleted"`
+	Next  string `json:"next,omitempty" doc:"pass this as after to continue; absent when the scan is complete"`
+}
+
+// DeleteKeys is a request for one bounded step of deleting the keys with a prefix.
+type DeleteKeys struct {
+	DB     uint32 `json:"db,omitempty" doc:"the database's number"`
+	Prefix string `json:"prefix" minLength:"1" doc:"delete the keys that begin with this text, in which \\xHH stands for one byte" example:"session:"`
+	After  string `json:"after,omitempty" doc:"the next value of the previous step; omit it to start from the beginning"`
+}
+
+// KeyQuery selects keys, or a page of a value. The zero value of a field selects the default.
+type KeyQuery struct {
+	DB     uint32
+	Prefix string // In the form that Escape returns.
+	Type   string
+	After  string // The Next of the previous response.
+}
+
+func (q KeyQuery) values() url.Values {
+	return withoutEmpty(map[string]string{"db": numeral(uint64(q.DB)), "prefix": q.Prefix, "type": q.Type, "after": q.After})
+}
+
+// withoutEmpty returns a query with those parameters that have a value.
+func withoutEmpty(params map[string]string) url.Values {
+	q := url.Values{}
+	for name, value := range params {
+		if value != "" {
+			q.Set(name, value)
+		}
+	}
+	return q
+}
+
+// Keys returns one page of a namespace's keys.
+func (c *Client) Keys(ctx context.Context, name string, q KeyQuery) (KeyList, error) {
+	return call[KeyList](ctx, c, http.MethodGet, namespace(name).then("/keys?"+q.values().Encode()), nil)
+}
+
+// KeyValue returns one page of a key's value. key has the form that Escape returns.
+func (c *Client) KeyValue(ctx context.Context, name string, db uint32, key, after string) (KeyValue, error) {
+	q := KeyQuery{DB: db, After: after}.values()
+	q.Set("key", key)
+	return call[KeyValue](ctx, c, http.MethodGet, namespace(name).then("/keys/value?"+q.Encode()), nil)
+}
+
+// LargestKeys measures a sample of a database's keys, and returns the largest.
+func (c *Client) LargestKeys(ctx context.Context, name string, db uint32) (LargestKeys, error) {
+	return call[LargestKeys](ctx, c, http.MethodGet, namespace(name).then("/keys/largest?"+KeyQuery{DB: db}.values().Encode()), nil)
+}
+
+// CountKeys performs one step of counting the keys with a prefix. q.Type must be empty.
+func (c *Client) CountKeys(ctx context.Context, name string, q KeyQuery) (KeyCount, error) {
+	return call[KeyCount](ctx, c, http.MethodGet, namespace(name).then("/keys/count?"+q.values().Encode()), nil)
+}
+
+// DeleteKeys performs one step of deleting the keys with a prefix.
+func (c *Client) DeleteKeys(ctx context.Context, name string, in DeleteKeys) (KeyCount, error) {
+	return call[KeyCount](ctx, c, http.MethodPost, namespace(name).then("/keys/delete"), in)
+}
