@@ -200,8 +200,8 @@ func (n *Node) noteVoters() error {
 
 // checkReplaced returns ErrTaken if the cluster has replaced this directory with another one under the same node id.
 // That happens if this directory was presumed lost and then reappears; it lacks the votes and entries that its
-// replacement has acknowledged. The check uses a linearizable read, because the local state may predate this
-// directory's own admission.
+// replacement has acknowledged. The check runs on the leader. It uses a linearizable read, because the local state may
+// predate this directory's own admission.
 func (n *Node) checkReplaced(ctx context.Context) error {
 	state, err := n.Read(ctx)
 	if err != nil {
@@ -214,24 +214,40 @@ func (n *Node) checkReplaced(ctx context.Context) error {
 }
 
 // ensureVoter makes sure that this node is a Raft voter, and is registered with its current addresses.
+//
+// A follower can't tell from its own state whether its directory was replaced, because it may never catch up. The
+// leader resumes replication where the replacement stopped. If this directory has compacted its log beyond that index,
+// it rejects every append and is sent the same old snapshot again and again. So a follower asks the leader once per
+// start, even if its own state lists it as a voter. The request changes nothing for a registered voter, and fails with
+// ErrTaken for a replaced directory. It is not sent before a leader has contacted this node, because it would add a
+// removed voter again.
 func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	m := metadataNode(cluster, n.config.NodeID)
-	if m != nil && m.Incarnation != n.incarnation {
-		return n.checkReplaced(ctx)
-	}
-	if n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr {
-		return nil
-	}
+	registered := n.hasVoter(n.config.NodeID, n.config.ClusterAddr) && m != nil && m.Incarnation == n.incarnation &&
+		m.ClusterAddr == n.config.ClusterAddr && m.HttpAddr == n.config.HTTPAddr
 	if n.raft.State() == raft.Leader {
+		switch {
+		case registered:
+			return nil
+		case m != nil && m.Incarnation != n.incarnation:
+			return n.checkReplaced(ctx)
+		}
 		return n.addVoter(ctx, &atollpb.AddVoterRequest{
 			NodeId: n.config.NodeID, Incarnation: n.incarnation, ClusterAddr: n.config.ClusterAddr, HttpAddr: n.config.HTTPAddr,
 			FormatVersion: rpc.FormatNewest,
 		})
 	}
-	addrs := n.config.Join
-	if _, addr, ok := n.Leader(); ok {
-		addrs = []string{addr}
+	_, leader, hasLeader := n.Leader()
+	if registered && (n.admitted || !hasLeader) {
+		return nil
 	}
-	_, err := n.askAnyVoter(ctx, addrs)
+	addrs := n.config.Join
+	if hasLeader {
+		addrs = []string{leader}
+	}
+	response, err := n.askAnyVoter(ctx, addrs)
+	if response != nil {
+		n.admitted = true
+	}
 	return err
 }

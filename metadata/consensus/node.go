@@ -48,6 +48,8 @@ type Node struct {
 
 	voterMu sync.Mutex // serialises changes to the set of voters
 
+	admitted bool // A leader has accepted this directory as a voter since the node started. Only Run uses it.
+
 	leaderMu      sync.Mutex
 	leaderChanged chan struct{}
 
