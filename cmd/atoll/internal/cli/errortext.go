@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -85,7 +86,7 @@ func boundText(message string, milliseconds bool) string {
 	}
 	bound := m[3]
 	if n, err := strconv.ParseInt(bound, 10, 64); err == nil && milliseconds {
-		bound = config.FormatDuration(time.Duration(n) * time.Millisecond)
+		bound = units.FormatDuration(time.Duration(n) * time.Millisecond)
 	}
 	if m[1] == "length" {
 		bound += " characters"

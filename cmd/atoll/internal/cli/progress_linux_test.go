@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/ptytest"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 func TestEstimate(t *testing.T) {
@@ -79,7 +80,7 @@ func TestTablesNameTheZoneOnATerminal(t *testing.T) {
 		t.Errorf("a terminal got %q, %v", got, err)
 	}
 	for _, output := range []string{piped.String(), got} {
-		if read, err := config.ParseTime(strings.TrimPrefix(output, "MADE"), at); err != nil || !read.Equal(at) {
+		if read, err := units.ParseTime(strings.TrimPrefix(output, "MADE"), at); err != nil || !read.Equal(at) {
 			t.Errorf("--at reads %q as %v, %v", output, read, err)
 		}
 	}

@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 // Table is command output in aligned columns.
@@ -31,30 +30,8 @@ type Cell struct{ Piped, Terminal string }
 // ByteSize is a number of bytes. A table prints it with a unit on a terminal, and as plain digits to a pipe.
 type ByteSize uint64
 
-// String rounds to three significant digits, in a form that ParseSize accepts: 512B, 1.5KiB, 12.3MiB, 800GiB.
-func (n ByteSize) String() string {
-	value, unit := float64(n), "B"
-	for _, u := range config.SizeUnits {
-		if value < 1023.5 {
-			break
-		}
-		value, unit = value/1024, u.Name
-	}
-	return ThreeDigits(value) + unit
-}
-
-// ThreeDigits formats a number with as many decimals as make three digits, without trailing zeros.
-func ThreeDigits(value float64) string {
-	decimals := 0
-	switch {
-	case value < 10:
-		decimals = 2
-	case value < 100:
-		decimals = 1
-	}
-	scale := math.Pow10(decimals)
-	return strconv.FormatFloat(math.Round(value*scale)/scale, 'f', -1, 64)
-}
+// String rounds the size, and adds its unit.
+func (n ByteSize) String() string { return units.RoundSize(uint64(n)) }
 
 // CellOf formats a value for a table.
 func CellOf(v any) Cell {

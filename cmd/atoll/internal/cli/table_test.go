@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 func TestByteSize(t *testing.T) {
 	for n, want := range map[ByteSize]string{
 		0: "0B", 1023: "1023B", 1024: "1KiB", 1536: "1.5KiB", 12_900_000: "12.3MiB", 1<<20 - 1: "1MiB", 800 << 30: "800GiB", 5 << 50: "5120TiB",
 	} {
-		if _, err := config.ParseSize(n.String()); n.String() != want || err != nil {
+		if _, err := units.ParseSize(n.String()); n.String() != want || err != nil {
 			t.Errorf("%d is %q, want %q; parseSize: %v", uint64(n), n, want, err)
 		}
 	}

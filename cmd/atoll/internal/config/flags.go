@@ -5,15 +5,18 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/internal/units"
 )
 
 // Hyphenate returns the canonical spelling of a flag or key, with hyphens in place of underscores.
 func Hyphenate(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
-// AcceptValueForms makes a command and its subcommands accept underscores in flag names, and the formats of ParseCount
+// AcceptValueForms makes a command and its subcommands accept underscores in flag names, and the formats of units.ParseCount
 // in integer flags.
 func AcceptValueForms(root *cobra.Command) {
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
@@ -28,14 +31,14 @@ func AcceptValueForms(root *cobra.Command) {
 	}
 }
 
-// countFlag is an integer flag that also takes what ParseCount accepts.
+// countFlag is an integer flag that also takes what units.ParseCount accepts.
 type countFlag struct{ pflag.Value }
 
 func (f countFlag) Set(s string) error {
 	if f.Value.Set(s) == nil {
 		return nil
 	}
-	n, err := ParseCount(s)
+	n, err := units.ParseCount(s)
 	switch {
 	case err != nil:
 		return err
@@ -114,3 +117,27 @@ func (k Key) usage() string {
 
 // Bounds formats the key's minimum and maximum.
 func (k Key) Bounds() string { return k.Min + " to " + k.max }
+
+// durationFlag is a flag that is parsed by units.ParseDuration.
+type durationFlag struct{ to *time.Duration }
+
+// AddDuration adds a duration flag with the given default.
+func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, defaultValue time.Duration, help string) {
+	*to = defaultValue
+	flags.Var(durationFlag{to}, name, help)
+}
+
+func (f durationFlag) String() string {
+	if f.to == nil || *f.to == 0 { // This keeps "default 0s" out of the help.
+		return ""
+	}
+	return f.to.String()
+}
+
+func (f durationFlag) Set(s string) (err error) {
+	*f.to, err = units.ParseDuration(s)
+	return err
+}
+
+// Type implements pflag.Value.
+func (durationFlag) Type() string { return string(kindDuration) }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -54,7 +55,7 @@ func (k Key) format(v any) string {
 		case kindMode:
 			return fmt.Sprintf("%o", v)
 		case kindSize:
-			return FormatSize(v)
+			return units.FormatSize(v)
 		}
 	}
 	return fmt.Sprint(v)

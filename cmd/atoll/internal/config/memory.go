@@ -5,6 +5,7 @@ import (
 	"sort"
 
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 const (
@@ -77,7 +78,7 @@ func (c *Config) shareMemory() error {
 			_, ok := c.sharesOf(int64(n) * mebibyte)
 			return ok
 		})
-		return fmt.Errorf("%s is too little for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0", FormatSize(memory), FormatSize(int64(least)*mebibyte))
+		return fmt.Errorf("%s is too little for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0", units.FormatSize(memory), units.FormatSize(int64(least)*mebibyte))
 	}
 	if _, set := c.Source["memory-limit"]; !set {
 		shares["memory-limit"] = SoftLimit(memory) / mebibyte * mebibyte
@@ -105,7 +106,7 @@ func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
 			continue
 		}
 		k, _ := FindKey(s.key)
-		least, most := boundsOf(k, ParseSize)
+		least, most := boundsOf(k, units.ParseSize)
 		size := left / percent * s.percent / s.times / mebibyte * mebibyte
 		if size < least {
 			return nil, false

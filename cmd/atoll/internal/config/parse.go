@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/ident"
 )
@@ -61,16 +62,16 @@ func (k Key) Parse(raw any) (any, error) {
 		}
 		return b, nil
 	case kindDuration:
-		return bounded(k, s, ParseDuration)
+		return bounded(k, s, units.ParseDuration)
 	case kindMode:
 		if _, ok := raw.(string); !ok { // YAML has parsed an unquoted 0700 as the number 448.
 			return nil, errors.New("expected an octal number in quotes")
 		}
 		return bounded(k, s, parseMode)
 	case kindInt:
-		return bounded(k, s, ParseCount)
+		return bounded(k, s, units.ParseCount)
 	case kindSize:
-		return bounded(k, s, ParseSize)
+		return bounded(k, s, units.ParseSize)
 	}
 	return s, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -80,9 +81,9 @@ func auditValue(field, value string) string {
 	case strings.HasSuffix(field, "_ms") && n >= timesFromMs:
 		return cli.CellOf(time.UnixMilli(n)).Terminal
 	case strings.HasSuffix(field, "_ms"):
-		return config.FormatDuration(time.Duration(n) * time.Millisecond)
+		return units.FormatDuration(time.Duration(n) * time.Millisecond)
 	case strings.HasPrefix(field, "limits.") && isSizeLimit(field):
-		return config.FormatSize(n)
+		return units.FormatSize(n)
 	}
 	return value
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -103,7 +104,7 @@ func scheduleTable(s *adminapi.BackupSchedule) *cli.Table {
 	t := &cli.Table{Header: []string{"BACKUPS TO", "EVERY", "KEEP", "DAILY", "WEEKLY"}}
 	if s != nil {
 		every := time.Duration(s.EveryMs) * time.Millisecond
-		t.Add(s.Place, cli.Cell{Piped: every.String(), Terminal: config.FormatDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly)
+		t.Add(s.Place, cli.Cell{Piped: every.String(), Terminal: units.FormatDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly)
 	}
 	return t
 }
@@ -168,7 +169,7 @@ func (a *adminCall) printBackups(list []adminapi.Backup, several bool) error {
 
 func (a *adminCall) warnBackupError(s adminapi.BackupState) {
 	if s.Error != "" {
-		fmt.Fprintf(a.Stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, config.FormatTime(s.ErrorAt))
+		fmt.Fprintf(a.Stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, units.FormatTime(s.ErrorAt))
 	}
 }
 

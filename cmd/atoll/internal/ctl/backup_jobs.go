@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -124,7 +124,7 @@ func (a *adminCall) runBackups(ctx context.Context, groups []uint32) ([]adminapi
 		a.warnBackupError(all.State) // Archiving the log or deleting old backups may have failed.
 		i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
 		if i < 0 {
-			return adminapi.Backup{}, fmt.Errorf("the backup of %s was made, but is no longer at the destination", config.FormatTime(all.State.LastAt))
+			return adminapi.Backup{}, fmt.Errorf("the backup of %s was made, but is no longer at the destination", units.FormatTime(all.State.LastAt))
 		}
 		return a.showBackup(ctx, group, all.Backups[i].Name)
 	})

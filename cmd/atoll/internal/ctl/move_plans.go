@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -94,7 +95,7 @@ func (a *adminCall) runPlan(ctx context.Context, f planFlags, send func(context.
 		return err
 	}
 	if f.rate != "" {
-		rate, err := config.ParseSize(f.rate)
+		rate, err := units.ParseSize(f.rate)
 		if err != nil {
 			return fmt.Errorf("--rate: %w", err)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -21,7 +22,7 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 	c := adminCommand(p, "invite", "Create a join token for new nodes; it is shown only once", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			if ttl < time.Millisecond || ttl > adminapi.InviteTTLMax {
-				return fmt.Errorf("--ttl: %v is out of bounds: expected 1ms to %s", config.FormatDuration(ttl), config.FormatDuration(adminapi.InviteTTLMax))
+				return fmt.Errorf("--ttl: %v is out of bounds: expected 1ms to %s", units.FormatDuration(ttl), units.FormatDuration(adminapi.InviteTTLMax))
 			}
 			if uses < 1 {
 				return errors.New("--uses: expected 1 to 100")

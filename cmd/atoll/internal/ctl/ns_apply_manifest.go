@@ -15,7 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -125,9 +125,9 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 
 // MarshalYAML writes what UnmarshalYAML reads.
 func (d limitSpec) MarshalYAML() (any, error) {
-	text := config.FormatSize(int64(d.Hard))
+	text := units.FormatSize(int64(d.Hard))
 	if d.Soft != 0 {
-		text += ":" + config.FormatSize(int64(d.Soft))
+		text += ":" + units.FormatSize(int64(d.Soft))
 	}
 	n := &yaml.Node{}
 	if err := yaml.Unmarshal([]byte(text), n); err != nil || len(n.Content) != 1 {
@@ -145,7 +145,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 		*d = expirySpec{}
 		return nil
 	}
-	if _, err := config.ParseDuration(n.Value); err == nil {
+	if _, err := units.ParseDuration(n.Value); err == nil {
 		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
 	}
 	text := strings.Replace(n.Value, " ", "T", 1) // YAML also allows a space between date and time.
@@ -176,7 +176,7 @@ type ttlSpec time.Duration
 
 // UnmarshalYAML reads a positive duration.
 func (d *ttlSpec) UnmarshalYAML(n *yaml.Node) error {
-	ttl, err := config.ParseDuration(n.Value)
+	ttl, err := units.ParseDuration(n.Value)
 	if err != nil {
 		return fmt.Errorf("line %d: ttl: %w", n.Line, err)
 	}
@@ -188,7 +188,7 @@ func (d *ttlSpec) UnmarshalYAML(n *yaml.Node) error {
 }
 
 // MarshalYAML writes what UnmarshalYAML reads.
-func (d ttlSpec) MarshalYAML() (any, error) { return config.FormatDuration(time.Duration(d)), nil }
+func (d ttlSpec) MarshalYAML() (any, error) { return units.FormatDuration(time.Duration(d)), nil }
 
 func expiryOf(t adminapi.Token) expirySpec {
 	if t.ExpiresAt == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -57,7 +57,7 @@ func (f moveFlags) request() (in adminapi.MoveNamespace, err error) {
 	}
 	in.To, in.Force = f.to, f.force
 	if f.rate != "" {
-		rate, err := config.ParseSize(f.rate)
+		rate, err := units.ParseSize(f.rate)
 		if err != nil {
 			return in, fmt.Errorf("--rate: %w", err)
 		}
@@ -89,7 +89,7 @@ func (a *adminCall) move(ctx context.Context, name string, f moveFlags) error {
 	case f.dryRun && f.cancel:
 		return a.print(out, cli.Row([]string{"NAMESPACE", "WOULD STAY IN"}, out.Move.Namespace, out.Move.From))
 	case f.dryRun:
-		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, out.Move.Namespace, out.Move.From, out.Move.To, config.FormatSize(int64(out.Bytes))))
+		return a.print(out, cli.Row([]string{"NAMESPACE", "FROM", "WOULD MOVE TO", "SIZE"}, out.Move.Namespace, out.Move.From, out.Move.To, units.FormatSize(int64(out.Bytes))))
 	case f.cancel || f.noWait:
 		return a.print(out, moveTable(out.Move))
 	}
@@ -158,7 +158,7 @@ func moveTable(moves ...adminapi.Move) *cli.Table {
 		detail := m.Error
 		switch p := m.Progress; {
 		case p != nil:
-			detail = fmt.Sprintf("%s: %s of about %s", p.Phase, config.FormatSize(int64(p.BytesCopied)), config.FormatSize(int64(p.BytesExpected)))
+			detail = fmt.Sprintf("%s: %s of about %s", p.Phase, units.FormatSize(int64(p.BytesCopied)), units.FormatSize(int64(p.BytesExpected)))
 		case m.State == adminapi.MoveDone:
 			detail = fmt.Sprintf("took %v", m.ChangedAt.Sub(m.RequestedAt))
 		}
@@ -206,7 +206,7 @@ func nsAssign(p *cli.Program) *cobra.Command {
 				data = "no complete copy"
 			}
 			if out.DropAt != nil {
-				discarded = fmt.Sprintf("groups %v, at %s", out.Discarded, config.FormatTime(*out.DropAt))
+				discarded = fmt.Sprintf("groups %v, at %s", out.Discarded, units.FormatTime(*out.DropAt))
 			}
 			if dryRun {
 				fmt.Fprintln(a.Stderr, "atoll: dry run: nothing was changed")

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/internal/retry"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -51,7 +51,7 @@ that had NAME at that time. A namespace that has moved to another group since th
 
 The restore continues if this command is interrupted: ns restores shows its progress.`
 	flags.add(c)
-	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+config.TimeFormats)
+	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+units.TimeFormats)
 	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
 	c.Flags().Uint32Var(&group, "group", 0, "the group that had NAME at that time, if NAME has been renamed or purged since")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before the data of NAME is replaced")
@@ -70,11 +70,11 @@ The restore continues if this command is interrupted: ns restores shows its prog
 		}
 		var err error
 		// Parse only once, so that the request has the time that the prompt showed.
-		if at, err = config.ParseTime(when, now); err != nil {
-			return err
+		if at, err = units.ParseTime(when, now); err != nil {
+			return fmt.Errorf("--at %w", err)
 		}
 		if ask {
-			return p.Confirm(in, fmt.Sprintf("Replace the data of %q with its data as of %s?", args[0], config.FormatTime(at)))
+			return p.Confirm(in, fmt.Sprintf("Replace the data of %q with its data as of %s?", args[0], units.FormatTime(at)))
 		}
 		return nil
 	}

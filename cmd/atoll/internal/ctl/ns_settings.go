@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -103,9 +103,9 @@ func parseLimit(name, text string) (*adminapi.SetLimit, error) {
 	if strings.Contains(text, "-") {
 		return nil, fmt.Errorf("%q is negative", text)
 	}
-	parse := config.ParseCount
+	parse := units.ParseCount
 	if isSizeLimit(name) {
-		parse = config.ParseSize
+		parse = units.ParseSize
 	}
 	hardText, softText, both := strings.Cut(text, ":")
 	hard, err := parse(hardText)

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 // namespaceFlags are the flags that let "atoll cli" enter a namespace with an admin token.
@@ -29,7 +30,7 @@ func (f *namespaceFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.name, "namespace", "", "work in this namespace with a temporary read-only token; needs an admin's or operator's token, and is audited")
 	flags.BoolVar(&f.write, "write", false, "with --namespace: allow writes")
 	config.AddDuration(flags, &f.ttl, "ttl", time.Hour, "with --namespace: when the temporary token expires, 1m to 24h")
-	config.SetBounds(flags, "ttl", "1m", config.FormatDuration(cli.TemporaryTTLMax))
+	config.SetBounds(flags, "ttl", "1m", units.FormatDuration(cli.TemporaryTTLMax))
 }
 
 // check rejects flags that would run commands in the default namespace by mistake, such as --namespace with an unset
@@ -84,7 +85,7 @@ func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *names
 	context.AfterFunc(ctx, func() { revoked <- token.Revoke(ctx) })
 
 	client.Token, client.Namespace = token.Secret, cli.Escape(token.Namespace)
-	until := config.FormatTime(*cmp.Or(token.ExpiresAt, &time.Time{}))
+	until := units.FormatTime(*cmp.Or(token.ExpiresAt, &time.Time{}))
 	if p.Terminal() != nil && client.Pretty && f.flags.NArg() == 0 {
 		fmt.Fprintf(p.Stderr, "Namespace %s, %s, until %s. This access is recorded in the audit log.\n", token.Namespace, role, until)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -195,7 +195,7 @@ func recoveryTable(scheduled bool, nodes []adminapi.Node) *cli.Table {
 		}
 		if from := reportOf(n).RestoreWindowStart; from != nil {
 			// Round up to a whole second, so that "atoll ns restore --at" accepts the printed time.
-			t.Add("restore window on "+n.ID, "begins "+config.FormatTime(from.Add(time.Second-1).Truncate(time.Second)))
+			t.Add("restore window on "+n.ID, "begins "+units.FormatTime(from.Add(time.Second-1).Truncate(time.Second)))
 		} else {
 			t.Add("restore window on "+n.ID, "none: it reports no scheduled save")
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -90,7 +91,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 			if in.Label == nil && expires == "" {
 				return errors.New("nothing to change: give --label or --expires")
 			}
-			if ttl, err := config.ParseDuration(expires); err == nil {
+			if ttl, err := units.ParseDuration(expires); err == nil {
 				in.ExpiresAt = a.keyTime().Add(ttl).UTC().Format(time.RFC3339Nano)
 			}
 			out, err := a.client.UpdateToken(ctx, args[0], args[1], in, a.options()...)

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/text/width"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -24,11 +24,11 @@ func topLines(list []adminapi.Namespace, columns int) []string {
 		u := n.Usage
 		keys, bytes := "-", "-" // the primary is down, or the namespace is empty and unused
 		if u.Keys != nil {
-			keys, bytes = shortCount(*u.Keys), cli.ByteSize(orZero(u.Bytes)).String()
+			keys, bytes = units.RoundCount(*u.Keys), cli.ByteSize(orZero(u.Bytes)).String()
 		}
 		rows = append(rows, []string{
-			cli.Escape(n.Name), keys, bytes, shortCount(u.Connections), shortCount(u.CommandsPerSecond),
-			cli.ByteSize(u.InBytesPerSecond).String(), cli.ByteSize(u.OutBytesPerSecond).String(), shortCount(u.Limited), cli.Escape(limitText(n)),
+			cli.Escape(n.Name), keys, bytes, units.RoundCount(u.Connections), units.RoundCount(u.CommandsPerSecond),
+			cli.ByteSize(u.InBytesPerSecond).String(), cli.ByteSize(u.OutBytesPerSecond).String(), units.RoundCount(u.Limited), cli.Escape(limitText(n)),
 		})
 	}
 	widths, total := make([]int, len(rows[0])), 0
@@ -83,18 +83,6 @@ func nearestLimit(u *adminapi.NamespaceUsage) (name string, percent uint64) {
 		}
 	}
 	return name, percent
-}
-
-// shortCount rounds to three significant digits: 999, 12.3k, 1.5M.
-func shortCount(n uint64) string {
-	value, unit := float64(n), ""
-	for _, next := range config.CountUnits {
-		if value < 999.5 {
-			break
-		}
-		value, unit = value/1000, string(next)
-	}
-	return cli.ThreeDigits(value) + unit
 }
 
 // textWidth returns how many terminal columns a text takes.

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/metadata"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 	"github.com/atolldb/atoll/rpc/place"
@@ -160,7 +161,7 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	if missing := missingFrom(r.fetched, r.fetch.At); missing != "" && !r.acceptLoss {
-		return fmt.Errorf("%w: %s; nothing was restored: %s restores the available data, up to %s", cli.ErrIncomplete, missing, r.lossFlag, config.FormatTime(r.fetched.Reached()))
+		return fmt.Errorf("%w: %s; nothing was restored: %s restores the available data, up to %s", cli.ErrIncomplete, missing, r.lossFlag, units.FormatTime(r.fetched.Reached()))
 	} else if missing != "" {
 		r.log.Warn("the restore is incomplete: " + missing)
 	}

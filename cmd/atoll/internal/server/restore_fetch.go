@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 // storageKeys returns the configuration keys needed to read a backup destination, followed by more.
@@ -91,10 +92,13 @@ func newFetch(c *config.Config, destination, when string) (f *datanode.Fetch, er
 		return f, err
 	}
 	now := time.Now()
-	if f.At, err = config.ParseTime(when, now); err == nil && f.At.After(now) {
-		err = fmt.Errorf("--at %q: %s is in the future", when, config.FormatTime(f.At))
+	if f.At, err = units.ParseTime(when, now); err != nil {
+		return f, fmt.Errorf("--at %w", err)
 	}
-	return f, err
+	if f.At.After(now) {
+		return f, fmt.Errorf("--at %q: %s is in the future", when, units.FormatTime(f.At))
+	}
+	return f, nil
 }
 
 // runFetch downloads a backup into a directory, and shows the progress.
@@ -118,9 +122,9 @@ const metadataLagMax = 3 * time.Second
 
 // reachedText describes the point in time that a downloaded backup restores.
 func reachedText(f datanode.FetchResult) string {
-	text := "the point in time reached is " + config.FormatTime(f.Reached())
+	text := "the point in time reached is " + units.FormatTime(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
-		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", config.FormatTime(f.DataUntil))
+		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", units.FormatTime(f.DataUntil))
 	}
 	return text
 }
@@ -134,9 +138,9 @@ func missingFrom(f datanode.FetchResult, at time.Time) string {
 	}
 	switch at = at.Truncate(time.Millisecond); {
 	case f.DataUntil.Before(at):
-		missing = append(missing, fmt.Sprintf("writes are known only up to %s, and not up to %s", config.FormatTime(f.DataUntil), config.FormatTime(at)))
+		missing = append(missing, fmt.Sprintf("writes are known only up to %s, and not up to %s", units.FormatTime(f.DataUntil), units.FormatTime(at)))
 	case f.MetadataUntil.Before(at):
-		missing = append(missing, fmt.Sprintf("namespaces and tokens are known only up to %s, and not up to %s", config.FormatTime(f.MetadataUntil), config.FormatTime(at)))
+		missing = append(missing, fmt.Sprintf("namespaces and tokens are known only up to %s, and not up to %s", units.FormatTime(f.MetadataUntil), units.FormatTime(at)))
 	}
 	if len(f.UnknownNamespaces) > 0 {
 		ids := make([]string, len(f.UnknownNamespaces))

@@ -22,6 +22,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/units"
 )
 
 // importFlags are the flags of the "atoll import" command.
@@ -168,7 +169,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	if err != nil {
 		return err
 	}
-	most, err := config.ParseSize(f.spoolMax)
+	most, err := units.ParseSize(f.spoolMax)
 	if err != nil {
 		return fmt.Errorf("--spool-max: %w", err)
 	}

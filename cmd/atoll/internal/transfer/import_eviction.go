@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -49,7 +49,7 @@ func carryEviction(ctx context.Context, out io.Writer, f *importFlags, source *i
 		return
 	case m.kvrocksBytes > 0:
 		fmt.Fprintf(out, "The source's max-db-size of %s is not carried over, since it limits a whole server's files. To limit a namespace: atoll ns update %s --limit bytes=SIZE\n",
-			config.FormatSize(m.kvrocksBytes), name)
+			units.FormatSize(m.kvrocksBytes), name)
 		return
 	case m.bytes == 0 && m.policy.Evicts():
 		fmt.Fprintf(out, "The source's policy %s is not carried over: its maxmemory is 0, so it evicts nothing. For a cache: atoll ns update %s --eviction %[1]s --limit bytes=SIZE\n",
@@ -58,7 +58,7 @@ func carryEviction(ctx context.Context, out io.Writer, f *importFlags, source *i
 	case m.bytes == 0:
 		return
 	}
-	size := config.FormatSize(m.bytes)
+	size := units.FormatSize(m.bytes)
 	settings := fmt.Sprintf("The source's maxmemory of %s and its policy %s", size, m.policy.Name())
 	if err := m.apply(ctx, f, to); err != nil {
 		fmt.Fprintf(out, "%s are not carried over: %v. To set them: atoll ns update %s --eviction %s --limit bytes=%s\n", settings, err, name, m.policy.Name(), size)

@@ -1,4 +1,6 @@
-package config
+// Package units parses and formats the sizes, counts, durations and times that people type and read. The command line
+// and the console share it.
+package units
 
 import (
 	"fmt"
@@ -6,12 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/spf13/pflag"
 )
 
-// SizeUnits are the units that a size may have, as powers of two.
-var SizeUnits = []struct {
+// sizeUnits are the units that a size may have, as powers of two.
+var sizeUnits = []struct {
 	Name  string
 	shift int
 }{{"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}}
@@ -30,7 +30,7 @@ func ParseSize(s string) (int64, error) {
 		}
 		return n, nil
 	}
-	for _, u := range SizeUnits {
+	for _, u := range sizeUnits {
 		if !strings.EqualFold(unit, u.Name) && !strings.EqualFold(unit, u.Name[:2]) {
 			continue
 		}
@@ -55,7 +55,7 @@ func sizeHint(s string) string {
 	if len(unit) == 0 || len(unit) > 2 || !digits(strings.ReplaceAll(number, ".", "")) {
 		return ""
 	}
-	for _, u := range SizeUnits {
+	for _, u := range sizeUnits {
 		if strings.EqualFold(unit, u.Name[:1]) || strings.EqualFold(unit, u.Name[:1]+"B") {
 			return fmt.Sprintf("; did you mean %s%s?", number, u.Name)
 		}
@@ -63,14 +63,14 @@ func sizeHint(s string) string {
 	return ""
 }
 
-// CountUnits are the suffixes of a count, each 1000 times the one before.
-const CountUnits = "kMGT"
+// countUnits are the suffixes of a count, each 1000 times the one before.
+const countUnits = "kMGT"
 
 // ParseCount reads a whole number with an optional decimal suffix: 1000, 1_000, 100k, 1.5M. The units of ParseSize are accepted too.
 func ParseCount(s string) (int64, error) {
 	number, unit := splitUnit(s)
 	if len(unit) == 1 {
-		if i := strings.Index(strings.ToLower(CountUnits), strings.ToLower(unit)); i >= 0 {
+		if i := strings.Index(strings.ToLower(countUnits), strings.ToLower(unit)); i >= 0 {
 			whole, fraction, point := strings.Cut(number, ".")
 			if zeros := 3*(i+1) - len(fraction); zeros >= 0 && digits(whole) && (!point || digits(fraction)) {
 				number, unit = whole+fraction+strings.Repeat("0", zeros), ""
@@ -139,30 +139,6 @@ func durationError(s string) error {
 	return fmt.Errorf("%q is not a duration, such as 250ms, 10s, 1h30m or 30d%s", s, hint)
 }
 
-// durationFlag is a flag that is parsed by ParseDuration.
-type durationFlag struct{ to *time.Duration }
-
-// AddDuration adds a duration flag with the given default.
-func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, defaultValue time.Duration, help string) {
-	*to = defaultValue
-	flags.Var(durationFlag{to}, name, help)
-}
-
-func (f durationFlag) String() string {
-	if f.to == nil || *f.to == 0 { // This keeps "default 0s" out of the help.
-		return ""
-	}
-	return f.to.String()
-}
-
-func (f durationFlag) Set(s string) (err error) {
-	*f.to, err = ParseDuration(s)
-	return err
-}
-
-// Type implements pflag.Value.
-func (durationFlag) Type() string { return string(kindDuration) }
-
 // FormatSize writes a size with the largest unit that divides it.
 func FormatSize(n int64) string {
 	units := []string{"", "KiB", "MiB", "GiB", "TiB"}
@@ -171,4 +147,41 @@ func FormatSize(n int64) string {
 		n, i = n/1024, i+1
 	}
 	return fmt.Sprintf("%d%s", n, units[i])
+}
+
+// RoundSize rounds a size to three significant digits, in a form that ParseSize accepts: 512B, 1.5KiB, 12.3MiB, 800GiB.
+func RoundSize(n uint64) string {
+	value, unit := float64(n), "B"
+	for _, u := range sizeUnits {
+		if value < 1023.5 {
+			break
+		}
+		value, unit = value/1024, u.Name
+	}
+	return ThreeDigits(value) + unit
+}
+
+// ThreeDigits formats a number with as many decimals as make three digits, without trailing zeros.
+func ThreeDigits(value float64) string {
+	decimals := 0
+	switch {
+	case value < 10:
+		decimals = 2
+	case value < 100:
+		decimals = 1
+	}
+	scale := math.Pow10(decimals)
+	return strconv.FormatFloat(math.Round(value*scale)/scale, 'f', -1, 64)
+}
+
+// RoundCount rounds a count to three significant digits: 999, 12.3k, 1.5M.
+func RoundCount(n uint64) string {
+	value, unit := float64(n), ""
+	for _, next := range countUnits {
+		if value < 999.5 {
+			break
+		}
+		value, unit = value/1000, string(next)
+	}
+	return ThreeDigits(value) + unit
 }

@@ -1,4 +1,4 @@
-package config
+package units
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TimeFormats describes the formats of --at, for help texts and errors.
+// TimeFormats describes what ParseTime accepts, for help texts and errors.
 const TimeFormats = `"2026-12-22 09:30:00" (UTC, as tables print it), 09:30 or 2026-12-22T09:30 (local time), ` +
 	`any of these with a zone (Z, +0100, Europe/Paris, local), Unix seconds, or how long ago (15m, 1d, "10 minutes ago")`
 
@@ -19,13 +19,13 @@ var (
 	agoPart   = regexp.MustCompile(`([\d.]+|\ban?\b) ?(sec|min|hour|day|week)(?:ond|ute)?s?\b`)
 )
 
-// ParseTime parses the value of --at. Local times are in the location of now.
+// ParseTime parses a moment in one of the TimeFormats. Local times are in the location of now.
 func ParseTime(text string, now time.Time) (time.Time, error) {
 	s, _, _ := strings.Cut(strings.Join(strings.Fields(text), " "), " (") // FormatTime may add the local time in parentheses
 	if m := clockForm.FindStringSubmatch(s); m != nil {
 		at, err := parseClock(strings.ToLower(m[1]), m[2], m[3], m[4], m[5], now)
 		if err != nil {
-			return time.Time{}, fmt.Errorf("--at %q: %w", text, err)
+			return time.Time{}, fmt.Errorf("%q: %w", text, err)
 		}
 		return at, nil
 	}
@@ -41,7 +41,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if ago, ok := parseAgo(strings.ToLower(s)); ok {
 		return now.Add(-ago), nil
 	}
-	return time.Time{}, fmt.Errorf("--at %q: expected %s", text, TimeFormats)
+	return time.Time{}, fmt.Errorf("%q: expected %s", text, TimeFormats)
 }
 
 // parseClock resolves the parts of clockForm. Without a zone, a date followed by a space is in UTC, since tables print that form;
