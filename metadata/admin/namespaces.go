@@ -112,6 +112,9 @@ type listNamespacesInput struct {
 	Label []string `query:"label,explode" maxItems:"64" doc:"return only namespaces with this key=value label; if repeated, all labels must match" example:"[\"env=prod\"]"`
 	State string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"return only namespaces in this state, or those locked by an import; by default, all that are not deleted"`
 	Usage bool     `query:"usage" doc:"if true, include each namespace's usage as reported by the live nodes"`
+
+	Search string `query:"search" maxLength:"255" doc:"return only namespaces whose name contains this text, ignoring case"`
+	Sort   string `query:"sort" enum:"name,pressure" doc:"name is the default; pressure returns a single page and can't be combined with after or state"`
 }
 
 func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*reply[adminapi.NamespaceList], error) {
@@ -137,13 +140,16 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 	out.Namespaces, out.Next = paginate(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
 		locked := importing(state, reports, n)
 		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && locked
-		if !inState || !raftfsm.HasLabels(n, labels) {
+		if !inState || !strings.Contains(strings.ToLower(n.Name), strings.ToLower(in.Search)) || !raftfsm.HasLabels(n, labels) {
 			return adminapi.Namespace{}, false
 		}
 		one := namespaceJSON(n)
 		one.Importing = locked
 		return one, true
 	}, name)
+	if in.Sort == adminapi.SortPressure {
+		out.Next = ""
+	}
 	if in.Usage {
 		if err := a.addUsage(ctx, out.Namespaces); err != nil {
 			return nil, err
