@@ -168,3 +168,31 @@ func (c *RecordWrittenBack) apply(t *txn) (Result, *Error) {
 	}
 	return t.done(), nil
 }
+
+// accessBytesMax limits the description in a RecordAccess.
+const accessBytesMax = 64
+
+// RecordAccess records in the audit log that an admin is about to see or change the data of a namespace. The command
+// changes nothing else.
+type RecordAccess struct {
+	NamespaceID uint64
+	What        string // such as "read keys"; 1 to 64 bytes of UTF-8, and never a key or a value
+}
+
+func (c *RecordAccess) fields(f *fields) {
+	f.u64(&c.NamespaceID)
+	f.str(&c.What)
+}
+
+func (*RecordAccess) action() string { return "access-data" }
+
+func (c *RecordAccess) apply(t *txn) (Result, *Error) {
+	if t.Cluster() == nil {
+		return Result{}, notInitialised()
+	}
+	if c.What == "" || len(c.What) > accessBytesMax || !utf8.ValidString(c.What) {
+		return Result{}, refuse(CodeInvalid, "what", "the description of an access takes 1 to %d bytes of UTF-8", accessBytesMax)
+	}
+	t.note("namespace", number(c.NamespaceID), nil, &atollpb.DataAccess{Access: c.What})
+	return t.done(), nil
+}

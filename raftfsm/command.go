@@ -148,6 +148,7 @@ func commandTable() []entry {
 		{50, []uint64{3}, func() Command { return new(AbortMove) }},
 		{51, []uint64{3}, func() Command { return new(ChangeMove) }},
 		{52, []uint64{3}, func() Command { return new(AssignNamespace) }},
+		{53, []uint64{3}, func() Command { return new(RecordAccess) }},
 	}
 }
 

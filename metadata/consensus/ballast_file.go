@@ -115,7 +115,7 @@ func (d *disk) releaseReserve() bool {
 func deferrable(c raftfsm.Command) bool {
 	switch c.(type) {
 	case *raftfsm.CreateNamespace, *raftfsm.UpdateNamespace, *raftfsm.UndeleteNamespace,
-		*raftfsm.CreateToken, *raftfsm.ReplaceTokens, *raftfsm.CreateInvite, *raftfsm.RecordRefusals:
+		*raftfsm.CreateToken, *raftfsm.ReplaceTokens, *raftfsm.CreateInvite, *raftfsm.RecordRefusals, *raftfsm.RecordAccess:
 		return true
 	}
 	return false

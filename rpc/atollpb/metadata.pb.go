@@ -3258,6 +3258,51 @@ func (x *WrittenBack) GetNodeId() string {
 	return ""
 }
 
+// DataAccess is the audit entry for an admin's access to a namespace's data through the admin API.
+type DataAccess struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Access        string                 `protobuf:"bytes,1,opt,name=access,proto3" json:"access,omitempty"` // what the admin asked for, such as "read keys"
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataAccess) Reset() {
+	*x = DataAccess{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataAccess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataAccess) ProtoMessage() {}
+
+func (x *DataAccess) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
+func (*DataAccess) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *DataAccess) GetAccess() string {
+	if x != nil {
+		return x.Access
+	}
+	return ""
+}
+
 type NamespacesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Result        NamespacesResult       `protobuf:"varint,1,opt,name=result,proto3,enum=atoll.v1.NamespacesResult" json:"result,omitempty"`
@@ -3270,7 +3315,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3282,7 +3327,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3295,7 +3340,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -3336,7 +3381,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3348,7 +3393,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3361,7 +3406,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -3388,7 +3433,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3445,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3458,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -3443,7 +3488,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3500,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3513,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -3512,7 +3557,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3569,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3582,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -3591,7 +3636,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3648,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3661,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -3684,7 +3729,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3696,7 +3741,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3709,7 +3754,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -3732,7 +3777,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +3789,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +3802,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -3803,7 +3848,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3815,7 +3860,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3828,7 +3873,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 type ReportsRequest struct {
@@ -3842,7 +3887,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +3899,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +3912,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -3900,7 +3945,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +3957,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +3970,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -3947,7 +3992,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4004,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4017,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -4007,7 +4052,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4019,7 +4064,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4032,7 +4077,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -4066,7 +4111,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4078,7 +4123,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4091,7 +4136,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -4118,7 +4163,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4130,7 +4175,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4143,7 +4188,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -4174,7 +4219,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4231,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4244,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -4248,7 +4293,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4260,7 +4305,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4273,7 +4318,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -4356,7 +4401,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4368,7 +4413,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4381,7 +4426,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -4418,7 +4463,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4475,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4488,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -4825,7 +4870,10 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\"<\n" +
 	"\vWrittenBack\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x17\n" +
-	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"\xa3\x01\n" +
+	"\anode_id\x18\x02 \x01(\tR\x06nodeId\"$\n" +
+	"\n" +
+	"DataAccess\x12\x16\n" +
+	"\x06access\x18\x01 \x01(\tR\x06access\"\xa3\x01\n" +
 	"\x12NamespacesResponse\x122\n" +
 	"\x06result\x18\x01 \x01(\x0e2\x1a.atoll.v1.NamespacesResultR\x06result\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x1a\n" +
@@ -5018,7 +5066,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -5058,53 +5106,54 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*NamespacesRequest)(nil),     // 35: atoll.v1.NamespacesRequest
 	(*Flushes)(nil),               // 36: atoll.v1.Flushes
 	(*WrittenBack)(nil),           // 37: atoll.v1.WrittenBack
-	(*NamespacesResponse)(nil),    // 38: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 39: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 40: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 41: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 42: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 43: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 44: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 45: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 46: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 47: atoll.v1.ReportsRequest
-	(*ReportsResponse)(nil),       // 48: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 49: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 50: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 51: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 52: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 53: atoll.v1.GroupState
-	(*MemberState)(nil),           // 54: atoll.v1.MemberState
-	nil,                           // 55: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 56: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 57: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 58: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 59: atoll.v1.Member
-	(*Group)(nil),                 // 60: atoll.v1.Group
-	(*Node)(nil),                  // 61: atoll.v1.Node
-	(*MetadataNode)(nil),          // 62: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 63: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 64: atoll.v1.Namespace
-	(*Token)(nil),                 // 65: atoll.v1.Token
-	(*Position)(nil),              // 66: atoll.v1.Position
-	(NodeRole)(0),                 // 67: atoll.v1.NodeRole
+	(*DataAccess)(nil),            // 38: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 39: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 40: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 41: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 42: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 43: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 44: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 45: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 46: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 47: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 48: atoll.v1.ReportsRequest
+	(*ReportsResponse)(nil),       // 49: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 50: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 51: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 52: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 53: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 54: atoll.v1.GroupState
+	(*MemberState)(nil),           // 55: atoll.v1.MemberState
+	nil,                           // 56: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 57: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 58: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 59: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 60: atoll.v1.Member
+	(*Group)(nil),                 // 61: atoll.v1.Group
+	(*Node)(nil),                  // 62: atoll.v1.Node
+	(*MetadataNode)(nil),          // 63: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 64: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 65: atoll.v1.Namespace
+	(*Token)(nil),                 // 66: atoll.v1.Token
+	(*Position)(nil),              // 67: atoll.v1.Position
+	(NodeRole)(0),                 // 68: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	59, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	59, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	60, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	60, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	59, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	60, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	60, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	61, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	62, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	63, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	64, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	65, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	61, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	60, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	61, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	62, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	63, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	64, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	65, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	66, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	62, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	61, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	66, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	67, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	29, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	30, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	28, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -5114,24 +5163,24 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
 	22, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
 	3,  // 23: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	55, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	56, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	25, // 25: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 26: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	20, // 27: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
 	4,  // 28: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
 	36, // 29: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
 	5,  // 30: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	49, // 31: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	56, // 32: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	50, // 31: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	57, // 32: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
 	6,  // 33: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	57, // 34: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	67, // 35: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	58, // 34: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	68, // 35: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
 	24, // 36: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	54, // 37: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	58, // 38: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	55, // 37: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	59, // 38: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
 	7,  // 39: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	59, // 40: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	66, // 41: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	60, // 40: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	67, // 41: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
 	20, // 42: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
 	8,  // 43: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
 	18, // 44: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
@@ -5142,13 +5191,13 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	15, // 49: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
 	35, // 50: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
 	13, // 51: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	39, // 52: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	41, // 53: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	43, // 54: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	47, // 55: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	45, // 56: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	50, // 57: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	52, // 58: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	40, // 52: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	42, // 53: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	44, // 54: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	48, // 55: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	46, // 56: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	51, // 57: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	53, // 58: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
 	17, // 59: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
 	19, // 60: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
 	32, // 61: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
@@ -5156,15 +5205,15 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	10, // 63: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
 	12, // 64: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
 	16, // 65: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	38, // 66: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	39, // 66: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
 	14, // 67: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	40, // 68: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	42, // 69: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	44, // 70: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	48, // 71: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	46, // 72: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	51, // 73: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	53, // 74: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	41, // 68: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	43, // 69: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	45, // 70: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	49, // 71: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	47, // 72: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	52, // 73: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	54, // 74: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
 	59, // [59:75] is the sub-list for method output_type
 	43, // [43:59] is the sub-list for method input_type
 	43, // [43:43] is the sub-list for extension type_name
@@ -5185,7 +5234,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
