@@ -24,6 +24,7 @@ import (
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/guess"
 )
 
@@ -82,9 +83,12 @@ type api struct {
 	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
 	streams streamSlots
 	guesses *guess.Guard
+	tenants tenantLimiter
+	audited recentAccesses
 
-	usesMu sync.Mutex
-	uses   map[string]int64 // when each token was last used here, in Unix milliseconds
+	usesMu     sync.Mutex
+	uses       map[string]int64 // when each viewer, operator or admin token was last used here, in Unix milliseconds
+	tenantUses map[string]int64 // the same for tenants' tokens, kept apart so that they can't displace the others
 }
 
 // New returns the handler of the whole HTTP listener.
@@ -124,12 +128,13 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	config.Transformers = []huma.Transformer{problemTransformer}
 	config.RejectUnknownQueryParameters = true
 	config.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
-		"token": {Type: "http", Scheme: "bearer", Description: "a token of the default namespace with the role viewer, operator or admin"},
+		"token": {Type: "http", Scheme: "bearer", Description: "a token of the default namespace with the role viewer, operator or admin, or a tenant's own token"},
 	}
 	config.Info.Description = introduction
 	addTags(config.OpenAPI)
 	h := humago.New(mux, config)
 	a.registerHealth(h)
+	registerCaller(h)
 	a.registerNamespaces(h)
 	a.registerDeleted(h)
 	a.registerTokens(h)
@@ -196,7 +201,10 @@ func operation(method, path, id, summary string) huma.Operation {
 	if secured(path) {
 		op.Security = []map[string][]string{{"token": {}}}
 		op.Errors = append(op.Errors, http.StatusForbidden)
-		op.Description = "Takes a token of the role " + describeRole(id) + "."
+		if allowed(principal{role: atollpb.Role_ROLE_READ_WRITE, tenant: anyNamespace}, id, anyNamespace) {
+			op.Errors = append(op.Errors, http.StatusTooManyRequests)
+		}
+		op.Description = describeRoles(id, path)
 		op.Middlewares = huma.Middlewares{requireRole(id), refuseIgnoredInput}
 	}
 	if strings.Contains(path, "{") {

@@ -22,12 +22,13 @@ const lookupsMax = 16
 // caller identifies the sender of a request. state is the result of the linearizable read in which the token was
 // validated, and handlers answer from that state.
 type caller struct {
+	principal
 	state   *raftfsm.State
 	tokenID string
-	source  string // address that the request came from
-	role    atollpb.Role
+	source  string         // address that the request came from
 	digest  raftfsm.Digest // Hash of the request, which detects the reuse of an Idempotency-Key for another request.
 	dryRun  *raftfsm.State // in a dry run, the state that the change would produce; otherwise nil
+	slot    *tenantLoad    // counts the request against its tenant's limits; nil for other callers
 }
 
 type callerKey struct{}
@@ -61,6 +62,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 		}
 		if secured(r.URL.Path) {
 			c, p := a.receive(w, r)
+			defer a.tenants.release(c.slot)
 			if p != nil {
 				writeProblem(w, p)
 				return
@@ -76,21 +78,21 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 }
 
 // receive authenticates a request under /v1 and then reads its body. Authentication comes first, so that a client
-// without a token can't make this node read a body.
+// without a token can't make this node read a body. The returned caller's slot must be released, also after a problem.
 func (a *api) receive(w http.ResponseWriter, r *http.Request) (caller, *problem) {
 	c, err := a.authenticate(r)
 	if errors.Is(err, errBadToken) {
-		return caller{}, a.badToken(w, r)
+		return c, a.badToken(w, r)
 	}
 	if err != nil {
-		return caller{}, a.problem(err)
+		return c, a.problem(err)
 	}
 	body, p := takeBody(w, r)
 	if p != nil {
-		return caller{}, p
+		return c, p
 	}
 	if p := checkIdempotencyKey(r.Header.Get(adminapi.IdempotencyKey)); p != nil {
-		return caller{}, p
+		return c, p
 	}
 	c.digest = digestOf(r, body, c.tokenID)
 	return c, nil
@@ -131,39 +133,55 @@ func (a *api) knowsHost(hostport string) bool {
 }
 
 // authenticate returns the caller of a request under /v1. It checks the token with a linearizable read, so every
-// metadata node rejects a token as soon as its revocation has been acknowledged.
-func (a *api) authenticate(r *http.Request) (caller, error) {
+// metadata node rejects a token as soon as its revocation has been acknowledged. That read involves the leader, so a
+// tenant's limits are checked before it, with the local state. The returned caller's slot must be released, also after
+// an error.
+func (a *api) authenticate(r *http.Request) (c caller, err error) {
 	scheme, secret, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" || len(secret) > adminapi.SecretBytesMax {
-		return caller{}, newProblem(adminapi.CodeUnauthorized, "a token is needed: Authorization: Bearer <token>")
+		return c, newProblem(adminapi.CodeUnauthorized, "a token is needed: Authorization: Bearer <token>")
 	}
-	if findToken(a.Consensus.State(), secret) == nil {
-		// A follower may not have the token yet, so it must check with the leader. A leader that has applied its log
-		// can reject the token at once.
+	if token := a.validToken(a.Consensus.State(), secret); token != nil {
+		if c.slot, err = a.tenants.admit(token, a.Now()); err != nil {
+			return c, err
+		}
+	} else {
+		// A follower may not have the token or its new expiry yet, so it must check with the leader. A leader that has
+		// applied its log can reject the token at once.
 		if s := a.Consensus.Status(); s.Role == consensus.RoleLeader && !s.CatchingUp {
-			return caller{}, errBadToken
+			return c, errBadToken
 		}
 		select {
 		case a.lookups <- struct{}{}:
 			defer func() { <-a.lookups }()
 		default:
-			return caller{}, consensus.ErrTooMuch
+			return c, consensus.ErrTooMuch
 		}
 	}
-	state, err := a.Consensus.Read(r.Context())
-	if err != nil {
-		return caller{}, err
+	if c.state, err = a.Consensus.Read(r.Context()); err != nil {
+		return c, err
 	}
-	token := findToken(state, secret)
+	token := a.validToken(c.state, secret)
+	if token == nil {
+		return c, errBadToken
+	}
+	if c.slot == nil { // The local state may not have had the token.
+		if c.slot, err = a.tenants.admit(token, a.Now()); err != nil {
+			return c, err
+		}
+	}
+	c.principal, c.tokenID, c.source = principalOf(c.state, token), token.Id, r.RemoteAddr
+	a.noteUse(c)
+	return c, nil
+}
+
+// validToken returns the token that has this secret, or nil if there is none or it has expired.
+func (a *api) validToken(s *raftfsm.State, secret string) *atollpb.Token {
+	token := findToken(s, secret)
 	if token == nil || token.ExpiresMs != 0 && token.ExpiresMs <= a.Now().UnixMilli() {
-		return caller{}, errBadToken
+		return nil
 	}
-	if rank(token.Role) == 0 || token.NamespaceId != state.Cluster().GetDefaultNamespaceId() {
-		return caller{}, newProblem(adminapi.CodeForbidden,
-			"the token's role, %s, is for Redis clients: this API takes a token of the default namespace with the role viewer, operator or admin", roleWord(token.Role))
-	}
-	a.noteUse(token.Id)
-	return caller{state: state, tokenID: token.Id, role: token.Role, source: r.RemoteAddr}, nil
+	return token
 }
 
 var errBadToken = errors.New("the token is unknown, revoked or expired")

@@ -103,7 +103,7 @@ func waitsFor(behind []control.Behind) []adminapi.BehindNode {
 // explainUpgradePending appends the ids of the nodes that need upgrading to an upgrade_pending problem. It returns
 // other problems unchanged.
 func (a *api) explainUpgradePending(ctx context.Context, p *problem) *problem {
-	if p.Code() != adminapi.CodeUpgradePending {
+	if p.Code() != adminapi.CodeUpgradePending || callerOf(ctx).isTenant() {
 		return p
 	}
 	behind, err := a.Control.Behind(ctx)

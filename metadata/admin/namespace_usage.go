@@ -112,25 +112,31 @@ func (a *api) tokenUses(ctx context.Context, namespaceID uint64) (tokenUses, err
 	return uses, nil
 }
 
-// usesMax limits the tokens whose last use this node remembers. Few tokens have access to the API.
+// usesMax limits the tokens whose last use this node remembers, for tenants and for other tokens each.
 const usesMax = 10_000
 
 // noteUse records that a token was used on this API, which the data nodes' reports don't cover.
-func (a *api) noteUse(id string) {
+func (a *api) noteUse(c caller) {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()
-	if a.uses == nil || len(a.uses) >= usesMax {
-		a.uses = map[string]int64{}
+	uses := &a.uses
+	if c.isTenant() {
+		uses = &a.tenantUses
 	}
-	a.uses[id] = a.Now().UnixMilli()
+	if *uses == nil || len(*uses) >= usesMax {
+		*uses = map[string]int64{}
+	}
+	(*uses)[c.tokenID] = a.Now().UnixMilli()
 }
 
 func (a *api) usesHere() tokenUses {
 	a.usesMu.Lock()
 	defer a.usesMu.Unlock()
 	uses := tokenUses{}
-	for id, at := range a.uses {
-		uses[id] = &atollpb.TokenUse{TokenId: id, LastUsedMs: at}
+	for _, noted := range []map[string]int64{a.uses, a.tenantUses} {
+		for id, at := range noted {
+			uses[id] = &atollpb.TokenUse{TokenId: id, LastUsedMs: at}
+		}
 	}
 	return uses
 }

@@ -189,6 +189,9 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 	out := namespaceJSON(n)
 	out.Importing = importing(callerOf(ctx).state, reports, n)
 	out.Usage = usageJSON(callerOf(ctx).state.GroupWith(n).GetPrimary(), reports, n.Id, out.Limits)
+	if callerOf(ctx).isTenant() {
+		return &tagged[adminapi.Namespace]{Body: tenantView(&out)}, nil
+	}
 	return &tagged[adminapi.Namespace]{adminapi.ETag(n.ModifiedRevision), out}, nil
 }
 

@@ -10,7 +10,9 @@ import (
 const introduction = "The admin API manages an Atoll cluster: its namespaces (tenants), their tokens and limits, its nodes and its backups. " +
 	"Every metadata node serves it.\n\n" +
 	"**Authentication.** Send `Authorization: Bearer TOKEN` with a token of the default namespace that has the role viewer, " +
-	"operator or admin. A new cluster writes its first admin token to the file `admin-token` in its data directory.\n\n" +
+	"operator or admin. A new cluster writes its first admin token to the file `admin-token` in its data directory. " +
+	"A tenant's token, with the role read-only or read-write, may read its own namespace and work with its keys. " +
+	"Each metadata node accepts 50 requests a second from a tenant, in bursts of up to 200, and 16 at once.\n\n" +
 	"**Consistency.** A successful reply to a change means that a majority of the metadata nodes has it, and that later reads see it. " +
 	"With `wait=applied` the reply also waits for the live data nodes, and names those that lag.\n\n" +
 	"**Retries.** A request that is repeated with the same `Idempotency-Key` takes effect once.\n\n" +
@@ -24,7 +26,7 @@ var tags = []struct {
 	name, description string
 	pathParts         []string
 }{
-	{"Tokens", "Credentials of a namespace. A secret is shown once, and stored only as a hash.", []string{"/tokens"}},
+	{"Tokens", "Credentials of a namespace. A secret is shown once, and stored only as a hash.", []string{"/tokens", "/caller"}},
 	{"Recovery", "Point-in-time restores, undoing a flush or a deletion, and the writes that a failover lost.",
 		[]string{"/restore", "/flushes", "/unflush", "/deleted-namespaces", "/lost"}},
 	{"Moves", "Moving a namespace to another group.", []string{"/move", "/assign"}},

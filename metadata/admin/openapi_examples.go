@@ -138,6 +138,7 @@ func examples() map[string]example {
 		"update-node": {adminapi.UpdateNode{NeverLeads: new(true), Draining: new(false)}, adminapi.UpdatedNode{Change: change, Node: r.node}},
 		"promote":     {adminapi.Promote{Target: "data-2"}, adminapi.PromoteReply{Change: change, Group: r.group}},
 
+		"get-caller":           {nil, adminapi.Caller{Token: r.token, Operations: []string{"get-caller", "get-namespace"}}},
 		"list-problems":        {nil, exampleDiagnosis()},
 		"get-cluster":          {nil, r.cluster},
 		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true)}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},

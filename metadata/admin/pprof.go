@@ -7,7 +7,6 @@ import (
 	profiles "runtime/pprof"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // registerProfiles serves the Go runtime's profiles to admins, in the format of `go tool pprof`. These endpoints are
@@ -34,7 +33,7 @@ func registerProfiles(mux *http.ServeMux) {
 // adminsOnly rejects callers without the admin role, and profiles longer than profileSecondsMax.
 func adminsOnly(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if c := callerOf(r.Context()); c.role != atollpb.Role_ROLE_ADMIN {
+		if c := callerOf(r.Context()); !allowed(c.principal, "get-profile", "") {
 			writeProblem(w, newProblem(adminapi.CodeForbidden, "profiles take a token of the role admin: this one's is %s", roleWord(c.role)))
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -327,12 +328,13 @@ func TestRoleOfEveryOperation(t *testing.T) {
 		} `json:"paths"`
 	}
 	w.get("/openapi.json", &doc)
+	confidential := []string{"get-backup", "list-lost-writes", "list-keys", "get-key", "list-largest-keys", "count-keys", "list-commands", "get-slowlog-arguments"}
 	for path, methods := range doc.Paths {
 		for method, op := range methods {
 			if !secured(path) {
 				continue
 			}
-			if role := leastRole(op.OperationID); (method == "get" && op.OperationID != "get-backup" && op.OperationID != "list-lost-writes") != (rank(role) == 1) {
+			if role := leastRole(op.OperationID); (method == "get" && !slices.Contains(confidential, op.OperationID)) != (rank(role) == 1) {
 				t.Errorf("%s %s takes the role %v", method, path, role)
 			}
 			if !strings.Contains(op.Description, "admin") {

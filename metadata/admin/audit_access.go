@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	// accessRecordCovers is how long one audit record stands for further accesses of the same kind, so that browsing
+	// doesn't push other records out of the bounded audit log.
+	accessRecordCovers = 10 * time.Minute
+	// accessesMax limits the accesses that a node remembers. A forgotten access is recorded again.
+	accessesMax = 10_000
+)
+
+// recordAccess must succeed before a handler shows or changes the data of a namespace. For an admin it commits an audit
+// record first, unless this node has recorded the same access in the last 10 minutes. A tenant's access to its own
+// namespace is not recorded. what describes the access in 1 to 64 bytes, such as "read keys", and must not contain the
+// tenant's data. The error is a problem response.
+func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what string) error {
+	c := callerOf(ctx)
+	if c.isTenant() && c.tenant == n.Name {
+		return nil
+	}
+	if c.role != atollpb.Role_ROLE_ADMIN {
+		return newProblem(adminapi.CodeForbidden, "a namespace's data is for its own tokens and for admins")
+	}
+	key := accessKey{c.tokenID, n.Id, what}
+	record, first := a.audited.join(key, a.Now())
+	if first {
+		// Other requests may be waiting for this record, so it must not fail because this client has gone. Propose has
+		// its own timeout.
+		_, err := a.Consensus.Propose(context.WithoutCancel(ctx), &raftfsm.RecordAccess{NamespaceID: n.Id, What: what}, a.options(ctx, ChangeParams{}))
+		a.audited.finish(key, record, err)
+	}
+	select {
+	case <-record.done:
+	case <-ctx.Done():
+		return a.problem(ctx.Err())
+	}
+	if record.err == nil {
+		return nil
+	}
+	p := a.explainUpgradePending(ctx, a.problem(record.err))
+	if p.Code() == adminapi.CodeIndeterminate { // Only the audit record is in doubt. The request itself has had no effect.
+		p = newProblem(adminapi.CodeUnavailable, "the metadata service did not confirm the record: nothing has happened")
+	}
+	return newProblem(p.Code(), "an admin's access to data must be recorded in the audit log first: %s", p.Detail)
+}
+
+// recentAccesses holds the audit records of data accesses that this node has proposed lately. The zero value is ready.
+type recentAccesses struct {
+	mu      sync.Mutex
+	records map[accessKey]*accessRecord
+}
+
+type accessKey struct {
+	tokenID     string
+	namespaceID uint64
+	what        string
+}
+
+// accessRecord is an audit record that is committed, or is being proposed.
+type accessRecord struct {
+	expires time.Time
+	done    chan struct{} // closed when the proposal has ended
+	err     error         // the proposal's outcome; valid once done is closed
+}
+
+// join returns the record that covers an access. If first is true, the record is new, and the caller must propose it
+// and call finish.
+func (r *recentAccesses) join(key accessKey, now time.Time) (record *accessRecord, first bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if record := r.records[key]; record != nil && now.Before(record.expires) {
+		return record, false
+	}
+	if len(r.records) >= accessesMax {
+		maps.DeleteFunc(r.records, func(_ accessKey, old *accessRecord) bool { return !now.Before(old.expires) })
+	}
+	if r.records == nil || len(r.records) >= accessesMax {
+		r.records = map[accessKey]*accessRecord{}
+	}
+	record = &accessRecord{expires: now.Add(accessRecordCovers), done: make(chan struct{})}
+	r.records[key] = record
+	return record, true
+}
+
+// finish publishes the outcome of a proposal. A failed record is forgotten, so that the next request tries again.
+func (r *recentAccesses) finish(key accessKey, record *accessRecord, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil && r.records[key] == record {
+		delete(r.records, key)
+	}
+	record.err = err
+	close(record.done)
+}

@@ -1,0 +1,53 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+type getCallerInput struct {
+	Namespace string `query:"namespace" maxLength:"255" doc:"the namespace that operations on a namespace refer to, whether or not it exists; the default is a tenant's own, and for other tokens any but the default namespace"`
+}
+
+func registerCaller(h huma.API) {
+	register(h, http.MethodGet, "/v1/caller", "get-caller", "Show the request's token, and the operations that it may call",
+		func(ctx context.Context, in *getCallerInput) (*reply[adminapi.Caller], error) {
+			return &reply[adminapi.Caller]{describeCaller(callerOf(ctx), h.OpenAPI(), in.Namespace)}, nil
+		})
+}
+
+// describeCaller returns the caller's token, and those operations of the document that it may call.
+func describeCaller(c caller, doc *huma.OpenAPI, namespace string) adminapi.Caller {
+	token := c.state.Token(c.tokenID)
+	out := adminapi.Caller{Token: tokenJSON(token, c.state.Namespace(token.NamespaceId).GetName()), Operations: []string{}}
+	if c.isTenant() {
+		out.Token.ModifiedRevision = 0 // see tenantView
+	}
+	if namespace == "" {
+		namespace = c.tenant
+	}
+	for path, item := range doc.Paths {
+		for _, op := range []*huma.Operation{item.Get, item.Put, item.Post, item.Patch, item.Delete} {
+			if op != nil && secured(path) && allowed(c.principal, op.OperationID, namespaceIn(path, namespace)) {
+				out.Operations = append(out.Operations, op.OperationID)
+			}
+		}
+	}
+	slices.Sort(out.Operations)
+	return out
+}
+
+// tenantView returns the fields of a namespace that its own tokens may see. Labels and placement belong to the
+// operator, and a revision would tell how busy the cluster is. New fields stay hidden until they are listed here.
+func tenantView(n *adminapi.Namespace) adminapi.Namespace {
+	return adminapi.Namespace{
+		ID: n.ID, Name: n.Name, State: n.State, Importing: n.Importing, Durability: n.Durability, Limits: n.Limits,
+		ReadOnly: n.ReadOnly, NotifyEvents: n.NotifyEvents, IgnoreSelect: n.IgnoreSelect, Eviction: n.Eviction,
+		ClusterMode: n.ClusterMode, CreatedAt: n.CreatedAt, ModifiedAt: n.ModifiedAt, Usage: n.Usage,
+	}
+}
