@@ -90,7 +90,7 @@ func examples() map[string]string {
 		"tls renew":  "atoll tls renew --wait 10s",
 		"tls finish": "atoll tls finish\natoll tls finish --force",
 
-		"audit list":   "atoll audit list\natoll audit list --last 1 --namespace acme",
+		"audit list":   "atoll audit list\natoll audit list --last 1 --namespace acme\natoll audit list --action access-data",
 		"audit follow": "atoll audit follow --after 42",
 		"audit verify": "atoll audit verify",
 

@@ -21,10 +21,12 @@ func (a *api) registerAudit(h huma.API) {
 
 type listAuditInput struct {
 	After     uint64 `query:"after" doc:"return records after this revision"`
+	Before    uint64 `query:"before" doc:"return records before this revision; to page backwards, pass last, and the revision of the previous page's first record"`
 	Limit     int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"maximum number of records in a page"`
 	Last      int    `query:"last" minimum:"1" maximum:"10000" doc:"return only this many records: the newest that match the other parameters"`
 	Namespace string `query:"namespace" doc:"return only changes to this namespace and its tokens; a name or an id, which may be that of a deleted namespace"`
 	Actor     string `query:"actor" doc:"return only changes made by this token or node; an id or a token's label"`
+	Action    string `query:"action" doc:"return only records with this action" example:"access-data"`
 }
 
 func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminapi.AuditList], error) {
@@ -78,6 +80,9 @@ func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) 
 		tokens = tokensOf(state, id)
 	}
 	return func(r *audit.Record) bool {
+		if in.Before != 0 && r.Revision >= in.Before || in.Action != "" && r.Action != in.Action {
+			return false
+		}
 		token, _, _ := strings.Cut(r.Actor, "@")
 		return (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.of(token) == in.Actor) && (id == "" || concerns(r, id, tokens))
 	}, nil

@@ -82,6 +82,8 @@ type AuditFilter struct {
 	Namespace string // The namespace's name, or its ID if it was deleted.
 	Actor     string // A token's ID or label, or a node's ID.
 	Last      int    // Only this many of the newest records; 0 means all.
+	Before    uint64 // Only records before this revision. Together with Last, it pages backwards.
+	Action    string // The kind of change, such as create-namespace.
 }
 
 // Audit returns the audit records that match a filter, oldest first.
@@ -99,7 +101,10 @@ func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRe
 	all := []LabelledRecord{}
 	for {
 		q := url.Values{"limit": {strconv.Itoa(pageLen)}}
-		for name, value := range map[string]string{"after": numeral(f.After), "namespace": f.Namespace, "actor": f.Actor, "last": numeral(uint64(f.Last))} {
+		for name, value := range map[string]string{
+			"after": numeral(f.After), "before": numeral(f.Before), "last": numeral(uint64(f.Last)),
+			"namespace": f.Namespace, "actor": f.Actor, "action": f.Action,
+		} {
 			if value != "" {
 				q.Set(name, value)
 			}

@@ -37,6 +37,8 @@ func auditList(p *cli.Program) *cobra.Command {
 	c.Flags().IntVar(&filter.Last, "last", 50, "show only the newest N records, 1 to 10000; 0 shows all")
 	config.SetBounds(c.Flags(), "last", "0", "10000")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only records after this revision")
+	c.Flags().Uint64Var(&filter.Before, "before", 0, "only records before this revision")
+	c.Flags().StringVar(&filter.Action, "action", "", "only records with this action, such as delete-namespace, or access-data for an admin's access to a tenant's keys")
 	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only records of this namespace and its tokens: a name, or the id of a deleted namespace")
 	c.Flags().StringVar(&filter.Actor, "actor", "", "only records made by this token or node: its id, or the token's label")
 	return c
@@ -59,8 +61,8 @@ func changesText(r *audit.Record) string {
 	return strings.Join(parts, "; ")
 }
 
-// countedText describes an audit record that counts events, such as rejected connections or flushes. ok is false for
-// any other record. The callback token formats a token id.
+// countedText describes an audit record about events, such as rejected connections, flushes or an access to data. ok is
+// false for a record about changed fields. The callback token formats a token id.
 func countedText(r *audit.Record, token func(id string) string) (text string, ok bool) {
 	switch r.Action {
 	case "record-refusals":
@@ -69,6 +71,10 @@ func countedText(r *audit.Record, token func(id string) string) (text string, ok
 		return countsText(r, token, "flush of namespace ", "by token_id", "from source"), true
 	case "record-written-back":
 		return countsText(r, token, "lost write back in namespace ", "from node_id"), true
+	case "access-data":
+		if len(r.Changes) == 1 {
+			return r.Changes[0].After + " in namespace " + r.Changes[0].ID, true
+		}
 	}
 	return "", false
 }

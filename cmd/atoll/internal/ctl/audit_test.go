@@ -75,3 +75,11 @@ func TestAuditOfRefusals(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
+
+func TestAuditOfDataAccess(t *testing.T) {
+	r := audit.Record{Action: "access-data", Changes: []audit.FieldChange{{Record: "namespace", ID: "6", Field: "access", After: "read keys"}}}
+	const want = "read keys in namespace 6"
+	if piped, terminal := changesText(&r), terminalChanges(&adminapi.LabelledRecord{Record: r}); piped != want || terminal != want {
+		t.Errorf("%q and %q, want %q", piped, terminal, want)
+	}
+}
