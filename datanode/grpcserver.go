@@ -3,6 +3,7 @@ package datanode
 import (
 	"context"
 
+	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 )
@@ -87,4 +88,17 @@ func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushReque
 		out.Flushed = append(out.Flushed, f)
 	}
 	return out, nil
+}
+
+// tenantDataServer is the gRPC service through which the admin API reaches a namespace's data.
+type tenantDataServer struct {
+	atollpb.UnimplementedTenantDataServer
+	n *Node
+}
+
+func (s tenantDataServer) Access(ctx context.Context, r *atollpb.AccessRequest) (*atollpb.AccessResponse, error) {
+	if _, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion()); err != nil {
+		return nil, err
+	}
+	return s.n.executor.Access(ctx, r, resp.SplitInline), nil
 }

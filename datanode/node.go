@@ -200,6 +200,7 @@ func (n *Node) discardRefused(ctx context.Context) error {
 func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
 	atollpb.RegisterTransferServer(s, transferServer{n: n})
+	atollpb.RegisterTenantDataServer(s, tenantDataServer{n: n})
 }
 
 // startupViewWait is how long a starting node waits for its view to reach the revision at which it joined.

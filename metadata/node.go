@@ -97,7 +97,8 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	handler, err := admin.New(admin.Config{
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
-		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
+		TimeoutScale: c.TimeoutScale,
+		DataConn:     func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the admin API: %w", err), raft.Close())

@@ -21,6 +21,9 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		s.retry.pending = true
 		return nil, 0
 	}
+	if s.isAPI {
+		return e.admitAPI(s, handle, err), 0
+	}
 	if err != nil {
 		start := s.Out.Len()
 		if s.Silenced() {

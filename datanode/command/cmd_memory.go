@@ -9,9 +9,6 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// keyOverhead is the approximate disk space per key, in bytes, for its sstable entry, filter bits and checksum.
-const keyOverhead = 32
-
 func memorySpec() family.Spec {
 	return family.Spec{Name: "memory", Arity: -2, Scope: family.ScopeTenant, Group: "server", Since: "4.0.0",
 		Summary: "Subcommands for memory use and key sizes.", Subs: []family.Spec{
@@ -47,7 +44,7 @@ func memoryUsage(c *family.Ctx) {
 		c.Out.Null()
 		return
 	}
-	c.Out.Int(int64(keyOverhead + len(c.Args[2]) + len(row.Data) + int(row.Bytes)))
+	c.Out.Int(datatype.DiskBytes(c.Args[2], &row))
 }
 
 func memoryDoctor(c *Ctx) {

@@ -26,6 +26,7 @@ type slowEntry struct {
 	namespace  uint64
 	at         time.Time
 	took       time.Duration
+	cmd        *command
 	args       []string
 	addr, name string
 	bytes      int
@@ -184,7 +185,7 @@ func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time
 	}
 	now := e.env.Clock()
 	if us, keep := e.tunables.slowMicros.Load(), e.tunables.slowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
-		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, addr: s.Peer.Remote, name: s.Name()}
+		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, cmd: cmd, addr: s.Peer.Remote, name: s.Name()}
 		for a := range slowShown.of(cmd, args) {
 			entry.args = append(entry.args, string(a))
 		}

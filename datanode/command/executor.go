@@ -40,6 +40,7 @@ type Executor struct {
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables
+	api               apiState
 	eviction          evictionState
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.

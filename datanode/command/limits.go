@@ -238,7 +238,7 @@ func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int
 	// A forwarded command was charged on the client's node, and a blocked or queued command when it arrived. EXEC and
 	// DISCARD are covered by the commands that they have queued. A command that has waited for eviction was charged on
 	// its first attempt.
-	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
+	if !s.metered() || s.prepaid || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.room.active || s.multi.running ||
 		s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}

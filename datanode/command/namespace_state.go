@@ -27,6 +27,7 @@ type namespaceState struct {
 	blocked     blockedClients
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
+	apiRequests atomic.Int64 // The number of requests of the admin API that are in progress.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
 	long        longScripts

@@ -56,8 +56,11 @@ type Session struct {
 	handoff handoffState
 
 	// Execution.
-	isInternal   bool     // The session belongs to an internalSession.
-	fixedCommand *command // If set, an internal session executes this command whatever args[0] names.
+	isInternal   bool        // The session belongs to an internalSession.
+	fixedCommand *command    // If set, an internal session executes this command whatever args[0] names.
+	isAPI        bool        // The internal session executes a request of the admin API (api_session.go).
+	prepaid      bool        // The session's commands have already been charged to the namespace's rates.
+	apiRefusal   *apiProblem // Why admitAPI has ended the session.
 	batcher      batcherState
 	scratch      scratch
 }
@@ -147,6 +150,9 @@ func (s *Session) Name() string {
 	defer s.info.mu.Unlock()
 	return s.info.name
 }
+
+// metered reports whether this node counts the session's commands towards the namespace's usage and rates.
+func (s *Session) metered() bool { return s.registry != nil || s.isAPI }
 
 // Grant returns the session's rights as of its last batch.
 func (s *Session) Grant() *tenant.Grant { return &s.auth.grant }

@@ -54,7 +54,7 @@ func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration)
 func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
 	e.stats.commands[cmd.order].add(n, failed, took)
 	// If a replica has forwarded the command, the replica counts it for the namespace.
-	if s.ns.state != nil && s.registry != nil {
+	if s.ns.state != nil && s.metered() {
 		s.ns.state.counters.observe(cmd.family, n, took)
 		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.add(n, failed, took)
@@ -68,7 +68,7 @@ func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time
 // countRejected counts n calls of a command that were refused before execution.
 func (e *Executor) countRejected(s *Session, cmd *command, n int) {
 	e.stats.commands[cmd.order].rejected.Add(uint64(n))
-	if s.ns.state != nil && s.registry != nil {
+	if s.ns.state != nil && s.metered() {
 		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.rejected.Add(uint64(n))
 		}
@@ -114,7 +114,7 @@ func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused 
 		return
 	}
 	e.markForUsage(st)
-	if s.registry == nil {
+	if !s.metered() {
 		return
 	}
 	in := 0
@@ -134,7 +134,7 @@ func (e *Executor) countErrors(s *Session) {
 	if errors == nil {
 		return
 	}
-	if st := s.ns.state; st != nil && s.registry != nil {
+	if st := s.ns.state; st != nil && s.metered() {
 		for i, n := range errors {
 			if n > 0 {
 				st.counters.errors[i].Add(uint64(n))

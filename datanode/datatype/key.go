@@ -237,3 +237,24 @@ func onlyIntegers(packed []byte) bool {
 	}
 	return true
 }
+
+// keyOverhead is the approximate disk space per key, in bytes, for its sstable entry, filter bits and checksum.
+const keyOverhead = 32
+
+// DiskBytes estimates the space that a key and its value take on disk, from the key row alone.
+func DiskBytes(key []byte, row *store.Row) int64 {
+	return int64(keyOverhead + len(key) + len(row.Data) + int(row.Bytes))
+}
+
+// Items returns the number of a value's fields, elements, members or entries, from the key row alone. It includes hash
+// fields that have expired but are not yet deleted. It is 0 for a string and a JSON document.
+func Items(row *store.Row) int64 {
+	switch row.Type {
+	case store.TypeString, store.TypeJSON:
+		return 0
+	case store.TypeBloom:
+		return int64(BloomHeader(row.Data).Items())
+	}
+	c := collection{row: *row, packed: row.Data}
+	return c.Len()
+}

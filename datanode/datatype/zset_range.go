@@ -97,6 +97,12 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 	return Span{from: from, to: to}
 }
 
+// After returns the span of the members that sort after the given score and member, which needn't exist any more. The
+// set must have separate rows for its members.
+func (z *ZSet) After(score float64, member []byte) Span {
+	return Span{bounds: store.Bounds{From: append(append(appendScore(nil, score), member...), 0)}}
+}
+
 // after returns the sortable encoding of score, plus 1 if behind is set. The largest score is infinity, so the addition
 // can't overflow.
 func after(score float64, behind bool) uint64 {

@@ -83,7 +83,9 @@ var layers = []layer{
 	// Command families have no access to sessions, store handles or other tenants.
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/internal/jsondoc", "datanode/internal/jsonpath", "datanode/datatype", "datanode/store"}},
 	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
+	{"datanode/command/internal/browse", []string{"rpc/adminapi", "datanode/internal/jsondoc", "datanode/datatype", "datanode/store"}},
 	{"datanode/command", []string{
+		"datanode/command/internal/browse",
 		"rpc/...", "datanode/internal/budget", "datanode/internal/evict", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
 		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},

@@ -23,6 +23,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/guess"
@@ -64,6 +65,8 @@ type Config struct {
 	DeleteGrace    time.Duration // how long a deleted namespace can be undeleted; 0 disables that
 	SecretBytesMin int           // minimum length of a caller-chosen secret; 0: adminapi.SecretBytesMin
 	Metrics        *Metrics      // nil: requests are not counted
+	// TimeoutScale multiplies how long a request for a namespace's data waits for the data node; 0: 1.
+	TimeoutScale rpc.TimeoutScale
 	// Diagnose finds the cluster's problems; nil: the verdict is always unknown.
 	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
 }
@@ -82,6 +85,7 @@ type api struct {
 	hosts   []string
 	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
 	streams streamSlots
+	access  accessSlots
 	guesses *guess.Guard
 	tenants tenantLimiter
 	audited recentAccesses
@@ -141,6 +145,7 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	a.registerNodes(h)
 	a.registerLost(h)
 	a.registerFlushed(h)
+	a.registerTenantData(h)
 	a.registerRestores(h)
 	a.registerMoves(h)
 	a.registerMovePlans(h)

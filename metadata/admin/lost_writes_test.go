@@ -31,10 +31,15 @@ type lostNode struct {
 	place func(*atollpb.BackupsRequest) *atollpb.BackupsResponse
 	// restore answers restore requests.
 	restore func(*atollpb.RestoreRequest) (*atollpb.RestoreResponse, error)
+	// access, if set, is called for each request for a namespace's data. It returns the call's error.
+	access func(*atollpb.AccessRequest) (sent bool, err error)
 }
 
 // Invoke implements grpc.ClientConnInterface.
-func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
+func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, options ...grpc.CallOption) error {
+	if r, ok := args.(*atollpb.AccessRequest); ok {
+		return n.serveAccess(r, reply.(*atollpb.AccessResponse), options)
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if r, ok := args.(*atollpb.UnflushRequest); ok {

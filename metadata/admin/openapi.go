@@ -30,6 +30,7 @@ var tags = []struct {
 	{"Recovery", "Point-in-time restores, undoing a flush or a deletion, and the writes that a failover lost.",
 		[]string{"/restore", "/flushes", "/unflush", "/deleted-namespaces", "/lost"}},
 	{"Moves", "Moving a namespace to another group.", []string{"/move", "/assign"}},
+	{"Data", "A namespace's keys, commands and slow log.", []string{"/keys", "/commands", "/slowlog"}},
 	{"Namespaces", "Tenants, with their limits, durability and usage.", []string{"/namespaces"}},
 	{"Nodes", "Data nodes, metadata nodes, and the join tokens that admit them.", []string{"/nodes", "/metadata-nodes", "/invites"}},
 	{"Groups", "Sets of data nodes that hold the same data: failover settings and promotions.", []string{"/groups"}},

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"maps"
 	"strings"
 	"time"
 
@@ -62,7 +63,7 @@ func examples() map[string]example {
 	created := adminapi.CreatedNamespace{Change: change, Namespace: r.bare, Token: &r.created}
 	move, cancelled := exampleMove(adminapi.MoveQueued), exampleMove(adminapi.MoveCancelled)
 	health := adminapi.Health{Status: "ok"}
-	return map[string]example{
+	all := map[string]example{
 		"create-namespace": {adminapi.CreateNamespace{
 			Name: r.bare.Name, Durability: r.bare.Durability, Labels: r.bare.Labels,
 			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true, Eviction: "allkeys-lru",
@@ -153,6 +154,8 @@ func examples() map[string]example {
 		"healthz":              {nil, health},
 		"readyz":               {nil, health},
 	}
+	maps.Copy(all, dataExamples())
+	return all
 }
 
 func exampleDiagnosis() adminapi.Diagnosis {

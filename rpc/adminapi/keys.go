@@ -52,7 +52,7 @@ type KeyList struct {
 type KeyValue struct {
 	Key     Key     `json:"key"`
 	Text    *Text   `json:"text,omitempty" doc:"a part of a string, or of an indented JSON document"`
-	Offset  uint64  `json:"offset,omitempty" doc:"position of text in the whole value, in bytes"`
+	Offset  uint64  `json:"offset,omitempty" doc:"position of text in the whole value, in bytes; for a JSON document, this and text.bytes refer to the stored form, which is not indented"`
 	Entries []Entry `json:"entries,omitempty" doc:"the items of the other types"`
 	Next    string  `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; absent on the last page"`
 }
@@ -80,7 +80,7 @@ type KeyCount struct {
 
 // DeleteKeys is a request for one bounded step of deleting the keys with a prefix.
 type DeleteKeys struct {
-	DB     uint32 `json:"db,omitempty" doc:"the database's number"`
+	DB     uint32 `json:"db,omitempty" maximum:"15" doc:"the database's number"`
 	Prefix string `json:"prefix" minLength:"1" doc:"delete the keys that begin with this text, in which \\xHH stands for one byte" example:"session:"`
 	After  string `json:"after,omitempty" doc:"the next value of the previous step; omit it to start from the beginning"`
 }

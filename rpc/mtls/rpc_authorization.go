@@ -37,7 +37,7 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 		atollpb.Consensus_AddVoter_FullMethodName, atollpb.Consensus_Reports_FullMethodName,
 		atollpb.Consensus_ChangeVoters_FullMethodName, atollpb.Consensus_Follows_FullMethodName, atollpb.Consensus_Group_FullMethodName,
 		atollpb.Replication_Promise_FullMethodName, atollpb.Replication_Attend_FullMethodName, atollpb.Replication_Lost_FullMethodName, atollpb.Replication_Backups_FullMethodName, atollpb.Replication_Unflush_FullMethodName,
-		atollpb.Replication_Restore_FullMethodName:
+		atollpb.Replication_Restore_FullMethodName, atollpb.TenantData_Access_FullMethodName:
 		return []Role{Meta}, false, true
 	}
 	return nil, false, false
@@ -45,7 +45,8 @@ func mayCall(method string) (roles []Role, open, ok bool) {
 
 // servedBy returns the role of the nodes that serve a gRPC method.
 func servedBy(method string) Role {
-	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName {
+	if strings.HasPrefix(method, "/"+atollpb.Replication_ServiceDesc.ServiceName+"/") || method == atollpb.Transfer_Move_FullMethodName ||
+		method == atollpb.TenantData_Access_FullMethodName {
 		return Data
 	}
 	return Meta

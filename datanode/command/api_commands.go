@@ -1,0 +1,117 @@
+package command
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/browse"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// apiSlowEntriesMax is the number of slow log entries that the admin API returns.
+const apiSlowEntriesMax = 128
+
+// allowedInAPI reports whether a command makes sense in a session that ends after the command. That is true of data
+// commands and scripts. Any other command is denied unless it is listed here. Blocking commands don't block in an
+// internal session.
+func (c *command) allowedInAPI() bool {
+	parent, _, _ := strings.Cut(c.full, "|")
+	switch {
+	case c.Scope != family.ScopeTenant || c.Flags&(family.FlagWatch|family.FlagStreams|family.FlagNetwork) != 0:
+		return false
+	case parent == "import" || c.full == "script|debug":
+		return false
+	case c.usesStore():
+		return true
+	}
+	switch parent {
+	case "ping", "echo", "time", "info", "role", "lastsave", "command", "publish", "spublish", "pubsub", "script", "function",
+		"slowlog", "latency", "memory", "module", "object", "xinfo", "xgroup", "json.debug", "dbsize":
+		return true
+	}
+	return c.full == "config|get" || c.full == "client|list" || c.full == "namespace|current"
+}
+
+// displayName returns a command's name as it is typed, such as CLIENT LIST.
+func (c *command) displayName() string { return strings.ToUpper(strings.ReplaceAll(c.full, "|", " ")) }
+
+// lookUp returns the command or subcommand that args name, or nil.
+func (a *apiSession) lookUp(args [][]byte) *command {
+	c := candidate{ex: a.ex, session: a.s, args: args}
+	checkKnown(&c)
+	return c.cmd
+}
+
+// runLine executes the request's command line, or only names its command.
+func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiProblem) {
+	if slices.Contains(a.r.GetSubject(), 0) { // The line would silently end there.
+		return nil, &apiProblem{adminapi.CodeInvalid, `command: it contains a zero byte; write "\x00" in double quotes`}
+	}
+	parts, ok := split(a.r.GetSubject())
+	if !ok {
+		return nil, &apiProblem{adminapi.CodeInvalid, "command: a quote isn't closed, or isn't followed by a space"}
+	}
+	if len(parts) == 0 {
+		return nil, &apiProblem{adminapi.CodeInvalid, "command: it is empty"}
+	}
+	args := make([][]byte, len(parts))
+	for i := range parts {
+		args[i] = []byte(parts[i])
+	}
+	cmd := a.lookUp(args)
+	switch {
+	case a.r.GetOp() == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND && cmd == nil:
+		return encodeResult(adminapi.CommandHelp{}), nil
+	case a.r.GetOp() == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND:
+		return encodeResult(adminapi.CommandHelp{Name: cmd.displayName()}), nil
+	case cmd != nil && cmd.Run != nil && !cmd.allowedInAPI(): // The prechecks refuse a command without Run.
+		return encodeResult(browse.Reply([]byte("-" + apiDenial(cmd) + "\r\n"))), nil
+	}
+	out, p := a.call(args)
+	if p != nil {
+		return nil, p
+	}
+	return encodeResult(browse.Reply(out)), nil
+}
+
+func apiDenial(cmd *command) string {
+	switch {
+	case cmd.Scope == family.ScopeAdmin:
+		return "ERR " + cmd.displayName() + " is not available here, because it concerns more than this namespace: use atoll cli"
+	case cmd.Name == "select":
+		return "ERR SELECT is not available here: choose the database with each command instead"
+	}
+	return "ERR " + cmd.displayName() + " is not available here, because it needs a connection of its own: use a Redis client, such as atoll cli"
+}
+
+// listCommands returns the commands that the session may run.
+func (a *apiSession) listCommands() (list adminapi.CommandList) {
+	for _, cmd := range a.ex.table.list {
+		if cmd.Run != nil && cmd.allowedInAPI() && checkRole(&candidate{session: a.s, cmd: cmd}) == "" {
+			list.Commands = append(list.Commands, adminapi.CommandHelp{Name: cmd.displayName(), Arguments: cmd.Args})
+		}
+	}
+	slices.SortFunc(list.Commands, func(a, b adminapi.CommandHelp) int { return cmp.Compare(a.Name, b.Name) })
+	return list
+}
+
+// slowLog returns the namespace's slow log. Without arguments, an entry has no text that a client has chosen.
+func (a *apiSession) slowLog(arguments bool) adminapi.SlowLog {
+	log := adminapi.SlowLog{ThresholdUs: a.ex.tunables.slowMicros.Load(), Entries: []adminapi.SlowCommand{}}
+	if a.ex.tunables.slowLen.Load() == 0 {
+		log.ThresholdUs = -1
+	}
+	for _, e := range a.ex.slow.list(a.r.GetNamespaceId(), apiSlowEntriesMax) {
+		entry := adminapi.SlowCommand{At: e.at.UTC(), DurationUs: e.took.Microseconds(), Command: e.cmd.displayName(), Client: e.addr}
+		if arguments {
+			for _, arg := range e.args[min(len(e.args), 1+strings.Count(e.cmd.full, "|")):] {
+				entry.Arguments = append(entry.Arguments, adminapi.Escape(arg))
+			}
+		}
+		log.Entries = append(log.Entries, entry)
+	}
+	return log
+}

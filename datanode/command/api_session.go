@@ -1,0 +1,205 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/browse"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/tidwall/redcon"
+)
+
+// Requests of the admin API for a namespace's keys, commands and slow log.
+//
+// A metadata node has authenticated and authorized the caller. The primary executes the request in an internal session,
+// which differs from the other internal sessions in these ways:
+//
+//   - Its grant is read-only or read-write in the namespace, whichever namespace the caller's token belongs to. The
+//     grant names that token only for the audit of flushes. It must never be renewed by the token or sent to another
+//     node, because an admin's token would yield an admin's grant. So the session only runs on the owner's primary, and
+//     admitAPI checks it before each batch.
+//   - It counts towards the namespace's usage and rates like a client, though not as a connection.
+//   - It waits at most apiWait for the view, a pause, a move or a change of the primary.
+
+const (
+	apiWait          = 3 * time.Second
+	apiReplyBytesMax = 32 << 20 // The size of a command's reply before it is cut.
+	// apiRequestsMax limits a namespace's concurrent requests on this node. A script can outlast the request of the
+	// metadata node, which has a limit of its own.
+	apiRequestsMax = 16
+)
+
+// apiState is what the requests of the admin API share.
+type apiState struct {
+	cursors     cursorTables // Of the commands that callers run.
+	longCursors browse.Cursors
+}
+
+// apiProblem is the failure of a request, with an error code of the admin API.
+type apiProblem struct{ code, text string }
+
+func unavailable(format string, args ...any) *apiProblem {
+	return &apiProblem{adminapi.CodeUnavailable, fmt.Sprintf(format, args...) + ": nothing has happened; try again"}
+}
+
+// apiSession executes one request.
+type apiSession struct {
+	internalSession
+	r *atollpb.AccessRequest
+}
+
+// Access executes a request of the admin API. split divides a command line into its arguments, and may overwrite it.
+func (e *Executor) Access(ctx context.Context, r *atollpb.AccessRequest, split func([]byte) ([]string, bool)) *atollpb.AccessResponse {
+	ctx, cancel := context.WithTimeout(ctx, e.limits.TimeoutScale.Of(apiWait))
+	defer cancel()
+	a := &apiSession{e.newInternalSession(ctx, int(r.GetDb())), r}
+	a.s.isAPI, a.s.Peer.Remote, a.s.Out = true, r.GetSource(), family.NewReply(apiReplyBytesMax)
+	defer func() {
+		a.s.Out.ChargeTo(nil)
+		a.s.deauthenticate(e.env.Clock())
+	}()
+	result, p := a.serve(split)
+	if p != nil {
+		return &atollpb.AccessResponse{ProblemCode: p.code, Problem: adminapi.Escape(p.text)}
+	}
+	return &atollpb.AccessResponse{Result: result}
+}
+
+func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiProblem) {
+	if p := a.open(); p != nil {
+		return nil, p
+	}
+	requests := &a.s.ns.state.apiRequests
+	defer requests.Add(-1)
+	if requests.Add(1) > apiRequestsMax {
+		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d requests in progress: nothing has happened", apiRequestsMax)}
+	}
+	switch op := a.r.GetOp(); op {
+	case atollpb.AccessOp_ACCESS_OP_LIST_KEYS, atollpb.AccessOp_ACCESS_OP_GET_KEY, atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS, atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
+		return a.readKeys()
+	case atollpb.AccessOp_ACCESS_OP_DELETE_KEYS:
+		return a.deleteKeys()
+	case atollpb.AccessOp_ACCESS_OP_NAME_COMMAND, atollpb.AccessOp_ACCESS_OP_RUN_COMMAND:
+		return a.runLine(split)
+	case atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
+		return encodeResult(a.listCommands()), nil
+	case atollpb.AccessOp_ACCESS_OP_SLOWLOG, atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS:
+		return encodeResult(a.slowLog(op == atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS)), nil
+	}
+	return nil, &apiProblem{adminapi.CodeUpgradePending, "the data node doesn't support this request: upgrade it first"}
+}
+
+// encodeResult encodes a record of package adminapi.
+func encodeResult[T any](record T) []byte {
+	var b strings.Builder
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	_ = enc.Encode(record) // The records have only strings, integers and recent times.
+	return []byte(b.String())
+}
+
+// open waits until the node's view is as new as the metadata that authorized the request, and gives the session its
+// grant.
+func (a *apiSession) open() *apiProblem {
+	if a.s.DB >= databases {
+		return &apiProblem{adminapi.CodeInvalid, fmt.Sprintf("db must be below %d", databases)}
+	}
+	g := tenant.Grant{NamespaceID: a.r.GetNamespaceId(), TokenID: a.r.GetTokenId(), Role: atollpb.Role_ROLE_READ_ONLY}
+	if a.r.GetMayWrite() {
+		g.Role = atollpb.Role_ROLE_READ_WRITE
+	}
+	for {
+		changed := a.ex.node.Changed()
+		handle, err := a.ex.node.Acquire(g.NamespaceID)
+		if err != nil {
+			return unavailable("the data node is loading its data")
+		}
+		if handle.View().Revision() >= a.r.GetRevision() {
+			defer handle.Release()
+			if p := a.ex.checkAPI(handle, g.NamespaceID); p != nil {
+				return p
+			}
+			a.ex.applyGrant(a.s, handle.View(), g)
+			a.s.Out.ChargeTo(a.s.Memory())
+			return nil
+		}
+		handle.Release()
+		select {
+		case <-changed:
+		case <-a.ctx.Done():
+			return unavailable("the data node lags behind the metadata service")
+		}
+	}
+}
+
+// checkAPI returns a problem unless this node is the primary of the group that owns the namespace.
+func (e *Executor) checkAPI(handle StoreHandle, namespace uint64) *apiProblem {
+	switch ns := handle.View().Namespace(namespace); {
+	case ns == nil || !ns.Active():
+		return &apiProblem{adminapi.CodeNotFound, "the namespace has been deleted"}
+	case ns.Owner() != e.groupID():
+		return unavailable("the namespace has just moved to another group")
+	case !handle.Primary():
+		return unavailable("the primary of the namespace's group is changing")
+	}
+	return nil
+}
+
+// admitAPI replaces the checks of acquireHandle, and takes the results of Node.Acquire. If the batch may not run, it
+// ends the session and returns nil.
+func (e *Executor) admitAPI(s *Session, handle StoreHandle, err error) StoreHandle {
+	id := s.auth.grant.NamespaceID
+	if err != nil {
+		s.apiRefusal, s.conn.drop = unavailable("the data node is loading its data"), true
+		return nil
+	}
+	if s.apiRefusal = e.checkAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
+		s.apiRefusal = &apiProblem{adminapi.CodePrecondition, "the namespace is suspended: resume it first"}
+	}
+	if s.apiRefusal != nil {
+		handle.Release()
+		s.conn.drop = true
+		return nil
+	}
+	e.trackGeneration(handle)
+	if v := handle.View(); v != s.auth.view {
+		e.applyGrant(s, v, s.auth.grant)
+	}
+	return handle
+}
+
+// call executes one command, and returns its RESP2 reply, which is valid until the next call. It returns a problem if
+// the command was not executed for a reason that may pass, or if its outcome is unknown.
+func (a *apiSession) call(args [][]byte) ([]byte, *apiProblem) {
+	raw := redcon.AppendArray(nil, len(args)) // The rates count the size of the request.
+	for _, arg := range args {
+		raw = redcon.AppendBulk(raw, arg)
+	}
+	a.s.Out.Reset(0)
+	_ = a.ex.Execute(a.ctx, a.s, []redcon.Command{{Raw: raw, Args: args}}, func() error { return nil }) // It only returns the callback's error.
+	out := a.s.Out.Bytes()
+	switch {
+	case a.s.apiRefusal != nil:
+		return nil, a.s.apiRefusal
+	case len(out) == 0:
+		return nil, unavailable("the namespace is paused, busy or being moved")
+	case out[0] != '-':
+		return out, nil
+	}
+	switch text := Error(refusalText(out)); text {
+	case errLimitCalls, errLimitIn, errLimitOut:
+		rate, _, _ := strings.Cut(strings.TrimPrefix(string(text), "LIMIT "), ":")
+		return nil, &apiProblem{adminapi.CodeTooMuch, "the namespace has reached its limit of " + rate + ": nothing has happened; try again"}
+	case errMaybe, errReplyLost:
+		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have happened: check before you repeat it"}
+	case errReplyLarge:
+		return fmt.Appendf(nil, "-LIMIT reply: it is larger than %d MiB, nothing was written; ask for a part\r\n", apiReplyBytesMax>>20), nil
+	}
+	return out, nil
+}

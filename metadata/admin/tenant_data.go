@@ -1,0 +1,130 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+
+	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// registerTenantData registers the operations on a namespace's keys, commands and slow log. The primary of the
+// namespace's group executes them.
+func (a *api) registerTenantData(h huma.API) {
+	registerAccess(h, http.MethodGet, "/keys", "list-keys", "List a page of a namespace's keys", a.listKeys)
+	registerAccess(h, http.MethodGet, "/keys/value", "get-key", "Show a page of a key's value", a.getKey)
+	registerAccess(h, http.MethodGet, "/keys/largest", "list-largest-keys", "List the largest keys of a sample", a.listLargestKeys)
+	registerAccess(h, http.MethodGet, "/keys/count", "count-keys", "Count the keys with a prefix, in steps", a.countKeys)
+	registerAccess(h, http.MethodPost, "/keys/delete", "delete-keys", "Delete the keys with a prefix, in steps", a.deleteKeys)
+	registerAccess(h, http.MethodPost, "/commands", "run-command", "Run a Redis command in a namespace", a.runCommand)
+	registerAccess(h, http.MethodGet, "/commands", "list-commands", "List the commands that the caller can run", a.listCommands)
+	registerAccess(h, http.MethodGet, "/slowlog", "get-slowlog", "Show a namespace's slow log without arguments", a.getSlowLog)
+	registerAccess(h, http.MethodGet, "/slowlog/arguments", "get-slowlog-arguments", "Show a namespace's slow log with arguments", a.getSlowLogArguments)
+}
+
+// registerAccess is like register for a path below a namespace, and documents the errors that access adds.
+func registerAccess[I, O any](h huma.API, method, path, id, summary string, f func(context.Context, *I) (*O, error)) {
+	op := operation(method, "/v1/namespaces/{name}"+path, id, summary)
+	op.Errors = append(op.Errors, http.StatusConflict, http.StatusTooManyRequests)
+	huma.Register(h, op, f)
+}
+
+// auditReadKeys is the audit log's description of every request that shows keys or values.
+const auditReadKeys = "read keys"
+
+// DatabaseInput selects a database of a namespace.
+type DatabaseInput struct {
+	NamespaceInput
+	DB uint32 `query:"db" maximum:"15" doc:"the database's number"`
+}
+
+// PrefixInput selects a step of a scan of a database.
+type PrefixInput struct {
+	DatabaseInput
+	Prefix string `query:"prefix" doc:"only keys that begin with this text, in which \\xHH stands for one byte; it is not a pattern"`
+	After  string `query:"after" doc:"the next value of the previous response; omit it to start from the beginning"`
+}
+
+func (in *PrefixInput) request(op atollpb.AccessOp) *atollpb.AccessRequest {
+	return &atollpb.AccessRequest{Op: op, Db: in.DB, Subject: []byte(adminapi.Unescape(in.Prefix)), After: adminapi.Escape(in.After)}
+}
+
+type listKeysInput struct {
+	PrefixInput
+	Type string `query:"type" enum:"string,hash,list,set,zset,stream,json,bloom" doc:"only keys of this type"`
+}
+
+func (a *api) listKeys(ctx context.Context, in *listKeysInput) (*reply[adminapi.KeyList], error) {
+	r := in.request(atollpb.AccessOp_ACCESS_OP_LIST_KEYS)
+	r.Type = in.Type
+	return access[adminapi.KeyList](ctx, a, in.Name, auditReadKeys, r)
+}
+
+type getKeyInput struct {
+	DatabaseInput
+	Key   string `query:"key" doc:"the key's name, in which \\xHH stands for one byte"`
+	After string `query:"after" doc:"the next value of the previous page; omit it to start from the beginning"`
+}
+
+func (a *api) getKey(ctx context.Context, in *getKeyInput) (*reply[adminapi.KeyValue], error) {
+	page := PrefixInput{in.DatabaseInput, in.Key, in.After}
+	return access[adminapi.KeyValue](ctx, a, in.Name, auditReadKeys, page.request(atollpb.AccessOp_ACCESS_OP_GET_KEY))
+}
+
+func (a *api) listLargestKeys(ctx context.Context, in *DatabaseInput) (*reply[adminapi.LargestKeys], error) {
+	return access[adminapi.LargestKeys](ctx, a, in.Name, auditReadKeys, &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS, Db: in.DB})
+}
+
+func (a *api) countKeys(ctx context.Context, in *PrefixInput) (*reply[adminapi.KeyCount], error) {
+	return access[adminapi.KeyCount](ctx, a, in.Name, auditReadKeys, in.request(atollpb.AccessOp_ACCESS_OP_COUNT_KEYS))
+}
+
+type deleteKeysInput struct {
+	NamespaceInput
+	Body adminapi.DeleteKeys
+}
+
+func (a *api) deleteKeys(ctx context.Context, in *deleteKeysInput) (*reply[adminapi.KeyCount], error) {
+	step := PrefixInput{DatabaseInput{DB: in.Body.DB}, in.Body.Prefix, in.Body.After}
+	r := step.request(atollpb.AccessOp_ACCESS_OP_DELETE_KEYS)
+	r.MayWrite = mayWrite(ctx)
+	return access[adminapi.KeyCount](ctx, a, in.Name, "delete keys", r)
+}
+
+type runCommandInput struct {
+	NamespaceInput
+	Body adminapi.RunCommand
+}
+
+// runCommand first asks the data node for the command's name, because the audit record must precede the command and
+// must not contain text that the caller has chosen.
+func (a *api) runCommand(ctx context.Context, in *runCommandInput) (*reply[adminapi.Reply], error) {
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_NAME_COMMAND, Db: in.Body.DB, Subject: []byte(in.Body.Command)}
+	named, err := access[adminapi.CommandHelp](ctx, a, in.Name, "", r)
+	if err != nil {
+		return nil, err
+	}
+	r.Op, r.MayWrite = atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, mayWrite(ctx)
+	return access[adminapi.Reply](ctx, a, in.Name, "run "+cmp.Or(named.Body.Name, "unknown command"), r)
+}
+
+func (a *api) listCommands(ctx context.Context, in *NamespaceInput) (*reply[adminapi.CommandList], error) {
+	return access[adminapi.CommandList](ctx, a, in.Name, "", &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS, MayWrite: mayWrite(ctx)})
+}
+
+func (a *api) getSlowLog(ctx context.Context, in *NamespaceInput) (*reply[adminapi.SlowLog], error) {
+	return access[adminapi.SlowLog](ctx, a, in.Name, "", &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_SLOWLOG})
+}
+
+func (a *api) getSlowLogArguments(ctx context.Context, in *NamespaceInput) (*reply[adminapi.SlowLog], error) {
+	return access[adminapi.SlowLog](ctx, a, in.Name, "read slow log", &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS})
+}
+
+// mayWrite reports whether the caller's role may change a namespace's data.
+func mayWrite(ctx context.Context) bool {
+	role := callerOf(ctx).role
+	return role == atollpb.Role_ROLE_READ_WRITE || role == atollpb.Role_ROLE_ADMIN
+}

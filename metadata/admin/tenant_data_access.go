@@ -1,0 +1,131 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"strconv"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	accessWait = 8 * time.Second // how long a request for a namespace's data waits for the data node
+	// The number of such requests that this node executes at once: in total, and for one namespace.
+	dataRequestsMax      = 64
+	namespaceRequestsMax = 8
+)
+
+// accessSlots counts the requests for namespaces' data that are in progress.
+type accessSlots struct {
+	mu          sync.Mutex
+	total       int
+	byNamespace map[uint64]int
+}
+
+func (s *accessSlots) acquire(namespace uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.total == dataRequestsMax || s.byNamespace[namespace] == namespaceRequestsMax {
+		return false
+	}
+	if s.byNamespace == nil {
+		s.byNamespace = map[uint64]int{}
+	}
+	s.total++
+	s.byNamespace[namespace]++
+	return true
+}
+
+func (s *accessSlots) release(namespace uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.total--
+	if s.byNamespace[namespace]--; s.byNamespace[namespace] == 0 {
+		delete(s.byNamespace, namespace)
+	}
+}
+
+// access sends a request to the primary of a namespace's group, and returns the result. Unless audit is empty, it first
+// records the access with that description.
+func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.AccessRequest) (*reply[T], error) {
+	n, err := namespaceNamed(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	state := callerOf(ctx).state
+	if state.Format() < 3 {
+		return nil, newProblem(adminapi.CodeUpgradePending, "keys, commands and the slow log are available once every node is upgraded")
+	}
+	if !a.access.acquire(n.Id) {
+		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total): nothing has happened",
+			namespaceRequestsMax, dataRequestsMax)
+	}
+	defer a.access.release(n.Id)
+	if audit != "" {
+		if err := a.recordAccess(ctx, n, audit); err != nil {
+			return nil, err
+		}
+	}
+	result, p := a.askPrimary(ctx, state, n, r)
+	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
+		now := a.Consensus.State()
+		if moved := now.Namespace(n.Id); moved != nil && now.Revision() > state.Revision() && now.GroupWith(moved).GetPrimary() != state.GroupWith(n).GetPrimary() {
+			result, p = a.askPrimary(ctx, now, moved, r)
+		}
+	}
+	if p != nil {
+		return nil, p
+	}
+	var out reply[T]
+	if err := json.Unmarshal(result, &out.Body); err != nil {
+		return nil, a.problem(err)
+	}
+	return &out, nil
+}
+
+// askPrimary completes the request, sends it to the node that state names as the namespace's primary, and returns the
+// result in JSON.
+func (a *api) askPrimary(ctx context.Context, state *raftfsm.State, n *atollpb.Namespace, r *atollpb.AccessRequest) ([]byte, *problem) {
+	primary := state.Node(state.GroupWith(n).GetPrimary())
+	if primary == nil {
+		return nil, newProblem(adminapi.CodeUnavailable, "the namespace has no primary data node: nothing has happened")
+	}
+	conn, err := a.DataConn(primary.ClusterAddr)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	r.ClusterId, r.ToNodeId, r.WireVersion, r.Revision = state.Cluster().GetClusterId(), primary.Id, rpc.WireVersion, state.Revision()
+	r.NamespaceId, r.TokenId, r.Source = n.Id, callerOf(ctx).tokenID, callerOf(ctx).source
+	ctx, cancel := context.WithTimeout(ctx, a.TimeoutScale.Of(accessWait))
+	defer cancel()
+	var sentTo peer.Peer // gRPC leaves it empty if the request was never sent.
+	got, err := atollpb.NewTenantDataClient(conn).Access(ctx, r, grpc.Peer(&sentTo))
+	node := "the namespace's data node"
+	if !callerOf(ctx).isTenant() {
+		node += " " + strconv.Quote(primary.Id)
+	}
+	switch code := status.Code(err); {
+	case err == nil && got.ProblemCode != "":
+		return nil, newProblem(got.ProblemCode, "%s", got.Problem)
+	case err == nil:
+		return got.Result, nil
+	case code == codes.Unimplemented:
+		return nil, newProblem(adminapi.CodeUpgradePending, "%s runs an earlier release: it must be upgraded first", node)
+	case code == codes.FailedPrecondition:
+		return nil, newProblem(adminapi.CodeUnavailable, "%s is starting, or is being replaced: nothing has happened; try again", node)
+	case sentTo.Addr != nil && r.MayWrite && r.Op != atollpb.AccessOp_ACCESS_OP_LIST_COMMANDS:
+		return nil, newProblem(adminapi.CodeIndeterminate, "%s did not answer: the change may or may not have happened; check before you repeat it", node)
+	}
+	a.Log.Debug("ask a data node for a namespace's data", "node", primary.Id, "err", err)
+	return nil, newProblem(adminapi.CodeUnavailable, "%s is down or not answering: nothing has happened", node)
+}
