@@ -77,6 +77,7 @@ func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 		r.usage.Again()
 	}
 	to.TokenUses, to.NamespaceUses = r.usage.Collect(r.n.views.Current(), r.n.member.Store(), time.Now())
+	to.ActivityMs = uint32(r.usage.Covered().Milliseconds())
 }
 
 // switchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while

@@ -63,8 +63,12 @@ func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]con
 	if err != nil {
 		return nil, err
 	}
+	atLimit, err := n.control.AtLimit(ctx, state)
+	if err != nil {
+		return nil, err
+	}
 	uses := map[string][]*atollpb.NamespaceUse{}
-	for ids := range slices.Chunk(diagnosis.Watched(state, reports), usesPerRequest) {
+	for ids := range slices.Chunk(diagnosis.Watched(atLimit, reports), usesPerRequest) {
 		if reports, err = n.control.UsesOf(ctx, ids); err != nil {
 			return nil, err
 		}

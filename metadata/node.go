@@ -98,7 +98,8 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale,
-		DataConn:     func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
+		History:      n.control.History, ByPressure: n.control.ByPressure, Names: n.control.Names(),
+		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the admin API: %w", err), raft.Close())

@@ -53,6 +53,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	}
 	t.txn.Commit()
 	state.reader = newReader(f.db)
+	state.countNamespaces()
 	f.state.Store(state)
 	f.feed.reset(state.revision)
 	return f, nil

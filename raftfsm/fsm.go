@@ -73,7 +73,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		next.audits = t.audit(state.audits, &p)
 	}
 	t.txn.Commit()
-	next.revision, next.revoked = index, t.revoked
+	next.revision, next.revoked, next.active = index, t.revoked, t.active
 	next.reader = newReader(f.db)
 	f.state.Store(&next)
 	f.feed.append(t.delta)

@@ -193,6 +193,7 @@ func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	}
 	txn.Commit()
 	state.reader = newReader(db)
+	state.countNamespaces()
 	return db, state, nil
 }
 

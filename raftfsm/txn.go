@@ -19,6 +19,7 @@ type txn struct {
 	timeMs  int64
 	before  uint64 // the state's revision before the command
 	revoked int    // rows in the table of revoked token hashes
+	active  int    // namespaces that are not deleted
 	delta   *atollpb.ViewFrame
 	// touched lists the changed records for the audit log, in the order of their first change.
 	touched []touched
@@ -28,7 +29,7 @@ type txn struct {
 // begin starts the transaction of the command at a log index. db must hold the state s.
 func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 	return &txn{
-		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked,
+		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, active: s.active,
 		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: index, Last: true},
 	}
 }
@@ -89,7 +90,14 @@ func (t *txn) putCluster(c *atollpb.ClusterInfo) {
 
 func (t *txn) putNamespace(n *atollpb.Namespace) {
 	n.ModifiedRevision, n.ModifiedMs = t.index, t.timeMs
-	t.note("namespace", number(n.Id), t.Namespace(n.Id), n)
+	old := t.Namespace(n.Id)
+	t.note("namespace", number(n.Id), old, n)
+	if old != nil && isActive(old) {
+		t.active--
+	}
+	if isActive(n) {
+		t.active++
+	}
 	t.insert(tableNamespaces, n)
 	t.delta.Namespaces = put(t.delta.Namespaces, n, (*atollpb.Namespace).GetId)
 }

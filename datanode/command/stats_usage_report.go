@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,6 +31,41 @@ type usageReport struct {
 	limited           uint64
 	limitedMS         int64                // When limited was last seen to grow, in Unix milliseconds.
 	logged            map[string]time.Time // The time of the last warning, by the limit's name.
+	activity          activityCounts       // The counters when the namespace was last put into a report.
+	at                int64                // When that was, in Unix milliseconds.
+}
+
+// activityCounts holds the counters from which the metadata leader builds a namespace's history.
+type activityCounts struct{ commands, nanos, hits, misses, limited uint64 }
+
+// activity counts commands by the duration histograms, because those have a forwarded command on only one node.
+func (nc *namespaceCounters) activity() activityCounts {
+	a := activityCounts{hits: nc.hits.Load(), misses: nc.misses.Load(), limited: nc.limited.Load()}
+	for i := range nc.families {
+		if f := nc.families[i].Load(); f != nil {
+			a.nanos += f.nanos.Load()
+			for j := range f.buckets {
+				a.commands += f.buckets[j].Load()
+			}
+		}
+	}
+	return a
+}
+
+// send returns the use as it goes into a report: with the activity since the namespace's last report, given the
+// current counters. The use that is remembered has no activity, so that the rotation doesn't repeat any.
+func (r *usageReport) send(use *atollpb.NamespaceUse, a activityCounts, now time.Time) *atollpb.NamespaceUse {
+	last := r.activity
+	r.use, r.activity, r.at = use, a, now.UnixMilli()
+	if a == last {
+		return use
+	}
+	use = proto.CloneOf(use)
+	use.Activity = &atollpb.NamespaceActivity{
+		Commands: a.commands - last.commands, ExecutionNs: a.nanos - last.nanos,
+		Hits: a.hits - last.hits, Misses: a.misses - last.misses, Limited: a.limited - last.limited,
+	}
+	return use
 }
 
 // Usage builds this node's reports on the usage of tokens and namespaces. A report contains what has changed since the
@@ -39,9 +75,10 @@ type Usage struct {
 	GroupID func() uint32 // Returns the node's group. If it is nil, the group owns every namespace.
 
 	ex         *Executor
-	at         time.Time // The time of the last report.
-	cursor     uint64    // The ID of the last namespace that the rotation has reached.
-	catchingUp bool      // The rotation uses catchUpStep until it has covered all namespaces.
+	at         time.Time     // The time of the last report.
+	covered    time.Duration // See Covered.
+	cursor     uint64        // The ID of the last namespace that the rotation has reached.
+	catchingUp bool          // The rotation uses catchUpStep until it has covered all namespaces.
 	sent       []*namespaceState
 }
 
@@ -52,8 +89,11 @@ func NewUsage(e *Executor) *Usage { return &Usage{ex: e, catchingUp: true} }
 // It returns nothing if the last report is less than 900 ms old.
 func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) {
 	elapsed := now.Sub(u.at)
-	if elapsed < usageEvery || v == nil || data == nil {
+	if u.covered = 0; elapsed < usageEvery || v == nil || data == nil {
 		return nil, nil
+	}
+	if u.covered = elapsed; u.at.IsZero() {
+		u.covered = usageEvery
 	}
 	u.at = now
 	u.ex.stats.marksMu.Lock()
@@ -61,6 +101,9 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 	u.ex.stats.marks = nil
 	u.ex.stats.marksMu.Unlock()
 	u.sent = u.sent[:0]
+	if len(marks) > usesMax { // Not all may fit, so those that have waited longest go first.
+		slices.SortStableFunc(marks, func(a, b *namespaceState) int { return cmp.Compare(a.reported.at, b.reported.at) })
+	}
 	for _, st := range marks {
 		st.marked.Store(false) // Clear the mark first, so that later activity marks the namespace again.
 		ns := v.Namespace(st.id)
@@ -71,9 +114,9 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 		use := u.measure(st, ns, data, elapsed, now)
 		// Check an active namespace again, to report when its rates drop.
 		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0
-		if !sameUse(use, st.reported.use) {
+		if counted := st.counters.activity(); counted != st.reported.activity || !sameUse(use, st.reported.use) {
 			if len(namespaces) < usesMax {
-				namespaces, st.reported.use = append(namespaces, use), use
+				namespaces = append(namespaces, st.reported.send(use, counted, now))
 				u.sent = append(u.sent, st)
 			} else {
 				again = true
@@ -86,6 +129,9 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 	}
 	return u.step(v, data, tokens, namespaces)
 }
+
+// Covered returns the time that the activity in the last result of Collect covers, or 0 if that call collected nothing.
+func (u *Usage) Covered() time.Duration { return u.covered }
 
 // step appends the next namespaces of the rotation, in the order of their IDs, whether or not they have changed.
 func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {

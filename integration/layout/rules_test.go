@@ -38,9 +38,12 @@ var layers = []layer{
 
 	{"metadata/consensus", []string{"raftfsm", "rpc/..."}},
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
-	{"metadata/control", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
+	{"metadata/internal/history", []string{"rpc/..."}},
+	{"metadata/internal/nameindex", []string{"raftfsm", "rpc/..."}},
+	{"metadata/internal/pressure", []string{"rpc/..."}},
+	{"metadata/control", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/pressure"}},
 	{"metadata/internal/balance", nil},
-	{"metadata/admin", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/balance"}},
+	{"metadata/admin", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control", "metadata/internal/history", "metadata/internal/nameindex", "metadata/internal/balance"}},
 	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 

@@ -22,6 +22,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -69,6 +70,11 @@ type Config struct {
 	TimeoutScale rpc.TimeoutScale
 	// Diagnose finds the cluster's problems; nil: the verdict is always unknown.
 	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
+	// History, ByPressure and Names are those of control.Controller. Nil: histories are empty, the order by pressure is
+	// that of the names, and the API builds its own index.
+	History    func(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error)
+	ByPressure func(ctx context.Context, search string, labels []raftfsm.SetLabel, limit int) ([]uint64, error)
+	Names      *nameindex.Index
 }
 
 // The HTTP server's limits and timeouts.
@@ -104,6 +110,7 @@ func New(c Config) (http.Handler, error) {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
+	c.Names = cmp.Or(c.Names, nameindex.New(c.Consensus))
 	c.SecretBytesMin = cmp.Or(c.SecretBytesMin, adminapi.SecretBytesMin)
 	a := &api{Config: c, hosts: []string{"localhost", host}, lookups: make(chan struct{}, lookupsMax), guesses: guess.NewGuard()}
 

@@ -41,6 +41,9 @@ func usageJSON(primary string, reports []control.Report, id uint64, limits map[s
 		out.InBytesPerSecond += use.InBytesPerSecond
 		out.OutBytesPerSecond += use.OutBytesPerSecond
 		out.Limited += use.Limited
+		if at := timeOf(use.LimitedMs); use.LimitedMs != 0 && (out.LimitedAt == nil || at.After(*out.LimitedAt)) {
+			out.LimitedAt = &at
+		}
 		out.OverSoft = append(out.OverSoft, use.OverSoft...)
 	}
 	if out != nil {
@@ -61,7 +64,7 @@ func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namesp
 }
 
 // addUsage adds the usage that the live nodes have reported to a page of namespaces.
-func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
+func (a *api) addUsage(ctx context.Context, state *raftfsm.State, page []adminapi.Namespace) error {
 	var ids []uint64
 	for _, n := range page {
 		ids = append(ids, n.ID)
@@ -78,7 +81,6 @@ func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
 			uses[use.NamespaceId] = append(uses[use.NamespaceId], one)
 		}
 	}
-	state := callerOf(ctx).state
 	for i := range page {
 		primary := state.GroupWith(state.Namespace(page[i].ID)).GetPrimary()
 		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID, page[i].Limits)

@@ -3,8 +3,6 @@ package admin
 import (
 	"context"
 	"net/http"
-	"strconv"
-	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -17,8 +15,9 @@ import (
 func (a *api) registerNamespaces(h huma.API) {
 	const all, one = "/v1/namespaces", "/v1/namespaces/{name}"
 	register(h, http.MethodPost, all, "create-namespace", "Create a namespace, with a first token if asked", a.createNamespace)
-	register(h, http.MethodGet, all, "list-namespaces", "List the namespaces by name", a.listNamespaces)
+	register(h, http.MethodGet, all, "list-namespaces", "List or search the namespaces", a.listNamespaces)
 	register(h, http.MethodGet, one, "get-namespace", "Show a namespace", a.getNamespace)
+	register(h, http.MethodGet, one+"/history", "get-history", "Show a namespace's usage during the last hour", a.getHistory)
 	register(h, http.MethodPatch, one, "update-namespace", "Change a namespace's settings", a.updateNamespace)
 	register(h, http.MethodDelete, one, "delete-namespace", "Delete a namespace and its tokens; its data is deleted after the grace period", a.deleteNamespace)
 }
@@ -105,71 +104,6 @@ func etagOf(ctx context.Context, n *adminapi.Namespace) string {
 		return ""
 	}
 	return adminapi.ETag(n.ModifiedRevision)
-}
-
-type listNamespacesInput struct {
-	PageParams
-	Label []string `query:"label,explode" maxItems:"64" doc:"return only namespaces with this key=value label; if repeated, all labels must match" example:"[\"env=prod\"]"`
-	State string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"return only namespaces in this state, or those locked by an import; by default, all that are not deleted"`
-	Usage bool     `query:"usage" doc:"if true, include each namespace's usage as reported by the live nodes"`
-
-	Search string `query:"search" maxLength:"255" doc:"return only namespaces whose name contains this text, ignoring case"`
-	Sort   string `query:"sort" enum:"name,pressure" doc:"name is the default; pressure returns a single page and can't be combined with after or state"`
-}
-
-func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*reply[adminapi.NamespaceList], error) {
-	labels, err := labelFilter(in.Label)
-	if err != nil {
-		return nil, err
-	}
-	state := callerOf(ctx).state
-	rows, name := state.Namespaces(in.After), func(n adminapi.Namespace) string { return n.Name }
-	if in.State == adminapi.StateInGrace {
-		after, err := in.number()
-		if err != nil {
-			return nil, err
-		}
-		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
-	}
-	reports, err := a.Control.Reports(ctx)
-	// Only the filter by import state needs the nodes' reports. Other listings work without them.
-	if err != nil && in.State == adminapi.StateImporting {
-		return nil, a.problem(err)
-	}
-	out := adminapi.NamespaceList{Revision: state.Revision()}
-	out.Namespaces, out.Next = paginate(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
-		locked := importing(state, reports, n)
-		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && locked
-		if !inState || !strings.Contains(strings.ToLower(n.Name), strings.ToLower(in.Search)) || !raftfsm.HasLabels(n, labels) {
-			return adminapi.Namespace{}, false
-		}
-		one := namespaceJSON(n)
-		one.Importing = locked
-		return one, true
-	}, name)
-	if in.Sort == adminapi.SortPressure {
-		out.Next = ""
-	}
-	if in.Usage {
-		if err := a.addUsage(ctx, out.Namespaces); err != nil {
-			return nil, err
-		}
-	}
-	return &reply[adminapi.NamespaceList]{out}, nil
-}
-
-// labelFilter parses the key=value label parameters of a list request.
-func labelFilter(params []string) ([]raftfsm.SetLabel, error) {
-	var labels []raftfsm.SetLabel
-	for _, param := range params {
-		key, value, ok := strings.Cut(param, "=")
-		if !ok || raftfsm.ValidateLabelKey(key) != nil || len(value) > raftfsm.LabelValueBytesMax {
-			return nil, invalidAt("query.label", "it takes key=value, a key of 1 to %d bytes and a value of at most %d bytes",
-				raftfsm.LabelKeyBytesMax, raftfsm.LabelValueBytesMax)
-		}
-		labels = append(labels, raftfsm.SetLabel{Key: key, Value: value})
-	}
-	return labels, nil
 }
 
 // NamespaceInput names a namespace.

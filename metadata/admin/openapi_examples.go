@@ -69,8 +69,9 @@ func examples() map[string]example {
 			Limits: map[string]adminapi.SetLimit{"keys": {Soft: 800, Hard: 1000}}, Token: &r.asked, IgnoreSelect: true, Eviction: "allkeys-lru",
 			Group: 1, GroupSelector: map[string]string{"disk": "nvme"}, ClusterMode: true,
 		}, created},
-		"list-namespaces": {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Next: r.bare.Name}},
+		"list-namespaces": {nil, adminapi.NamespaceList{Revision: 57, Namespaces: []adminapi.Namespace{r.bare}, Total: 2, Next: r.bare.Name}},
 		"get-namespace":   {nil, r.namespace},
+		"get-history":     {nil, exampleHistory()},
 		"update-namespace": {adminapi.UpdateNamespace{
 			Name: "acme-2", Durability: "local", Labels: map[string]*string{"env": new("test"), "team": nil},
 			Limits: map[string]*adminapi.SetLimit{"keys": {Hard: 1000}, "bytes": nil}, Suspended: new(false), ReadOnly: new(true), NotifyEvents: new("Ex"), IgnoreSelect: new(true),

@@ -431,7 +431,7 @@ func TestOpenAPI(t *testing.T) {
 	for _, methods := range doc.Paths {
 		operations += len(methods)
 	}
-	if want := 73; operations != want {
+	if want := 74; operations != want {
 		t.Errorf("%d operations are described, want %d", operations, want)
 	}
 }

@@ -24,6 +24,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -76,11 +78,16 @@ type Controller struct {
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	term     uint64 // The Raft term in which the fields since, reports and formats were filled.
+	term     uint64 // The Raft term in which the fields since, reports, formats and history were filled.
 	since    time.Time
 	reports  map[string]receivedReport
 	formats  map[string]formatReport // Keyed by metadata node id.
 	reported chan struct{}           // Closed and replaced whenever a report arrives.
+	history  *history.Store
+	rescore  map[uint64]struct{} // Namespaces whose usage has changed since ranker scored them. Nil without a ranking.
+
+	ranker ranker
+	names  *nameindex.Index
 
 	// When Run first saw each pending promotion of a group without automatic failover. Keyed by the promotion's
 	// revision.
@@ -112,6 +119,7 @@ func New(config Config) *Controller {
 	return &Controller{
 		config: config, node: config.Node, log: config.Log,
 		reports: map[string]receivedReport{}, reported: make(chan struct{}),
+		history: history.New(history.BytesMax), names: nameindex.New(config.Node),
 		leadershipChecks: newBatcher(), failoverCounts: causeCounts{counts: map[Cause]int{}},
 	}
 }
@@ -129,6 +137,7 @@ func (c *Controller) lead() (uint64, bool) {
 	defer c.mu.Unlock()
 	if c.term != term {
 		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]receivedReport{}, map[string]formatReport{}
+		c.history = history.New(history.BytesMax)
 	}
 	return term, true
 }
@@ -180,83 +189,8 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
+	c.maintainRanking()
 	return &atollpb.ReportResponse{Revision: state.Revision()}, nil
-}
-
-// Reports returns the latest report of every registered node, sorted by node id and without usage statistics.
-func (c *Controller) Reports(ctx context.Context) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{})
-}
-
-// Uses is like Reports, but includes each node's usage statistics for one namespace and its tokens.
-func (c *Controller) Uses(ctx context.Context, namespaceID uint64) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceId: namespaceID})
-}
-
-// UsesOf is like Uses for several namespaces, but omits the statistics of tokens.
-func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Report, error) {
-	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceIds: namespaceIDs})
-}
-
-func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
-	if _, ok := c.lead(); ok {
-		return c.localReports(r), nil
-	}
-	leader, _, err := c.node.LeaderClient()
-	if err != nil {
-		return nil, err
-	}
-	r.ClusterId = c.node.ClusterID()
-	response, err := leader.Reports(ctx, r)
-	if err != nil {
-		return nil, fmt.Errorf("ask the leader for reports: %w: %w", consensus.ErrNoLeader, err)
-	}
-	var reports []Report
-	for _, e := range response.Entries {
-		age := time.Duration(e.AgeMs) * time.Millisecond
-		reports = append(reports, Report{e.Report, age, age <= c.liveMax()})
-	}
-	return reports, nil
-}
-
-// localReports returns the reports stored on this node, which must be the leader, with the usage statistics that r asks
-// for. A node that has not reported yet counts as live for the first LiveMax of the term. Otherwise WaitApplied would
-// skip every node right after an election.
-func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
-	state := c.node.State()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now := time.Now()
-	var reports []Report
-	for node := range state.Nodes() {
-		last, ok := c.reports[node.Id]
-		if !ok || last.report.Incarnation != node.Incarnation {
-			last = receivedReport{&atollpb.NodeReport{NodeId: node.Id, Incarnation: node.Incarnation}, c.since, nil}
-		}
-		age, report := now.Sub(last.at), last.report
-		if last.uses != nil {
-			report = last.uses.with(report, state, r)
-		}
-		reports = append(reports, Report{report, age, age <= c.liveMax()})
-	}
-	return reports
-}
-
-// HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports.
-func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
-	if r.ClusterId != c.node.ClusterID() {
-		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
-	}
-	if _, ok := c.lead(); !ok {
-		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
-	}
-	response := &atollpb.ReportsResponse{}
-	for _, report := range c.localReports(r) {
-		response.Entries = append(response.Entries, &atollpb.ReportsResponse_Entry{
-			Report: report.NodeReport, AgeMs: report.Age.Milliseconds(),
-		})
-	}
-	return response, nil
 }
 
 // Lag lists the registered data nodes that have not applied a revision, according to their latest reports.

@@ -2,6 +2,8 @@ package control
 
 import (
 	"maps"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -17,33 +19,66 @@ const sweepMin = 1024
 type nodeUsage struct {
 	tokens     map[string]*atollpb.TokenUse
 	namespaces map[uint64]*atollpb.NamespaceUse
-	sweepAt    int // Number of entries at which the next sweep runs.
+	sweepAt    int   // Number of entries at which the next sweep runs.
+	activityAt int64 // The time_ms of the last report whose activity was added to the history.
+}
+
+// of returns the usage of a namespace, or nil if the node has not reported any. u may be nil.
+func (u *nodeUsage) of(id uint64) *atollpb.NamespaceUse {
+	if u == nil {
+		return nil
+	}
+	return u.namespaces[id]
 }
 
 // takeUses moves the usage statistics out of a report into the node's accumulated statistics, which it returns. The
 // caller must hold mu.
 func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
 	last := c.reports[r.NodeId]
-	u := last.uses
+	u, now := last.uses, time.Now()
+	// A node sends a report again, to another metadata node, if it gets no answer. Its activity must count only once.
+	counts := r.ActivityMs != 0 && (u == nil || u.activityAt != r.TimeMs)
 	if u == nil || r.UsesBegin || last.report.Incarnation != r.Incarnation {
 		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, sweepAt: sweepMin}
 	}
-	// Only new entries are looked up in the state. Every active namespace is reported each second, and this runs under mu.
+	if counts {
+		u.activityAt = r.TimeMs
+		c.history.Cover(now, r.NodeId, r.ActivityMs)
+	} else if last.uses != nil {
+		u.activityAt = last.uses.activityAt
+	}
+	// This runs under mu, so the state is consulted only for entries that are new or have changed.
 	for _, use := range r.TokenUses {
 		if u.tokens[use.TokenId] != nil || state.Token(use.TokenId) != nil {
 			u.tokens[use.TokenId] = use
 		}
 	}
 	for _, use := range r.NamespaceUses {
-		if u.namespaces[use.NamespaceId] != nil || state.Namespace(use.NamespaceId) != nil {
-			u.namespaces[use.NamespaceId] = use
+		old := u.namespaces[use.NamespaceId]
+		if old == nil && state.Namespace(use.NamespaceId) == nil {
+			continue
 		}
+		changed := old == nil || !sameUse(old, use)
+		if counts && (changed || use.Activity != nil) {
+			c.addToHistory(state, r, use, now)
+		}
+		if changed && c.rescore != nil {
+			c.rescore[use.NamespaceId] = struct{}{}
+		}
+		use.Activity = nil
+		u.namespaces[use.NamespaceId] = use
 	}
 	r.TokenUses, r.NamespaceUses, r.UsesBegin = nil, nil, false
 	if len(u.tokens)+len(u.namespaces) >= u.sweepAt {
 		u.sweep(state)
 	}
 	return u
+}
+
+func sameUse(a, b *atollpb.NamespaceUse) bool {
+	return a.Keys == b.Keys && a.Bytes == b.Bytes && a.Connections == b.Connections && a.LimitedMs == b.LimitedMs &&
+		a.CommandsPerSecond == b.CommandsPerSecond && a.InBytesPerSecond == b.InBytesPerSecond &&
+		a.OutBytesPerSecond == b.OutBytesPerSecond && slices.Equal(a.OverSoft, b.OverSoft)
 }
 
 // sweep removes the entries of namespaces and tokens that no longer exist.

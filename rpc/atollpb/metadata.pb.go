@@ -1573,8 +1573,10 @@ type NodeReport struct {
 	// than for the seal of an open move), and the copies that it holds although it isn't the owner, the target of the open move, or able to drop them.
 	StrayCopies        []*CopyReport `protobuf:"bytes,39,rep,name=stray_copies,json=strayCopies,proto3" json:"stray_copies,omitempty"`
 	StrayCopiesPending bool          `protobuf:"varint,40,opt,name=stray_copies_pending,json=strayCopiesPending,proto3" json:"stray_copies_pending,omitempty"` // a new primary, or one with restored metadata, has not checked its copies yet
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The time, up to this report, that the activity in namespace_uses covers. 0: no usage was collected for this report, or the node runs an earlier release.
+	ActivityMs    uint32 `protobuf:"varint,41,opt,name=activity_ms,json=activityMs,proto3" json:"activity_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -1815,6 +1817,13 @@ func (x *NodeReport) GetStrayCopiesPending() bool {
 		return x.StrayCopiesPending
 	}
 	return false
+}
+
+func (x *NodeReport) GetActivityMs() uint32 {
+	if x != nil {
+		return x.ActivityMs
+	}
+	return 0
 }
 
 // MoveProgress is a primary's view of an open move. The leader aborts a move whose phase and bytes_copied stay the same for a minute on both sides.
@@ -2643,6 +2652,7 @@ type NamespaceUse struct {
 	Limited           uint64                 `protobuf:"varint,8,opt,name=limited,proto3" json:"limited,omitempty"`                       // commands that a hard limit refused or delayed, since the node's start
 	OverSoft          []string               `protobuf:"bytes,9,rep,name=over_soft,json=overSoft,proto3" json:"over_soft,omitempty"`      // names of the soft limits that are exceeded
 	LimitedMs         int64                  `protobuf:"varint,10,opt,name=limited_ms,json=limitedMs,proto3" json:"limited_ms,omitempty"` // when limited last increased, in Unix milliseconds of the node's clock; 0: never
+	Activity          *NamespaceActivity     `protobuf:"bytes,11,opt,name=activity,proto3" json:"activity,omitempty"`                     // since the namespace's previous report; unset: none. It is never repeated, so that of a lost report is lost
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2747,6 +2757,90 @@ func (x *NamespaceUse) GetLimitedMs() int64 {
 	return 0
 }
 
+func (x *NamespaceUse) GetActivity() *NamespaceActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return nil
+}
+
+// NamespaceActivity counts what a namespace did during an interval.
+type NamespaceActivity struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Commands      uint64                 `protobuf:"varint,1,opt,name=commands,proto3" json:"commands,omitempty"`                          // a forwarded command counts on the node that its client is connected to
+	ExecutionNs   uint64                 `protobuf:"varint,2,opt,name=execution_ns,json=executionNs,proto3" json:"execution_ns,omitempty"` // of all these commands
+	Hits          uint64                 `protobuf:"varint,3,opt,name=hits,proto3" json:"hits,omitempty"`
+	Misses        uint64                 `protobuf:"varint,4,opt,name=misses,proto3" json:"misses,omitempty"`
+	Limited       uint64                 `protobuf:"varint,5,opt,name=limited,proto3" json:"limited,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NamespaceActivity) Reset() {
+	*x = NamespaceActivity{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NamespaceActivity) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NamespaceActivity) ProtoMessage() {}
+
+func (x *NamespaceActivity) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NamespaceActivity.ProtoReflect.Descriptor instead.
+func (*NamespaceActivity) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *NamespaceActivity) GetCommands() uint64 {
+	if x != nil {
+		return x.Commands
+	}
+	return 0
+}
+
+func (x *NamespaceActivity) GetExecutionNs() uint64 {
+	if x != nil {
+		return x.ExecutionNs
+	}
+	return 0
+}
+
+func (x *NamespaceActivity) GetHits() uint64 {
+	if x != nil {
+		return x.Hits
+	}
+	return 0
+}
+
+func (x *NamespaceActivity) GetMisses() uint64 {
+	if x != nil {
+		return x.Misses
+	}
+	return 0
+}
+
+func (x *NamespaceActivity) GetLimited() uint64 {
+	if x != nil {
+		return x.Limited
+	}
+	return 0
+}
+
 type ReportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -2758,7 +2852,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2864,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2877,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -2816,7 +2910,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2828,7 +2922,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2841,7 +2935,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -2867,7 +2961,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +2973,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +2986,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -2960,7 +3054,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3066,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3079,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3016,7 +3110,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3122,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3135,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3142,7 +3236,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3154,7 +3248,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3167,7 +3261,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -3216,7 +3310,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3228,7 +3322,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3241,7 +3335,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -3268,7 +3362,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3280,7 +3374,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3293,7 +3387,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -3315,7 +3409,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3327,7 +3421,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3340,7 +3434,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -3381,7 +3475,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3487,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3500,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -3433,7 +3527,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3445,7 +3539,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3458,7 +3552,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -3488,7 +3582,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3500,7 +3594,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3513,7 +3607,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -3557,7 +3651,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3663,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3676,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -3636,7 +3730,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3742,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3755,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -3729,7 +3823,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3835,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3848,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -3777,7 +3871,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3883,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3896,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -3848,7 +3942,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3860,7 +3954,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3873,21 +3967,25 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 type ReportsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	NamespaceId   uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // include the use of this namespace and of its tokens in the reports; 0: of none
-	NamespaceIds  []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId    string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	NamespaceId  uint64                 `protobuf:"varint,2,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`           // include the use of this namespace and of its tokens in the reports; 0: of none
+	NamespaceIds []uint64               `protobuf:"varint,3,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"` // include the use of these namespaces, without that of their tokens
+	// At most one of the next three is set. The response then has its answer instead of entries, unless the leader runs an earlier release.
+	HistoryOf     uint64         `protobuf:"varint,4,opt,name=history_of,json=historyOf,proto3" json:"history_of,omitempty"` // a namespace's id
+	Pressure      *PressureQuery `protobuf:"bytes,5,opt,name=pressure,proto3" json:"pressure,omitempty"`
+	AtLimit       bool           `protobuf:"varint,6,opt,name=at_limit,json=atLimit,proto3" json:"at_limit,omitempty"` // select the namespaces that may be at a hard limit, or had a command refused recently
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3899,7 +3997,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3912,7 +4010,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -3936,16 +4034,178 @@ func (x *ReportsRequest) GetNamespaceIds() []uint64 {
 	return nil
 }
 
+func (x *ReportsRequest) GetHistoryOf() uint64 {
+	if x != nil {
+		return x.HistoryOf
+	}
+	return 0
+}
+
+func (x *ReportsRequest) GetPressure() *PressureQuery {
+	if x != nil {
+		return x.Pressure
+	}
+	return nil
+}
+
+func (x *ReportsRequest) GetAtLimit() bool {
+	if x != nil {
+		return x.AtLimit
+	}
+	return false
+}
+
+// PressureQuery selects the namespaces that need attention the most, in that order.
+type PressureQuery struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Search        string                 `protobuf:"bytes,1,opt,name=search,proto3" json:"search,omitempty"` // a part of the name, in any case
+	Labels        []*Label               `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty"`
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PressureQuery) Reset() {
+	*x = PressureQuery{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PressureQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PressureQuery) ProtoMessage() {}
+
+func (x *PressureQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
+func (*PressureQuery) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *PressureQuery) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *PressureQuery) GetLabels() []*Label {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *PressureQuery) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+// UsagePoint is a namespace's usage during one step of its history.
+type UsagePoint struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtMs          int64                  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`                // the start, in Unix milliseconds of the leader's clock
+	CoveredMs     uint32                 `protobuf:"varint,2,opt,name=covered_ms,json=coveredMs,proto3" json:"covered_ms,omitempty"` // the time that activity covers
+	Activity      *NamespaceActivity     `protobuf:"bytes,3,opt,name=activity,proto3" json:"activity,omitempty"`
+	Keys          uint64                 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"` // at the end, as is bytes
+	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UsagePoint) Reset() {
+	*x = UsagePoint{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UsagePoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UsagePoint) ProtoMessage() {}
+
+func (x *UsagePoint) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
+func (*UsagePoint) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *UsagePoint) GetAtMs() int64 {
+	if x != nil {
+		return x.AtMs
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetCoveredMs() uint32 {
+	if x != nil {
+		return x.CoveredMs
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetActivity() *NamespaceActivity {
+	if x != nil {
+		return x.Activity
+	}
+	return nil
+}
+
+func (x *UsagePoint) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *UsagePoint) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
 type ReportsResponse struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	Entries       []*ReportsResponse_Entry `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
+	History       []*UsagePoint            `protobuf:"bytes,2,rep,name=history,proto3" json:"history,omitempty"`    // oldest first
+	Selected      bool                     `protobuf:"varint,3,opt,name=selected,proto3" json:"selected,omitempty"` // namespace_ids answers pressure or at_limit
+	NamespaceIds  []uint64                 `protobuf:"varint,4,rep,packed,name=namespace_ids,json=namespaceIds,proto3" json:"namespace_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3957,7 +4217,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3970,12 +4230,33 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
 	if x != nil {
 		return x.Entries
+	}
+	return nil
+}
+
+func (x *ReportsResponse) GetHistory() []*UsagePoint {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *ReportsResponse) GetSelected() bool {
+	if x != nil {
+		return x.Selected
+	}
+	return false
+}
+
+func (x *ReportsResponse) GetNamespaceIds() []uint64 {
+	if x != nil {
+		return x.NamespaceIds
 	}
 	return nil
 }
@@ -3992,7 +4273,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4004,7 +4285,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4017,7 +4298,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -4052,7 +4333,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4064,7 +4345,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4077,7 +4358,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -4111,7 +4392,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4123,7 +4404,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4136,7 +4417,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -4163,7 +4444,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4456,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4469,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -4219,7 +4500,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4231,7 +4512,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4244,7 +4525,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -4293,7 +4574,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4305,7 +4586,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4318,7 +4599,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -4401,7 +4682,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4694,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4707,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -4463,7 +4744,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4475,7 +4756,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4488,7 +4769,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -4688,7 +4969,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
 	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\x12%\n" +
-	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xa7\t\n" +
+	"\x0eremoved_groups\x18\x0e \x03(\rR\rremovedGroups\"\xc8\t\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -4723,7 +5004,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x04disk\x18% \x01(\v2\x11.atoll.v1.DiskUseR\x04disk\x12,\n" +
 	"\x05moves\x18& \x03(\v2\x16.atoll.v1.MoveProgressR\x05moves\x127\n" +
 	"\fstray_copies\x18' \x03(\v2\x14.atoll.v1.CopyReportR\vstrayCopies\x120\n" +
-	"\x14stray_copies_pending\x18( \x01(\bR\x12strayCopiesPending\"\xf7\x01\n" +
+	"\x14stray_copies_pending\x18( \x01(\bR\x12strayCopiesPending\x12\x1f\n" +
+	"\vactivity_ms\x18) \x01(\rR\n" +
+	"activityMs\"\xf7\x01\n" +
 	"\fMoveProgress\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12)\n" +
@@ -4808,7 +5091,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
 	"lastUsedMs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xe3\x02\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\"\x9c\x03\n" +
 	"\fNamespaceUse\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -4821,7 +5104,14 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tover_soft\x18\t \x03(\tR\boverSoft\x12\x1d\n" +
 	"\n" +
 	"limited_ms\x18\n" +
-	" \x01(\x03R\tlimitedMs\"z\n" +
+	" \x01(\x03R\tlimitedMs\x127\n" +
+	"\bactivity\x18\v \x01(\v2\x1b.atoll.v1.NamespaceActivityR\bactivity\"\x98\x01\n" +
+	"\x11NamespaceActivity\x12\x1a\n" +
+	"\bcommands\x18\x01 \x01(\x04R\bcommands\x12!\n" +
+	"\fexecution_ns\x18\x02 \x01(\x04R\vexecutionNs\x12\x12\n" +
+	"\x04hits\x18\x03 \x01(\x04R\x04hits\x12\x16\n" +
+	"\x06misses\x18\x04 \x01(\x04R\x06misses\x12\x18\n" +
+	"\alimited\x18\x05 \x01(\x04R\alimited\"z\n" +
 	"\rReportRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
@@ -4921,14 +5211,33 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bvoter_id\x18\x03 \x01(\tR\avoterId\x12\x14\n" +
 	"\x05actor\x18\x04 \x01(\tR\x05actor\x12\x16\n" +
 	"\x06source\x18\x05 \x01(\tR\x06source\"\x16\n" +
-	"\x14ChangeVotersResponse\"w\n" +
+	"\x14ChangeVotersResponse\"\xe6\x01\n" +
 	"\x0eReportsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12!\n" +
 	"\fnamespace_id\x18\x02 \x01(\x04R\vnamespaceId\x12#\n" +
-	"\rnamespace_ids\x18\x03 \x03(\x04R\fnamespaceIds\"\x9a\x01\n" +
+	"\rnamespace_ids\x18\x03 \x03(\x04R\fnamespaceIds\x12\x1d\n" +
+	"\n" +
+	"history_of\x18\x04 \x01(\x04R\thistoryOf\x123\n" +
+	"\bpressure\x18\x05 \x01(\v2\x17.atoll.v1.PressureQueryR\bpressure\x12\x19\n" +
+	"\bat_limit\x18\x06 \x01(\bR\aatLimit\"f\n" +
+	"\rPressureQuery\x12\x16\n" +
+	"\x06search\x18\x01 \x01(\tR\x06search\x12'\n" +
+	"\x06labels\x18\x02 \x03(\v2\x0f.atoll.v1.LabelR\x06labels\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\"\xa3\x01\n" +
+	"\n" +
+	"UsagePoint\x12\x13\n" +
+	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x1d\n" +
+	"\n" +
+	"covered_ms\x18\x02 \x01(\rR\tcoveredMs\x127\n" +
+	"\bactivity\x18\x03 \x01(\v2\x1b.atoll.v1.NamespaceActivityR\bactivity\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\"\x8b\x02\n" +
 	"\x0fReportsResponse\x129\n" +
-	"\aentries\x18\x01 \x03(\v2\x1f.atoll.v1.ReportsResponse.EntryR\aentries\x1aL\n" +
+	"\aentries\x18\x01 \x03(\v2\x1f.atoll.v1.ReportsResponse.EntryR\aentries\x12.\n" +
+	"\ahistory\x18\x02 \x03(\v2\x14.atoll.v1.UsagePointR\ahistory\x12\x1a\n" +
+	"\bselected\x18\x03 \x01(\bR\bselected\x12#\n" +
+	"\rnamespace_ids\x18\x04 \x03(\x04R\fnamespaceIds\x1aL\n" +
 	"\x05Entry\x12,\n" +
 	"\x06report\x18\x01 \x01(\v2\x14.atoll.v1.NodeReportR\x06report\x12\x15\n" +
 	"\x06age_ms\x18\x02 \x01(\x03R\x05ageMs\"r\n" +
@@ -5066,7 +5375,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -5099,61 +5408,65 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*FollowerReport)(nil),        // 28: atoll.v1.FollowerReport
 	(*TokenUse)(nil),              // 29: atoll.v1.TokenUse
 	(*NamespaceUse)(nil),          // 30: atoll.v1.NamespaceUse
-	(*ReportRequest)(nil),         // 31: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 32: atoll.v1.ReportResponse
-	(*BeginEpochRequest)(nil),     // 33: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 34: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 35: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 36: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 37: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 38: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 39: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 40: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 41: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 42: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 43: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 44: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 45: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 46: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 47: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 48: atoll.v1.ReportsRequest
-	(*ReportsResponse)(nil),       // 49: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 50: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 51: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 52: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 53: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 54: atoll.v1.GroupState
-	(*MemberState)(nil),           // 55: atoll.v1.MemberState
-	nil,                           // 56: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 57: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 58: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 59: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 60: atoll.v1.Member
-	(*Group)(nil),                 // 61: atoll.v1.Group
-	(*Node)(nil),                  // 62: atoll.v1.Node
-	(*MetadataNode)(nil),          // 63: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 64: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 65: atoll.v1.Namespace
-	(*Token)(nil),                 // 66: atoll.v1.Token
-	(*Position)(nil),              // 67: atoll.v1.Position
-	(NodeRole)(0),                 // 68: atoll.v1.NodeRole
+	(*NamespaceActivity)(nil),     // 31: atoll.v1.NamespaceActivity
+	(*ReportRequest)(nil),         // 32: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 33: atoll.v1.ReportResponse
+	(*BeginEpochRequest)(nil),     // 34: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 35: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 36: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 37: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 38: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 39: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 40: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 41: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 42: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 43: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 44: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 45: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 46: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 47: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 48: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 49: atoll.v1.ReportsRequest
+	(*PressureQuery)(nil),         // 50: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 51: atoll.v1.UsagePoint
+	(*ReportsResponse)(nil),       // 52: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 53: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 54: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 55: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 56: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 57: atoll.v1.GroupState
+	(*MemberState)(nil),           // 58: atoll.v1.MemberState
+	nil,                           // 59: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 60: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 61: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 62: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 63: atoll.v1.Member
+	(*Group)(nil),                 // 64: atoll.v1.Group
+	(*Node)(nil),                  // 65: atoll.v1.Node
+	(*MetadataNode)(nil),          // 66: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 67: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 68: atoll.v1.Namespace
+	(*Token)(nil),                 // 69: atoll.v1.Token
+	(*Position)(nil),              // 70: atoll.v1.Position
+	(*Label)(nil),                 // 71: atoll.v1.Label
+	(NodeRole)(0),                 // 72: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	60, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	60, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	63, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	63, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	60, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	63, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	61, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	62, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	63, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	64, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	65, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	66, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	62, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	61, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	64, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	65, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	66, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	67, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	68, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	69, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	65, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	64, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	67, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	70, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	29, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	30, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	28, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -5163,62 +5476,67 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
 	22, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
 	3,  // 23: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	56, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	59, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	25, // 25: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 26: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
-	20, // 27: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	4,  // 28: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	36, // 29: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 30: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	50, // 31: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	57, // 32: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 33: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	58, // 34: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	68, // 35: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	24, // 36: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	55, // 37: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	59, // 38: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 39: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	60, // 40: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	67, // 41: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 42: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 43: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 44: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	31, // 45: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	33, // 46: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 47: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 48: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 49: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	35, // 50: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 51: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	40, // 52: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	42, // 53: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	44, // 54: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	48, // 55: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	46, // 56: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	51, // 57: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	53, // 58: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 59: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 60: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	32, // 61: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	34, // 62: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 63: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 64: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 65: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	39, // 66: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 67: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	41, // 68: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	43, // 69: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	45, // 70: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	49, // 71: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	47, // 72: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	52, // 73: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	54, // 74: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	59, // [59:75] is the sub-list for method output_type
-	43, // [43:59] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	31, // 27: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
+	20, // 28: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	4,  // 29: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	37, // 30: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 31: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	53, // 32: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	60, // 33: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 34: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	50, // 35: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	71, // 36: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	31, // 37: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	61, // 38: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	51, // 39: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	72, // 40: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	24, // 41: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	58, // 42: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	62, // 43: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 44: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	63, // 45: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	70, // 46: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 47: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 48: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 49: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	32, // 50: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	34, // 51: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 52: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 53: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 54: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	36, // 55: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 56: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	41, // 57: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	43, // 58: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	45, // 59: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	49, // 60: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	47, // 61: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	54, // 62: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	56, // 63: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 64: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 65: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	33, // 66: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	35, // 67: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 68: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 69: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 70: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	40, // 71: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 72: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	42, // 73: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	44, // 74: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	46, // 75: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	52, // 76: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	48, // 77: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	55, // 78: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	57, // 79: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	64, // [64:80] is the sub-list for method output_type
+	48, // [48:64] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -5234,7 +5552,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   52,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

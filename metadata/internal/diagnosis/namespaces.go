@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
-	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -23,15 +22,10 @@ const (
 	importStallMax     = time.Minute
 )
 
-// Watched returns the ids of the namespaces whose usage statistics Find needs: the namespaces that have quotas, or into
-// which data is being imported.
-func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
-	var ids []uint64
-	for n := range state.Namespaces("") {
-		if n.Limits != nil {
-			ids = append(ids, n.Id)
-		}
-	}
+// Watched returns the ids of the namespaces whose usage statistics Find needs: those that may be at a hard limit, which
+// control.Controller.AtLimit returns, and those into which data is being imported.
+func Watched(atLimit []uint64, reports []control.Report) []uint64 {
+	ids := slices.Clone(atLimit)
 	for _, r := range reports {
 		ids = append(ids, r.ImportingNamespaces...)
 	}
@@ -72,10 +66,15 @@ func (f *finder) uses() map[uint64]namespaceUse {
 
 func (f *finder) checkNamespaces() {
 	uses := f.uses()
-	for n := range f.State.Namespaces("") {
-		if n.Limits != nil {
-			f.checkLimits(n, uses[n.Id])
+	var limited []*atollpb.Namespace
+	for id := range uses {
+		if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && n.Limits != nil {
+			limited = append(limited, n)
 		}
+	}
+	slices.SortFunc(limited, func(a, b *atollpb.Namespace) int { return strings.Compare(a.Name, b.Name) })
+	for _, n := range limited {
+		f.checkLimits(n, uses[n.Id])
 	}
 	for g := range f.State.Groups() {
 		if !f.current(g.Primary) {

@@ -1,0 +1,41 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func (a *api) getHistory(ctx context.Context, in *NamespaceInput) (*reply[adminapi.History], error) {
+	n, err := namespaceNamed(ctx, in.Name)
+	if err != nil {
+		return nil, err
+	}
+	now := timeOf(a.Now().UnixMilli())
+	out := adminapi.History{From: now.Add(-history.Span), To: now, StepMs: history.Step.Milliseconds(), Points: []adminapi.HistoryPoint{}}
+	if a.History == nil {
+		return &reply[adminapi.History]{out}, nil
+	}
+	points, err := a.History(ctx, n.Id)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	for _, p := range points {
+		counts := p.GetActivity()
+		out.Points = append(out.Points, adminapi.HistoryPoint{
+			At: timeOf(p.AtMs), Hits: counts.GetHits(), Misses: counts.GetMisses(), Limited: counts.GetLimited(), Keys: p.Keys, Bytes: p.Bytes,
+			CommandsPerSecond: 1000 * float64(counts.GetCommands()) / float64(max(p.CoveredMs, 1)),
+			LatencyUs:         float64(counts.GetExecutionNs()) / 1000 / float64(max(counts.GetCommands(), 1)),
+		})
+	}
+	return &reply[adminapi.History]{out}, nil
+}
+
+func exampleHistory() adminapi.History {
+	to := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	return adminapi.History{From: to.Add(-history.Span), To: to, StepMs: history.Step.Milliseconds(), Points: []adminapi.HistoryPoint{
+		{At: to.Truncate(history.Step), CommandsPerSecond: 812.5, LatencyUs: 14.2, Hits: 3100, Misses: 240, Limited: 2, Keys: 640, Bytes: 123456},
+	}}
+}

@@ -1,0 +1,113 @@
+package admin
+
+import (
+	"context"
+	"iter"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/metadata/internal/nameindex"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+type listNamespacesInput struct {
+	PageParams
+	Label  []string `query:"label,explode" maxItems:"64" doc:"return only namespaces with this key=value label; if repeated, all labels must match" example:"[\"env=prod\"]"`
+	State  string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"return only namespaces in this state, or those locked by an import; by default, all that are not deleted"`
+	Usage  bool     `query:"usage" doc:"if true, include each namespace's usage as reported by the live nodes"`
+	Search string   `query:"search" maxLength:"255" doc:"return only namespaces whose name contains this text, ignoring case"`
+	Sort   string   `query:"sort" enum:"name,pressure" doc:"name is the default. pressure puts first the namespaces with commands refused or delayed in the last 5 minutes, then those nearest to a hard limit, the busiest and the largest; it returns a single page, and can't be combined with after or state"`
+}
+
+func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*reply[adminapi.NamespaceList], error) {
+	labels, err := labelFilter(in.Label)
+	if err != nil {
+		return nil, err
+	}
+	query := nameindex.NewQuery(in.Search, labels)
+	state, name := callerOf(ctx).state, func(n adminapi.Namespace) string { return n.Name }
+	var rows iter.Seq[*atollpb.Namespace]
+	switch {
+	case in.Sort == adminapi.SortPressure:
+		if state, rows, err = a.byPressure(ctx, in, labels); err != nil {
+			return nil, err
+		}
+		name = func(adminapi.Namespace) string { return "" } // There is no next page.
+	case in.State == adminapi.StateInGrace:
+		after, err := in.number()
+		if err != nil {
+			return nil, err
+		}
+		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
+	default:
+		found := a.Names.Search(query, in.After) // Its state is at least as new as the caller's.
+		state, rows = found.State, found.Namespaces
+	}
+	reports, err := a.Control.Reports(ctx)
+	// Only the filter by import state needs the nodes' reports. Other listings work without them.
+	if err != nil && in.State == adminapi.StateImporting {
+		return nil, a.problem(err)
+	}
+	out := adminapi.NamespaceList{Revision: state.Revision(), Total: state.NamespaceCount()}
+	out.Namespaces, out.Next = paginate(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
+		locked := importing(state, reports, n)
+		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && locked
+		if !inState || !query.Matches(n) {
+			return adminapi.Namespace{}, false
+		}
+		one := namespaceJSON(n)
+		one.Importing = locked
+		return one, true
+	}, name)
+	if in.Usage {
+		if err := a.addUsage(ctx, state, out.Namespaces); err != nil {
+			return nil, err
+		}
+	}
+	return &reply[adminapi.NamespaceList]{out}, nil
+}
+
+// byPressure iterates over the matching namespaces: first those under the most pressure, and then the others by name.
+func (a *api) byPressure(ctx context.Context, in *listNamespacesInput, labels []raftfsm.SetLabel) (_ *raftfsm.State, _ iter.Seq[*atollpb.Namespace], err error) {
+	if in.After != "" || in.State != "" {
+		return nil, nil, invalidAt("query.sort", "pressure returns a single page of all namespaces that are not deleted: it takes neither after nor state")
+	}
+	var top []uint64
+	if a.ByPressure != nil {
+		if top, err = a.ByPressure(ctx, strings.ToLower(in.Search), labels, in.Limit); err != nil {
+			return nil, nil, a.problem(err)
+		}
+	}
+	found := a.Names.Search(nameindex.NewQuery(in.Search, labels), "")
+	return found.State, func(yield func(*atollpb.Namespace) bool) {
+		listed := map[uint64]bool{}
+		for _, id := range top {
+			listed[id] = true
+			// The leader's state may differ from this node's.
+			if n := found.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE && !yield(n) {
+				return
+			}
+		}
+		for n := range found.Namespaces {
+			if !listed[n.Id] && !yield(n) {
+				return
+			}
+		}
+	}, nil
+}
+
+// labelFilter parses the key=value label parameters of a list request.
+func labelFilter(params []string) ([]raftfsm.SetLabel, error) {
+	var labels []raftfsm.SetLabel
+	for _, param := range params {
+		key, value, ok := strings.Cut(param, "=")
+		if !ok || raftfsm.ValidateLabelKey(key) != nil || len(value) > raftfsm.LabelValueBytesMax {
+			return nil, invalidAt("query.label", "it takes key=value, a key of 1 to %d bytes and a value of at most %d bytes",
+				raftfsm.LabelKeyBytesMax, raftfsm.LabelValueBytesMax)
+		}
+		labels = append(labels, raftfsm.SetLabel{Key: key, Value: value})
+	}
+	return labels, nil
+}

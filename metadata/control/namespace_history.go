@@ -1,0 +1,57 @@
+package control
+
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/internal/history"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// History returns the last hour of a namespace's usage as the current leader has seen it, oldest first. It is empty if
+// the leader runs an earlier release.
+func (c *Controller) History(ctx context.Context, namespaceID uint64) ([]*atollpb.UsagePoint, error) {
+	response, err := c.askLeader(ctx, &atollpb.ReportsRequest{HistoryOf: namespaceID})
+	return response.GetHistory(), err
+}
+
+func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
+	state := c.node.State()
+	n := state.Namespace(id)
+	if n == nil {
+		return nil
+	}
+	g := state.GroupWith(n)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.history.Points(time.Now(), history.Query{
+		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.sizeOf(n, g.GetPrimary()),
+	})
+}
+
+// sizeOf returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
+// hold mu.
+func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size {
+	use := c.reports[primary].uses.of(n.Id)
+	// Nodes don't report namespaces that were always empty. A zero may also be from before a move to the node's group.
+	if use.GetKeys() == 0 && (use == nil && n.CreatedMs < c.since.UnixMilli() || n.Placement.GetPlacedBy() != 0) {
+		return nil
+	}
+	return &history.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}
+}
+
+// addToHistory records what a report says about one namespace. The caller must hold mu, and must not have stored the
+// use yet.
+func (c *Controller) addToHistory(state *raftfsm.State, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
+	n := state.Namespace(use.NamespaceId)
+	if n == nil {
+		return
+	}
+	primary := state.GroupWith(n).GetPrimary()
+	c.history.Add(now, n.Id, history.Sample{
+		Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}, Before: c.sizeOf(n, primary),
+		// The target of a move reports the size as zero until its view shows that it is the owner.
+		Owner: r.NodeId == primary && (use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision),
+	})
+}

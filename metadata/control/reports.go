@@ -1,0 +1,114 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Reports returns the latest report of every registered node, sorted by node id and without usage statistics.
+func (c *Controller) Reports(ctx context.Context) ([]Report, error) {
+	return c.reportsWith(ctx, &atollpb.ReportsRequest{})
+}
+
+// Uses is like Reports, but includes each node's usage statistics for one namespace and its tokens.
+func (c *Controller) Uses(ctx context.Context, namespaceID uint64) ([]Report, error) {
+	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceId: namespaceID})
+}
+
+// UsesOf is like Uses for several namespaces, but omits the statistics of tokens.
+func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Report, error) {
+	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceIds: namespaceIDs})
+}
+
+func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
+	if _, ok := c.lead(); ok {
+		return c.localReports(r), nil
+	}
+	response, err := c.askLeader(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	var reports []Report
+	for _, e := range response.Entries {
+		age := time.Duration(e.AgeMs) * time.Millisecond
+		reports = append(reports, Report{e.Report, age, age <= c.liveMax()})
+	}
+	return reports, nil
+}
+
+// askLeader returns the leader's response to a request, whether or not this node is the leader.
+func (c *Controller) askLeader(ctx context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
+	if _, ok := c.lead(); ok {
+		return c.answer(r), nil
+	}
+	leader, _, err := c.node.LeaderClient()
+	if err != nil {
+		return nil, err
+	}
+	r.ClusterId = c.node.ClusterID()
+	response, err := leader.Reports(ctx, r)
+	if err != nil {
+		return nil, fmt.Errorf("ask the leader for reports: %w: %w", consensus.ErrNoLeader, err)
+	}
+	return response, nil
+}
+
+// localReports returns the reports stored on this node, which must be the leader, with the usage statistics that r asks
+// for. A node that has not reported yet counts as live for the first LiveMax of the term. Otherwise WaitApplied would
+// skip every node right after an election.
+func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
+	state := c.node.State()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	var reports []Report
+	for node := range state.Nodes() {
+		last, ok := c.reports[node.Id]
+		if !ok || last.report.Incarnation != node.Incarnation {
+			last = receivedReport{&atollpb.NodeReport{NodeId: node.Id, Incarnation: node.Incarnation}, c.since, nil}
+		}
+		age, report := now.Sub(last.at), last.report
+		if last.uses != nil {
+			report = last.uses.with(report, state, r)
+		}
+		reports = append(reports, Report{report, age, age <= c.liveMax()})
+	}
+	return reports
+}
+
+// HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports.
+func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
+	if r.ClusterId != c.node.ClusterID() {
+		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
+	}
+	if _, ok := c.lead(); !ok {
+		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
+	}
+	return c.answer(r), nil
+}
+
+// answer builds the response to a request on the leader.
+func (c *Controller) answer(r *atollpb.ReportsRequest) *atollpb.ReportsResponse {
+	switch {
+	case r.HistoryOf != 0:
+		return &atollpb.ReportsResponse{History: c.localHistory(r.HistoryOf)}
+	case r.Pressure != nil:
+		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localByPressure(r.Pressure)}
+	case r.AtLimit:
+		return &atollpb.ReportsResponse{Selected: true, NamespaceIds: c.localAtLimit()}
+	}
+	response := &atollpb.ReportsResponse{}
+	for _, report := range c.localReports(r) {
+		response.Entries = append(response.Entries, &atollpb.ReportsResponse_Entry{
+			Report: report.NodeReport, AgeMs: report.Age.Milliseconds(),
+		})
+	}
+	return response
+}

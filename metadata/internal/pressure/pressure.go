@@ -1,0 +1,163 @@
+// Package pressure orders namespaces by how much attention they need.
+package pressure
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/RaduBerinde/btreemap"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	// LimitedWindow is how long a namespace comes first after a hard limit has refused or delayed one of its commands.
+	LimitedWindow = 5 * time.Minute
+	// overSoftPercent is the least nearness to a hard limit that a namespace above a soft limit counts as having.
+	overSoftPercent = 80
+)
+
+// Use is what one node has reported about a namespace.
+type Use struct {
+	*atollpb.NamespaceUse
+	Live, Primary bool
+	ClockMs       int64 // The present time on the node's clock, in Unix milliseconds.
+}
+
+// Score is the pressure on a namespace.
+type Score struct {
+	Namespace *atollpb.Namespace
+	// The criteria of the order, the most important first.
+	limited, percent, commands, bytes uint64
+	// Some node, which need not be live or the primary, has reported a recent refusal or a hard limit that is reached.
+	recent, full bool
+}
+
+// Of combines the nodes' reports about a namespace.
+func Of(n *atollpb.Namespace, uses []Use) Score {
+	s, l := Score{Namespace: n}, n.GetLimits()
+	for _, u := range uses {
+		recent := u.LimitedMs != 0 && u.ClockMs-u.LimitedMs < LimitedWindow.Milliseconds()
+		size := max(percent(u.Keys, l.GetKeys()), percent(u.Bytes, l.GetBytes()))
+		if n.Eviction.Evicts() { // A cache is meant to be full.
+			size = 0
+		}
+		connections := percent(uint64(u.Connections), l.GetConnections())
+		// The diagnosis calls 99% full. One less allows for rounding.
+		s.recent, s.full = s.recent || recent, s.full || max(size, connections) >= 98
+		if !u.Live {
+			continue
+		}
+		if recent {
+			s.limited = 1
+		}
+		if u.Primary {
+			s.percent, s.bytes = max(s.percent, size), u.Bytes
+		}
+		if len(u.OverSoft) > 0 {
+			s.percent = max(s.percent, overSoftPercent)
+		}
+		s.percent = max(s.percent, connections, percent(u.CommandsPerSecond, l.GetCommandsPerSecond()),
+			percent(u.InBytesPerSecond, l.GetInBytesPerSecond()), percent(u.OutBytesPerSecond, l.GetOutBytesPerSecond()))
+		s.commands += u.CommandsPerSecond
+	}
+	return s
+}
+
+func percent(use uint64, l *atollpb.Limit) uint64 {
+	if l.GetHard() == 0 {
+		return 0
+	}
+	return uint64(100 * float64(use) / float64(l.Hard))
+}
+
+func (s *Score) isZero() bool { return s.limited|s.percent|s.commands|s.bytes == 0 }
+
+// compare puts the higher score first, and equal scores in name order.
+func compare(a, b *Score) int {
+	if c := cmp.Or(cmp.Compare(b.limited, a.limited), cmp.Compare(b.percent, a.percent), cmp.Compare(b.commands, a.commands), cmp.Compare(b.bytes, a.bytes)); c != 0 {
+		return c
+	}
+	// While a Ranking is updated, two namespaces can have one name: a deleted one and its successor.
+	return cmp.Or(strings.Compare(a.Namespace.Name, b.Namespace.Name), cmp.Compare(a.Namespace.Id, b.Namespace.Id))
+}
+
+// Ranking keeps namespaces in the order of their scores. It omits those without any pressure. It is not safe for
+// concurrent use.
+type Ranking struct {
+	byID         map[uint64]*Score
+	order        *btreemap.BTreeMap[*Score, struct{}]
+	recent, full map[uint64]bool
+}
+
+// NewRanking returns an empty Ranking.
+func NewRanking() *Ranking {
+	return &Ranking{byID: map[uint64]*Score{}, order: btreemap.New[*Score, struct{}](32, compare), recent: map[uint64]bool{}, full: map[uint64]bool{}}
+}
+
+// Remove forgets a namespace.
+func (r *Ranking) Remove(id uint64) {
+	if old := r.byID[id]; old != nil {
+		r.order.Delete(old)
+		delete(r.byID, id)
+	}
+	delete(r.recent, id)
+	delete(r.full, id)
+}
+
+// Set replaces a namespace's score.
+func (r *Ranking) Set(s Score) {
+	id := s.Namespace.Id
+	r.Remove(id)
+	if !s.isZero() {
+		r.byID[id] = &s
+		r.order.ReplaceOrInsert(&s, struct{}{})
+	}
+	if s.recent {
+		r.recent[id] = true
+	}
+	if s.full {
+		r.full[id] = true
+	}
+}
+
+// Expiring returns the namespaces whose score changes when LimitedWindow has passed, even without a report.
+func (r *Ranking) Expiring() []uint64 { return slices.Collect(maps.Keys(r.recent)) }
+
+// AtLimit returns every namespace that may be at a hard limit, or had a command refused recently. It may repeat ids.
+func (r *Ranking) AtLimit() []uint64 { return slices.AppendSeq(r.Expiring(), maps.Keys(r.full)) }
+
+// Top returns the ids of the first limit namespaces that match. It reports false if it has given up after reading
+// budget namespaces.
+func (r *Ranking) Top(limit, budget int, matches func(*atollpb.Namespace) bool) (ids []uint64, ok bool) {
+	for s := range r.order.Ascend(btreemap.Min[*Score](), btreemap.Max[*Score]()) {
+		if len(ids) == limit {
+			break
+		}
+		if budget--; budget < 0 {
+			return nil, false
+		}
+		if matches(s.Namespace) {
+			ids = append(ids, s.Namespace.Id)
+		}
+	}
+	return ids, true
+}
+
+// TopOf returns the first limit of the given namespaces.
+func (r *Ranking) TopOf(limit int, ids []uint64) (top []uint64) {
+	var scores []*Score
+	for _, id := range ids {
+		if s := r.byID[id]; s != nil {
+			scores = append(scores, s)
+		}
+	}
+	slices.SortFunc(scores, compare)
+	for _, s := range scores[:min(limit, len(scores))] {
+		top = append(top, s.Namespace.Id)
+	}
+	return top
+}
