@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/console"
 	"github.com/atolldb/atoll/metadata/watch"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -39,6 +40,10 @@ type Config struct {
 	DeleteGrace    time.Duration // how long a deleted namespace can be undeleted; 0 disables that
 	SecretBytesMin int           // minimum length of a caller-chosen secret; 0: adminapi.SecretBytesMin
 	Log            *slog.Logger
+	// Console serves the web console on the HTTP listener. ConsoleURL is the address at which a reverse proxy publishes
+	// it, if one does.
+	Console    bool
+	ConsoleURL string
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
 
@@ -103,6 +108,16 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	})
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make the admin API: %w", err), raft.Close())
+	}
+	if c.Console {
+		handler, err = console.New(console.Config{
+			API: handler, URL: c.ConsoleURL, Now: time.Now, Log: c.Log,
+			KnowsHost: func(hostport string) bool { return admin.KnowsHost(hostport, c.HTTPAddr) },
+			Secret:    func() []byte { return raft.State().Cluster().GetTokenKey() },
+		})
+		if err != nil {
+			return nil, errors.Join(err, raft.Close())
+		}
 	}
 	n.http = admin.NewServer(handler, c.Log)
 	return n, nil

@@ -88,7 +88,6 @@ const (
 
 type api struct {
 	Config
-	hosts   []string
 	lookups chan struct{} // Semaphore that limits how many tokens this node checks with the Raft leader at once.
 	streams streamSlots
 	access  accessSlots
@@ -103,8 +102,7 @@ type api struct {
 
 // New returns the handler of the whole HTTP listener.
 func New(c Config) (http.Handler, error) {
-	host, _, err := net.SplitHostPort(c.HTTPAddr)
-	if err != nil {
+	if _, _, err := net.SplitHostPort(c.HTTPAddr); err != nil {
 		return nil, errors.Join(errors.New("advertised HTTP address: it takes host:port"), err)
 	}
 	if c.Now == nil {
@@ -112,7 +110,7 @@ func New(c Config) (http.Handler, error) {
 	}
 	c.Names = cmp.Or(c.Names, nameindex.New(c.Consensus))
 	c.SecretBytesMin = cmp.Or(c.SecretBytesMin, adminapi.SecretBytesMin)
-	a := &api{Config: c, hosts: []string{"localhost", host}, lookups: make(chan struct{}, lookupsMax), guesses: guess.NewGuard()}
+	a := &api{Config: c, lookups: make(chan struct{}, lookupsMax), guesses: guess.NewGuard()}
 
 	mux := http.NewServeMux()
 	a.registerAll(mux)

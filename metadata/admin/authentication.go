@@ -6,7 +6,6 @@ import (
 	"net"
 	"net/http"
 	"path"
-	"slices"
 	"strings"
 	"time"
 
@@ -50,7 +49,7 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if !a.knowsHost(r.Host) {
+		if !KnowsHost(r.Host, a.HTTPAddr) {
 			writeProblem(w, newProblem(adminapi.CodeWrongHost, "host %q is not one of this node's names: call it by its IP address, or by its --advertise-host", r.Host))
 			return
 		}
@@ -122,14 +121,15 @@ func checkIdempotencyKey(key string) *problem {
 	return p
 }
 
-// knowsHost reports whether a Host header is an IP address, localhost or the advertised host. This guards against DNS
-// rebinding, in which a web page points its own domain name at a loopback address.
-func (a *api) knowsHost(hostport string) bool {
+// KnowsHost reports whether a Host header is an IP address, localhost or the host of the advertised address. This
+// guards against DNS rebinding, in which a web page points its own domain name at a loopback address.
+func KnowsHost(hostport, advertised string) bool {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
 		host = strings.Trim(hostport, "[]")
 	}
-	return net.ParseIP(host) != nil || slices.ContainsFunc(a.hosts, func(h string) bool { return strings.EqualFold(h, host) })
+	own, _, _ := net.SplitHostPort(advertised) // New has checked it.
+	return net.ParseIP(host) != nil || strings.EqualFold(host, "localhost") || strings.EqualFold(host, own)
 }
 
 // authenticate returns the caller of a request under /v1. It checks the token with a linearizable read, so every

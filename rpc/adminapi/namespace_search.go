@@ -13,6 +13,7 @@ const SortPressure = "pressure"
 type NamespaceQuery struct {
 	Search string   // A part of the name.
 	Labels []string // Each has the form key=value.
+	State  string   // Empty for all that are not deleted.
 	Sort   string   // SortPressure, which has only one page, or empty for the order of names.
 	After  string
 	Limit  int
@@ -20,7 +21,7 @@ type NamespaceQuery struct {
 
 // NamespacePage returns one page of namespaces with their usage.
 func (c *Client) NamespacePage(ctx context.Context, in NamespaceQuery) (NamespaceList, error) {
-	q := withoutEmpty(map[string]string{"search": in.Search, "sort": in.Sort, "after": in.After, "limit": numeral(uint64(in.Limit)), "usage": "true"})
+	q := withoutEmpty(map[string]string{"search": in.Search, "state": in.State, "sort": in.Sort, "after": in.After, "limit": numeral(uint64(in.Limit)), "usage": "true"})
 	q["label"] = in.Labels
 	return call[NamespaceList](ctx, c, http.MethodGet, at("/v1/namespaces?"+q.Encode()), nil)
 }

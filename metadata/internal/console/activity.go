@@ -1,0 +1,160 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// The size of a chart's SVG coordinate system. The stylesheet stretches it to the space that there is.
+const chartWidth, chartHeight = 600, 100
+
+// chart is one measure of a namespace's history, ready for an SVG element.
+type chart struct {
+	Title      string
+	Latest     string // The newest value. It is empty if there is none.
+	Highest    string
+	Top        string // The value at the upper edge.
+	Line, Area string // SVG path data.
+	Values     string // The value of each step of the hour, separated by "|", which the script shows under the pointer.
+	Alarming   bool
+}
+
+// measure describes one chart.
+type measure struct {
+	title  string
+	value  func(adminapi.HistoryPoint) (_ float64, known bool)
+	format func(float64) string
+	top    func(highest float64) float64
+	alarms bool // Any value above zero means trouble.
+}
+
+func measures() []measure {
+	number := func(v float64) string {
+		if v < 100 {
+			return units.ThreeDigits(v)
+		}
+		return count(uint64(math.Round(v)))
+	}
+	type point = adminapi.HistoryPoint
+	return []measure{
+		{title: "Commands per second", format: number, top: roundUp, value: func(p point) (float64, bool) { return p.CommandsPerSecond, true }},
+		{
+			title: "Mean latency", top: roundUp, value: func(p point) (float64, bool) { return p.LatencyUs, p.LatencyUs > 0 },
+			format: func(us float64) string { return duration(time.Duration(us * float64(time.Microsecond))) },
+		},
+		{
+			title: "Hit ratio", top: func(float64) float64 { return 100 }, format: func(v float64) string { return units.ThreeDigits(v) + "%" },
+			value: func(p point) (float64, bool) {
+				return 100 * float64(p.Hits) / float64(p.Hits+p.Misses), p.Hits+p.Misses > 0
+			},
+		},
+		{
+			title: "Size", format: func(v float64) string { return size(uint64(v)) }, value: func(p point) (float64, bool) { return float64(p.Bytes), true },
+			top: func(highest float64) float64 { return math.Exp2(math.Ceil(math.Log2(max(highest, 1)))) },
+		},
+		{title: "Keys", format: number, top: roundUp, value: func(p point) (float64, bool) { return float64(p.Keys), true }},
+		{title: "Commands refused or delayed", format: number, top: roundUp, alarms: true, value: func(p point) (float64, bool) { return float64(p.Limited), true }},
+	}
+}
+
+// roundUp returns the smallest number of the series 1, 2, 5, 10, 20... that is at least v.
+func roundUp(v float64) float64 {
+	for power := 1.0; ; power *= 10 {
+		for _, factor := range []float64{1, 2, 5} {
+			if factor*power >= v {
+				return factor * power
+			}
+		}
+	}
+}
+
+// draw returns the chart of a measure. Its line has gaps where nothing is known.
+func (m measure) draw(h adminapi.History) chart {
+	c, step, span := chart{Title: m.title}, time.Duration(h.StepMs)*time.Millisecond, h.To.Sub(h.From)
+	if step <= 0 || span < step {
+		return c
+	}
+	type sample struct {
+		at    time.Duration // Since the start of the hour.
+		value float64
+	}
+	var runs [][]sample // Consecutive samples.
+	var highest float64
+	values, previous := make([]string, span/step+1), -2*step
+	for _, p := range h.Points {
+		value, known := m.value(p)
+		at := min(p.At.Add(step).Sub(h.From), span)
+		if !known || at < 0 {
+			continue
+		}
+		if at-previous > step {
+			runs = append(runs, nil)
+		}
+		runs[len(runs)-1] = append(runs[len(runs)-1], sample{at, value})
+		c.Latest, highest, previous = m.format(value), max(highest, value), at
+		values[(at+step-1)/step] = c.Latest
+	}
+	top := m.top(highest)
+	x := func(s sample) float64 { return chartWidth * float64(s.at) / float64(span) }
+	for _, run := range runs {
+		var points strings.Builder
+		for _, s := range run {
+			fmt.Fprintf(&points, "%.0f %.1f ", x(s), chartHeight*(1-s.value/top))
+		}
+		c.Line += "M" + points.String() + "h0" // A line of length zero is drawn as a dot.
+		c.Area += fmt.Sprintf("M%.0f %d %sV%dZ", x(run[0]), chartHeight, points.String(), chartHeight)
+	}
+	c.Highest, c.Top, c.Values, c.Alarming = m.format(highest), m.format(top), strings.Join(values, "|"), m.alarms && highest > 0
+	return c
+}
+
+type activityPage struct {
+	Charts section[[]chart]
+	Step   int64 // In milliseconds.
+	Unused bool  // The namespace has had no keys and no commands.
+}
+
+func showActivity(r *request) error {
+	page := activityPage{Unused: true}
+	page.Charts = loadSection(r, func(ctx context.Context) (charts []chart, _ error) {
+		history, err := r.api.History(ctx, r.Name)
+		for _, m := range measures() {
+			charts = append(charts, m.draw(history))
+		}
+		for _, p := range history.Points {
+			page.Unused = page.Unused && p.Keys == 0 && p.CommandsPerSecond == 0
+		}
+		page.Step = history.StepMs
+		return charts, err
+	})
+	r.Title, r.Live = "Activity", true
+	render(r, http.StatusOK, "activity", page)
+	return nil
+}
+
+type slowLogPage struct {
+	section[adminapi.SlowLog]
+	WithArguments bool
+}
+
+func showSlowLog(r *request) error {
+	log := loadSection(r, func(ctx context.Context) (adminapi.SlowLog, error) { return r.api.SlowLog(ctx, r.Name) })
+	r.Title, r.Live = "Slow log", true
+	render(r, statusOf(log.Err), "slowlog", slowLogPage{section: log})
+	return nil
+}
+
+// showSlowLogArguments doesn't refresh itself, because an admin's access to the arguments is audited.
+func showSlowLogArguments(r *request) error {
+	log := loadSection(r, func(ctx context.Context) (adminapi.SlowLog, error) { return r.api.SlowLogWithArguments(ctx, r.Name) })
+	r.Title = "Slow log"
+	render(r, statusOf(log.Err), "slowlog", slowLogPage{log, true})
+	return nil
+}

@@ -1,0 +1,198 @@
+package console
+
+import (
+	"cmp"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// appliedWait is how long a change waits for the data nodes to apply it. Those that lag are named in the notice.
+const appliedWait = 3 * time.Second
+
+// form is a page that explains one change, and makes it when submitted. Building a form must not call the API, so that
+// the user's input can be shown again while the API is failing.
+type form struct {
+	Title   string
+	Effects []string // What the change will do, one paragraph each.
+	Fields  []*field
+	Button  string
+	Confirm string // For a destructive change, the name that the user has to type.
+	Cancel  string // The page to return to without the change.
+
+	// load, if not nil, fills in the fields' present values and whatever else needs the API.
+	load func() error
+	// submit makes the change and writes the response, unless it fails.
+	submit func() error
+
+	Key         string // The Idempotency-Key, so that a form that is submitted twice has one effect.
+	NamespaceID string // The id of the namespace that had the name when the form was first shown.
+	Action      string // The form's own URL.
+	Err         error  // An error that belongs to no field.
+	SignedOut   bool
+	Unusable    bool // The form could not be loaded.
+}
+
+// field is an input of a form.
+type field struct {
+	Name    string // Where possible, the path of the field in the API request, by which the API's errors refer to it.
+	Label   string
+	Help    string
+	Example string
+	Kind    string // "lines" or "hidden". The default is one line of text or, with Options, a menu.
+	Options []option
+	Half    bool // The field shares a row with its neighbour.
+	Value   string
+	Err     error
+}
+
+type option struct{ Value, Label string }
+
+func (f *form) field(name string) *field {
+	for _, field := range f.Fields {
+		if field.Name == name {
+			return field
+		}
+	}
+	panic("console: the form has no field " + name)
+}
+
+// requireName adds the field in which the user confirms a destructive change.
+func (f *form) requireName(name string) {
+	f.Confirm, f.Fields = name, append(f.Fields, &field{Name: "confirm", Label: "Type " + adminapi.Escape(name) + " to confirm"})
+}
+
+// value returns a submitted field without surrounding spaces.
+func (f *form) value(name string) string { return strings.TrimSpace(f.field(name).Value) }
+
+// invalid returns the error for a field whose value can't be converted to an API request.
+func invalid(name string, err error) error {
+	p := problem(http.StatusUnprocessableEntity, "%v", err)
+	p.Errors = []adminapi.ProblemField{{Location: "body." + name}}
+	return p
+}
+
+// options returns the options of the form's API request.
+func (f *form) options(more ...adminapi.Option) []adminapi.Option {
+	return append(more, adminapi.WithIdempotencyKey(f.Key), adminapi.WaitApplied(appliedWait))
+}
+
+// serve shows the form, or submits it and shows it again if that fails. failure is the error of request.authorize.
+func (f *form) serve(r *request, failure error) error {
+	r.Title, f.Action = f.Title, r.here()
+	if f.Confirm != "" {
+		f.requireName(f.Confirm)
+	}
+	if r.Namespace != nil {
+		f.NamespaceID = strconv.FormatUint(r.Namespace.ID, 10)
+	}
+	if err := r.parseForm(); err != nil {
+		return err
+	}
+	if failure == nil && f.load != nil {
+		failure = f.load()
+	}
+	switch {
+	case r.Method == http.MethodPost:
+		if failure = f.post(r, failure); failure == nil {
+			return nil
+		}
+	case failure != nil:
+		f.Unusable = true
+	}
+	if failure != nil {
+		f.showError(failure)
+	}
+	// After a refusal the user will send another request, which needs another key. If the outcome is unknown, a retry
+	// must have the same key, also if earlier retries have failed for other reasons than their content.
+	if status := statusOf(failure); f.Key == "" || status < http.StatusInternalServerError && status != http.StatusUnauthorized && status != http.StatusTooManyRequests {
+		f.Key = rand.Text()
+	}
+	render(r, statusOf(failure), "form", f)
+	return nil
+}
+
+// post copies the submitted values into the form, and submits it unless there is a reason not to.
+func (f *form) post(r *request, failure error) error {
+	for _, field := range f.Fields {
+		field.Value = r.PostFormValue(field.Name)
+	}
+	f.Key, f.NamespaceID = cmp.Or(r.PostFormValue("key"), rand.Text()), cmp.Or(r.PostFormValue("namespace_id"), f.NamespaceID)
+	if err := cmp.Or(failure, r.checkSameNamespace()); err != nil {
+		return err
+	}
+	if f.Confirm != "" && f.value("confirm") != f.Confirm {
+		return invalid("confirm", errors.New("this is not the same name, so nothing was changed"))
+	}
+	return f.submit()
+}
+
+// checkSameNamespace fails if a form was shown for another namespace than the one that has the name now.
+func (r *request) checkSameNamespace() error {
+	if id := r.PostFormValue("namespace_id"); id != "" && r.Namespace != nil && id != strconv.FormatUint(r.Namespace.ID, 10) {
+		return problem(http.StatusConflict, "The namespace was deleted or renamed after you opened this page, and another one has its name now. Nothing was changed.")
+	}
+	return nil
+}
+
+func (r *request) parseForm() error {
+	err := r.ParseForm()
+	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+		return problem(http.StatusRequestEntityTooLarge, "The form is larger than %s. Nothing was changed.", size(formBytesMax))
+	}
+	return err
+}
+
+// showError puts an error beside the first field that it refers to, or else above the form.
+func (f *form) showError(err error) {
+	f.Err, f.SignedOut = err, statusOf(err) == http.StatusUnauthorized
+	if errors.Is(err, adminapi.ErrMaybe) {
+		f.Err = errors.New("it is not known whether the change was made. Check before you submit the form again")
+	}
+	p, ok := errors.AsType[*adminapi.Problem](err)
+	if ok && p.Code() == adminapi.CodeRequestReused {
+		f.Err = errors.New("this form was submitted before. Check what that has changed, and submit it again if you want another change")
+		return
+	}
+	if !ok || len(p.Errors) == 0 || f.Unusable {
+		return
+	}
+	for _, field := range f.Fields {
+		if field.Kind != "hidden" && strings.HasPrefix("body."+field.Name+".", p.Errors[0].Location+".") {
+			f.Err, field.Err = nil, err
+			return
+		}
+	}
+}
+
+// done goes to a page that tells the user what a change has done, and which data nodes have not applied it yet.
+func (r *request) done(to string, change adminapi.Change, format string, args ...any) error {
+	n := notice{Text: fmt.Sprintf(format, args...)}
+	if lag := lagWarning(change); lag != "" {
+		n = notice{Text: n.Text + " " + lag, Warning: true}
+	}
+	if err := setCookie(r, noticeCookie, n, noticeLife); err != nil {
+		return err
+	}
+	r.redirect(to)
+	return nil
+}
+
+func lagWarning(change adminapi.Change) string {
+	const namesMax = 5 // Keeps the notice within the size of a cookie.
+	nodes := change.LaggingNodes
+	if len(nodes) == 0 {
+		return ""
+	}
+	names := strings.Join(nodes[:min(len(nodes), namesMax)], ", ")
+	if len(nodes) > namesMax {
+		names += fmt.Sprintf(" and %d more", len(nodes)-namesMax)
+	}
+	return "The change is stored, but these data nodes have not applied it yet: " + names + "."
+}

@@ -1,0 +1,180 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// refusalShown is how long a namespace is marked after a limit has refused or delayed one of its commands.
+const refusalShown = time.Minute
+
+// limitUse is a namespace's use of one resource, compared with its limits. The amounts are formatted, and empty if they
+// are unknown or unlimited.
+type limitUse struct {
+	Name, Label      string
+	Used, Soft, Hard string
+	Percent          uint64 // Of the hard limit, at most 100.
+	Tone             string // "warning" or "critical" if the limit needs attention.
+	used             *uint64
+}
+
+func isSizeLimit(name string) bool { return strings.Contains(name, "bytes") }
+
+// limitUses returns the use of every resource that can be limited.
+func limitUses(n adminapi.Namespace) []limitUse {
+	u := n.Usage
+	if u == nil { // No node has anything to report.
+		u = &adminapi.NamespaceUsage{}
+	}
+	uses := []limitUse{
+		{Name: "bytes", Label: "Size", used: u.Bytes},
+		{Name: "keys", Label: "Keys", used: u.Keys},
+		{Name: "connections", Label: "Connections", used: &u.Connections},
+		{Name: "commands_per_second", Label: "Commands per second", used: &u.CommandsPerSecond},
+		{Name: "in_bytes_per_second", Label: "Input per second", used: &u.InBytesPerSecond},
+		{Name: "out_bytes_per_second", Label: "Output per second", used: &u.OutBytesPerSecond},
+		{Name: "value_bytes", Label: "Size of one value"},
+	}
+	for i := range uses {
+		use, format := &uses[i], count
+		if isSizeLimit(use.Name) {
+			format = size
+		}
+		if use.used != nil {
+			use.Used = format(*use.used)
+		}
+		if soft := n.Limits[use.Name].Soft; soft > 0 {
+			use.Soft = format(soft)
+		}
+		if hard := n.Limits[use.Name].Hard; hard > 0 {
+			use.Hard, use.Percent = format(hard), min(100, u.PercentOfHard[use.Name])
+		}
+		switch {
+		case n.Eviction != "" && (use.Name == "bytes" || use.Name == "keys"): // A cache is meant to be full.
+		case use.Percent >= 95:
+			use.Tone = adminapi.SeverityCritical
+		case use.Percent >= 80 || slices.Contains(u.OverSoft, use.Name):
+			use.Tone = adminapi.SeverityWarning
+		}
+	}
+	return uses
+}
+
+// nearestLimit returns the hard limit that a namespace is closest to, or nil if it has none.
+func nearestLimit(n adminapi.Namespace) (nearest *limitUse) {
+	for _, use := range limitUses(n) {
+		if use.Hard != "" && use.Name != "value_bytes" && (nearest == nil || use.Percent > nearest.Percent) {
+			nearest = &use
+		}
+	}
+	return nearest
+}
+
+// refusing reports whether a limit has recently refused or delayed a command of the namespace.
+func refusing(n adminapi.Namespace, now time.Time) bool {
+	return n.Usage != nil && n.Usage.LimitedAt != nil && now.Sub(*n.Usage.LimitedAt) < refusalShown
+}
+
+func changeLimits(r *request) *form {
+	f := &form{
+		Title: "Limits and eviction", Button: "Save limits", Cancel: r.namespaceURL("settings"),
+		Effects: []string{
+			"A hard limit refuses or delays what would exceed it, and a soft limit only warns. Connections and rates count on each node separately. " +
+				"Write sizes as 10GiB and counts as 100k, and leave a field empty for no limit.",
+			"With an eviction policy, Atoll deletes keys as soon as you save, until the namespace is within its hard limits.",
+		},
+	}
+	kinds := limitUses(adminapi.Namespace{})
+	for _, kind := range kinds {
+		f.Fields = append(f.Fields, limitField(kind.Name, "hard", kind.Label+": hard"), limitField(kind.Name, "soft", kind.Label+": soft"))
+	}
+	f.Fields = append(f.Fields, evictionField(), revisionField(r))
+	f.load = func() error {
+		for name, limit := range r.Namespace.Limits {
+			f.field("limits."+name+".hard").Value, f.field("limits."+name+".soft").Value = exactLimit(name, limit.Hard), exactLimit(name, limit.Soft)
+		}
+		f.field("eviction").Value = r.Namespace.Eviction
+		return nil
+	}
+	f.submit = func() error {
+		in := adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{}, Eviction: f.value("eviction")}
+		for _, kind := range kinds {
+			hard, hardErr := f.limit(kind.Name, "hard")
+			soft, softErr := f.limit(kind.Name, "soft")
+			if err := cmp.Or(hardErr, softErr); err != nil {
+				return err
+			}
+			in.Limits[kind.Name] = &adminapi.SetLimit{Hard: hard, Soft: soft}
+		}
+		if deletesKeys(*r.Namespace, in) && strings.TrimSpace(r.PostFormValue("confirm")) != r.Name {
+			f.requireName(r.Name)
+			return invalid("confirm", errors.New("the namespace is above these limits, so saving them deletes keys"))
+		}
+		return f.updateNamespace(r, in, "The limits are saved.")
+	}
+	return f
+}
+
+// deletesKeys reports whether a change of limits and eviction policy makes a namespace evict keys that it would
+// otherwise keep for now.
+func deletesKeys(n adminapi.Namespace, in adminapi.UpdateNamespace) bool {
+	if in.Eviction == adminapi.NoEviction {
+		return false
+	}
+	return slices.ContainsFunc(limitUses(n), func(use limitUse) bool {
+		hard := in.Limits[use.Name].Hard
+		changed := n.Eviction == "" || hard != n.Limits[use.Name].Hard
+		return (use.Name == "bytes" || use.Name == "keys") && changed && hard > 0 && use.used != nil && *use.used > hard
+	})
+}
+
+// limitField returns the field for the hard or soft level of a limit.
+func limitField(name, level, label string) *field {
+	return &field{Name: "limits." + name + "." + level, Label: label, Example: "no limit", Half: true}
+}
+
+// limit parses a field of limitField. It returns 0 for no limit.
+func (f *form) limit(name, level string) (uint64, error) {
+	parse, field := units.ParseCount, "limits."+name+"."+level
+	if isSizeLimit(name) {
+		parse = units.ParseSize
+	}
+	if f.value(field) == "" {
+		return 0, nil
+	}
+	n, err := parse(f.value(field))
+	if err == nil && n < 0 {
+		err = errors.New("a limit can't be negative")
+	}
+	if err != nil {
+		return 0, invalid(field, err)
+	}
+	return uint64(n), nil
+}
+
+// exactLimit formats a limit so that form.limit returns the same number.
+func exactLimit(name string, n uint64) string {
+	switch {
+	case n == 0:
+		return ""
+	case isSizeLimit(name):
+		return units.FormatSize(int64(n))
+	}
+	return strconv.FormatUint(n, 10)
+}
+
+func evictionField() *field {
+	f := &field{Name: "eviction", Label: "Eviction", Help: "Which keys to delete at the hard limit on size or keys. With noeviction, writes are refused there."}
+	for _, name := range atollpb.EvictionPolicyNames() {
+		f.Options = append(f.Options, option{name, name})
+	}
+	return f
+}

@@ -1,0 +1,167 @@
+package console
+
+import (
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	namespacesPerPage = 50
+	deletedShown      = 20
+)
+
+type namespacesPage struct {
+	Query   string
+	ByName  bool
+	List    section[adminapi.NamespaceList]
+	Next    string // The URL of the next page.
+	Deleted section[adminapi.NamespaceList]
+}
+
+// listNamespaces shows the namespaces that match a search. Its words of the form key=value select labels, and the rest
+// is a part of the name.
+func listNamespaces(r *request) error {
+	page := namespacesPage{Query: r.FormValue("q"), ByName: r.FormValue("sort") == "name"}
+	q := adminapi.NamespaceQuery{After: r.FormValue("after"), Limit: namespacesPerPage}
+	for word := range strings.FieldsSeq(page.Query) {
+		if strings.Contains(word, "=") {
+			q.Labels = append(q.Labels, adminapi.Unescape(word))
+		} else {
+			q.Search = strings.TrimSpace(q.Search + " " + word)
+		}
+	}
+	if !page.ByName {
+		q.Sort, q.After = adminapi.SortPressure, ""
+	}
+	page.List.Value, page.List.Err = r.api.NamespacePage(r.Context(), q)
+	if next := page.List.Value.Next; next != "" {
+		page.Next = r.here("after", next)
+	} else if !page.ByName && len(page.List.Value.Namespaces) == namespacesPerPage {
+		page.Next = r.here("sort", "name")
+	}
+	deleted := adminapi.NamespaceQuery{State: adminapi.StateInGrace, Search: q.Search, Labels: q.Labels, Limit: deletedShown}
+	if page.List.Err == nil {
+		page.Deleted.Value, page.Deleted.Err = r.api.NamespacePage(r.Context(), deleted)
+	}
+	r.Title, r.Live = "Namespaces", true
+	render(r, statusOf(page.List.Err), "namespaces", page)
+	return nil
+}
+
+func createNamespace(r *request) *form {
+	f := &form{
+		Title: "New namespace", Button: "Create namespace", Cancel: r.console.url("namespaces"),
+		Effects: []string{"The namespace gets its own keys and limits, and a read-write token, which the next page shows once."},
+		Fields: []*field{
+			{Name: "name", Label: "Name", Example: "acme", Help: "Without spaces or slashes."},
+			limitField("bytes", "hard", "Size limit"), limitField("keys", "hard", "Key limit"),
+			evictionField(), durabilityField(option{"", "The cluster's default"}), labelsField(),
+		},
+	}
+	f.submit = func() error {
+		in := adminapi.CreateNamespace{
+			Name: f.value("name"), Durability: f.value("durability"), Eviction: f.value("eviction"),
+			Limits: map[string]adminapi.SetLimit{}, Token: &adminapi.CreateToken{},
+		}
+		for _, name := range []string{"bytes", "keys"} {
+			hard, err := f.limit(name, "hard")
+			if err != nil {
+				return err
+			}
+			in.Limits[name] = adminapi.SetLimit{Hard: hard}
+		}
+		var err error
+		if in.Labels, err = f.labels(); err != nil {
+			return err
+		}
+		created, err := r.api.CreateNamespace(r.Context(), in, f.options()...)
+		if err == nil {
+			showSecret(r, "Namespace created", created.Namespace, *created.Token, created.Change)
+		}
+		return err
+	}
+	return f
+}
+
+func undeleteNamespace(r *request) *form {
+	f := &form{
+		Title: "Undelete namespace", Button: "Undelete namespace", Cancel: r.console.url("namespaces"),
+		Effects: []string{"The namespace comes back with its data and settings. Its old tokens stay revoked, so it gets a new one, which the next page shows once."},
+		Fields:  []*field{{Name: "name", Label: "Name", Help: "Choose another name if this one has been taken meanwhile."}},
+	}
+	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // The API doesn't find the id 0.
+	f.load = func() error {
+		if r.Method == http.MethodPost { // A repeated request must reach the API, although the namespace is back.
+			return nil
+		}
+		deleted, err := r.api.DeletedNamespace(r.Context(), id)
+		f.field("name").Value = deleted.Name
+		if deleted.PurgeAt != nil {
+			f.Effects = append(f.Effects, "Otherwise its data will be erased at "+utc(*deleted.PurgeAt)+".")
+		}
+		return err
+	}
+	f.submit = func() error {
+		created, err := r.api.UndeleteNamespace(r.Context(), id, adminapi.Undelete{Name: f.value("name"), Token: &adminapi.CreateToken{}}, f.options()...)
+		if err == nil {
+			showSecret(r, "Namespace undeleted", created.Namespace, *created.Token, created.Change)
+		}
+		return err
+	}
+	return f
+}
+
+func labelsField() *field {
+	return &field{Name: "labels", Label: "Labels", Kind: "lines", Example: "env=prod", Help: "One key=value on each line."}
+}
+
+func formatLabels(labels map[string]string) string {
+	var lines []string
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		lines = append(lines, key+"="+adminapi.Escape(labels[key]))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// labels parses the field of labelsField.
+func (f *form) labels() (map[string]string, error) {
+	labels := map[string]string{}
+	for line := range strings.Lines(f.field("labels").Value) {
+		key, value, ok := strings.Cut(strings.TrimRight(line, "\r\n"), "=")
+		key = strings.TrimSpace(key)
+		_, twice := labels[key]
+		switch {
+		case !ok && key == "":
+		case !ok:
+			return nil, invalid("labels", fmt.Errorf("the line %.80q is not of the form key=value", key))
+		case twice:
+			return nil, invalid("labels", fmt.Errorf("the label %.80q is given twice", key))
+		default:
+			labels[key] = adminapi.Unescape(value)
+		}
+	}
+	return labels, nil
+}
+
+// labelSearch returns the search text that selects a label.
+func labelSearch(key, value string) string {
+	return key + "=" + strings.ReplaceAll(adminapi.Escape(value), " ", `\x20`)
+}
+
+// someLabels returns as many labels as fit into a row of a table.
+func someLabels(labels map[string]string) map[string]string {
+	const labelsMax, valueBytesMax = 4, 40
+	some := map[string]string{}
+	for _, key := range slices.Sorted(maps.Keys(labels)) {
+		if len(some) < labelsMax && len(labels[key]) <= valueBytesMax {
+			some[key] = labels[key]
+		}
+	}
+	return some
+}

@@ -1,0 +1,125 @@
+package console
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	groupsPerPage   = 12
+	namespacesShown = 5  // On the overview.
+	movesShown      = 20 // On the overview.
+)
+
+type overviewPage struct {
+	Diagnosis  section[adminapi.Diagnosis]
+	Cluster    section[adminapi.Cluster]
+	Groups     section[groupsSummary]
+	Backups    section[adminapi.Backups]
+	Moves      section[[]adminapi.Move]
+	Namespaces section[adminapi.NamespaceList]
+	MoreMoves  int
+}
+
+// groupsSummary holds the totals of all groups, and one page of them in detail.
+type groupsSummary struct {
+	Nodes, LiveNodes int
+	Keys, Bytes      uint64 // On the primaries that are live.
+	Partial          bool   // Some primary is not.
+	Page             []groupRow
+	Next             string // The URL of the next page.
+}
+
+type groupRow struct {
+	section[adminapi.GroupStatus]
+	ID    uint32
+	Nodes map[string]adminapi.Node
+}
+
+func overview(r *request) error {
+	after, err := r.number("after", 32)
+	if err != nil {
+		return err
+	}
+	var page overviewPage
+	var all sync.WaitGroup
+	all.Go(func() { page.Diagnosis = loadSection(r, r.api.Problems) })
+	all.Go(func() { page.Cluster = loadSection(r, r.api.Cluster) })
+	all.Go(func() { page.Backups = loadSection(r, r.api.Backups) })
+	all.Go(func() {
+		page.Groups = loadSection(r, func(ctx context.Context) (groupsSummary, error) { return loadGroups(ctx, r, uint32(after)) })
+	})
+	all.Go(func() {
+		page.Moves = loadSection(r, func(ctx context.Context) ([]adminapi.Move, error) { return r.api.Moves(ctx) })
+	})
+	all.Go(func() {
+		page.Namespaces = loadSection(r, func(ctx context.Context) (adminapi.NamespaceList, error) {
+			return r.api.NamespacePage(ctx, adminapi.NamespaceQuery{Sort: adminapi.SortPressure, Limit: namespacesShown})
+		})
+	})
+	all.Wait()
+	if moves := page.Moves.Value; len(moves) > movesShown {
+		page.Moves.Value, page.MoreMoves = moves[:movesShown], len(moves)-movesShown
+	}
+	r.Title, r.Live = "Overview", true
+	render(r, http.StatusOK, "overview", page)
+	return nil
+}
+
+func loadGroups(ctx context.Context, r *request, after uint32) (groupsSummary, error) {
+	var sum groupsSummary
+	list, err := r.api.Nodes(ctx)
+	if err != nil {
+		return sum, err
+	}
+	nodes := map[string]adminapi.Node{}
+	for _, n := range list.Nodes {
+		nodes[n.ID] = n
+		if sum.Nodes++; n.Live {
+			sum.LiveNodes++
+		}
+		if n.Role == "primary" && n.Live && n.Report != nil {
+			sum.Keys, sum.Bytes = sum.Keys+n.Report.Keys, sum.Bytes+n.Report.Bytes
+		} else if n.Role == "primary" {
+			sum.Partial = true
+		}
+	}
+	groups, err := r.api.Groups(ctx)
+	for _, g := range groups.Groups {
+		if g.ID <= after {
+			continue
+		}
+		if len(sum.Page) == groupsPerPage {
+			sum.Next = r.here("after", strconv.FormatUint(uint64(sum.Page[groupsPerPage-1].ID), 10))
+			break
+		}
+		row := groupRow{ID: g.ID, Nodes: nodes}
+		row.Value, row.Err = r.api.Group(ctx, g.ID)
+		sum.Page = append(sum.Page, row)
+	}
+	return sum, err
+}
+
+// DiskUsed returns the bytes in use on the filesystem of a node that has reported its disk.
+func (groupRow) DiskUsed(d *adminapi.DiskUse) uint64 {
+	return d.CapacityBytes - min(d.FreeBytes, d.CapacityBytes)
+}
+
+// LastBackup returns the time since which every group has a backup. It is zero if some group has none.
+func (p overviewPage) LastBackup() time.Time {
+	oldest := p.Backups.Value.State.LastAt
+	for _, g := range p.Backups.Value.Groups {
+		if g.LastAt.Before(oldest) {
+			oldest = g.LastAt
+		}
+	}
+	return oldest
+}
+
+// NamespaceCount returns the number of namespaces, formatted.
+func (p overviewPage) NamespaceCount() string { return groupDigits(uint64(p.Namespaces.Value.Total)) }

@@ -1,0 +1,117 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+type recoveryPage struct {
+	Flushes  section[adminapi.FlushedData]
+	Restores section[[]adminapi.Restore]
+	Earliest section[*time.Time]
+}
+
+func showRecovery(r *request) error {
+	var page recoveryPage
+	var all sync.WaitGroup
+	all.Go(func() {
+		page.Flushes = loadSection(r, func(ctx context.Context) (adminapi.FlushedData, error) { return r.api.Flushes(ctx, r.Name) })
+	})
+	all.Go(func() {
+		page.Restores = loadSection(r, func(ctx context.Context) ([]adminapi.Restore, error) {
+			list, err := r.api.GroupRestores(ctx, r.Namespace.Group)
+			return slices.DeleteFunc(list.Restores, func(x adminapi.Restore) bool { return x.Namespace != r.Namespace.Name && x.Into != r.Namespace.Name }), err
+		})
+	})
+	page.Earliest = loadSection(r, func(ctx context.Context) (*time.Time, error) {
+		primary, err := primaryOf(ctx, r.api, r.Namespace.Group)
+		if err != nil || primary.Report == nil {
+			return nil, err
+		}
+		return primary.Report.RestoreWindowStart, nil
+	})
+	all.Wait()
+	r.Title, r.Live = "Recovery", true
+	render(r, http.StatusOK, "recovery", page)
+	return nil
+}
+
+func restoreNamespace(r *request) *form {
+	f := &form{
+		Title: "Restore to a moment", Button: "Start restore", Confirm: r.Name, Cancel: r.namespaceURL("recovery"),
+		Effects: []string{
+			"The namespace's data is replaced by its data at that moment. The replaced data is kept for a while, and can be brought back like a flush.",
+			"With a pattern, only the matching keys are written, and what they overwrite is not kept. With a target, this namespace stays as it is.",
+		},
+		Fields: []*field{
+			{Name: "at", Label: "Moment", Example: "15 minutes ago", Help: "How long ago, or a time such as 2030-01-02 09:30:00. Times without a zone are in UTC."},
+			{Name: "only", Label: "Key pattern", Example: "all keys", Help: "Such as user:*", Half: true},
+			{Name: "into", Label: "Target namespace", Example: "this one", Help: "A new or empty namespace.", Half: true},
+		},
+	}
+	f.submit = func() error {
+		at, err := units.ParseTime(f.value("at"), r.console.config.Now().UTC())
+		if err != nil {
+			return invalid("at", err)
+		}
+		begun, err := r.api.RestoreNamespace(r.Context(), r.Name, adminapi.RestoreNamespace{At: &at, Only: f.value("only"), Into: f.value("into")}, f.options()...)
+		if err != nil {
+			return err
+		}
+		return r.done(f.Cancel, begun.Change, "The restore to %s has begun.", utc(at))
+	}
+	return f
+}
+
+func stopRestore(r *request) *form {
+	f := &form{
+		Title: "Stop the restore", Button: "Stop the restore", Cancel: r.namespaceURL("recovery"),
+		Effects: []string{"The namespace stays as it was. If the restore has a key pattern, the keys that it has written remain."},
+	}
+	f.submit = func() error {
+		restore, err := r.api.StopRestore(r.Context(), r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+		if restore.State == adminapi.RestoreDone {
+			return problem(http.StatusConflict, "The restore was complete before it could be stopped.")
+		}
+		return r.done(f.Cancel, adminapi.Change{}, "The restore is stopped.")
+	}
+	return f
+}
+
+func undoFlush(r *request) *form {
+	f := &form{Title: "Undo a flush", Button: "Undo the flush", Confirm: r.Name, Cancel: r.namespaceURL("recovery")}
+	id, _ := strconv.ParseUint(r.PathValue("id"), 10, 64) // No flush has the id 0.
+	f.load = func() error {
+		list, err := r.api.Flushes(r.Context(), r.Name)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(list.Flushes, func(flush adminapi.Flush) bool { return flush.ID == id })
+		if i < 0 {
+			return problem(http.StatusNotFound, "This flush was undone already, or its data is no longer kept.")
+		}
+		for _, db := range list.Flushes[i].Databases {
+			f.Effects = append(f.Effects, fmt.Sprintf("Database %d gets back the %s (%s) that it had at %s.", db.DB, plural(db.Keys, "key"), size(db.Bytes), utc(list.Flushes[i].At)))
+		}
+		f.Effects = append(f.Effects, "Keys that were written there since then are removed. They are kept for a while as a new flush, which you can undo too.")
+		return nil
+	}
+	f.submit = func() error {
+		if _, err := r.api.Unflush(r.Context(), r.Name, adminapi.Unflush{Flush: id}); err != nil {
+			return err
+		}
+		return r.done(f.Cancel, adminapi.Change{}, "The flush is undone.")
+	}
+	return f
+}

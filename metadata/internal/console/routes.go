@@ -1,0 +1,130 @@
+package console
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// Route is a page that needs a signed-in user.
+type Route struct {
+	Path      string // A pattern of http.ServeMux, in which {name} is a namespace's name.
+	Operation string // The id of the API operation that the user must be allowed to call.
+	Posts     bool   // The page has a form that is posted to the same path.
+
+	tab  string // The navigation item to which the page belongs.
+	show func(*request) error
+	form func(*request) *form
+}
+
+// Routes returns all pages that need a signed-in user.
+func Routes() []Route {
+	page := func(path, operation, tab string, show func(*request) error) Route {
+		return Route{Path: path, Operation: operation, tab: tab, show: show}
+	}
+	change := func(path, operation, tab string, form func(*request) *form) Route {
+		return Route{Path: path, Operation: operation, Posts: true, tab: tab, form: form}
+	}
+	const one = "/namespaces/{name}"
+	return []Route{
+		page("/{$}", "list-problems", "overview", overview),
+		page("/namespaces", "list-namespaces", "namespaces", listNamespaces),
+		change("/new-namespace", "create-namespace", "namespaces", createNamespace),
+		change("/deleted-namespaces/{id}/undelete", "undelete-namespace", "namespaces", undeleteNamespace),
+
+		page(one, "get-history", "activity", showActivity),
+		page(one+"/slowlog", "get-slowlog", "slowlog", showSlowLog),
+		page(one+"/slowlog/arguments", "get-slowlog-arguments", "slowlog", showSlowLogArguments),
+		page(one+"/keys", "list-keys", "keys", listKeys),
+		page(one+"/keys/value", "get-key", "keys", showKey),
+		page(one+"/keys/largest", "list-largest-keys", "keys", listLargestKeys),
+		page(one+"/keys/count", "count-keys", "keys", countKeys),
+		change(one+"/keys/delete", "delete-keys", "keys", deleteKeys),
+		{Path: one + "/prompt", Operation: "run-command", Posts: true, tab: "prompt", show: showPrompt},
+
+		page(one+"/tokens", "list-tokens", "tokens", listTokens),
+		change(one+"/tokens/new", "create-token", "tokens", createToken),
+		change(one+"/tokens/{id}/rotate", "rotate-token", "tokens", rotateToken),
+		change(one+"/tokens/{id}/revoke", "revoke-token", "tokens", revokeToken),
+
+		page(one+"/recovery", "list-flushes", "recovery", showRecovery),
+		change(one+"/restore", "restore-namespace", "recovery", restoreNamespace),
+		change(one+"/restores/{id}/stop", "stop-restore", "recovery", stopRestore),
+		change(one+"/flushes/{id}/undo", "unflush-namespace", "recovery", undoFlush),
+
+		page(one+"/settings", "list-groups", "settings", showSettings),
+		change(one+"/limits", "update-namespace", "settings", changeLimits),
+		change(one+"/edit", "update-namespace", "settings", changeSettings),
+		change(one+"/suspend", "update-namespace", "settings", suspendNamespace),
+		change(one+"/resume", "update-namespace", "settings", resumeNamespace),
+		change(one+"/move", "move-namespace", "settings", moveNamespace),
+		change(one+"/move/cancel", "cancel-move", "settings", cancelMove),
+		change(one+"/delete", "delete-namespace", "settings", deleteNamespace),
+
+		page("/backups", "list-backups", "backups", listBackups),
+		change("/backups/schedule", "schedule-backups", "backups", scheduleBackups),
+		change("/backups/run", "run-backup", "backups", runBackup),
+		change("/backups/{id}/verify", "verify-backup", "backups", verifyBackup),
+		page("/audit", "list-audit", "audit", listAudit),
+		page("/reference", "get-caller", "reference", showReference),
+	}
+}
+
+func (c *Console) registerRoutes() {
+	handle := func(pattern string, serve func(*request)) {
+		c.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { serve(c.newRequest(w, r)) })
+	}
+	c.mux.HandleFunc("GET /static/{file}", serveStatic)
+	handle("GET /sign-in", showSignIn)
+	handle("POST /sign-in", signIn)
+	handle("POST "+adminapi.ConsoleLinksPath, createLink)
+	handle("POST /sign-out", signOut)
+	for _, route := range Routes() {
+		handle("GET "+route.Path, route.serve)
+		if route.Posts {
+			handle("POST "+route.Path, route.serve)
+		}
+	}
+}
+
+// serve shows a page or handles its form.
+func (route Route) serve(r *request) {
+	r.Tab = route.tab
+	err := r.authorize(route.Operation)
+	switch {
+	case route.form != nil && (err == nil || r.Method == http.MethodPost): // A failure must not lose what the user has typed.
+		err = route.form(r).serve(r, err)
+	case statusOf(err) == http.StatusForbidden && r.URL.Path == "/" && r.Caller != nil: // A tenant's home is its namespace.
+		r.redirect(r.console.url("namespaces", r.Caller.Token.Namespace))
+		return
+	case err == nil:
+		err = route.show(r)
+	}
+	if err != nil {
+		r.fail(err)
+	}
+}
+
+// apiSegments returns the first segments of the API's paths.
+func apiSegments() []string {
+	return []string{"v1", "healthz", "readyz", "openapi.json", "openapi.yaml", "openapi-3.0.json", "openapi-3.0.yaml"}
+}
+
+func isAPIPath(path string) bool { return slices.Contains(apiSegments(), firstSegment(path)) }
+
+// reservedSegments returns the first segments of all paths. A base path can't begin with one of them, or it would be
+// unclear whether a proxy has removed it from a request.
+func reservedSegments() []string {
+	segments := append(apiSegments(), "static", "sign-in", "sign-out")
+	for _, route := range Routes() {
+		segments = append(segments, firstSegment(route.Path))
+	}
+	return segments
+}
+
+func firstSegment(path string) string {
+	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	return first
+}

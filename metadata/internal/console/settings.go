@@ -1,0 +1,195 @@
+package console
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func showSettings(r *request) error {
+	move := r.Namespace.Move
+	if move != nil && !move.Ended() {
+		if withProgress, err := r.api.Move(r.Context(), r.Name); err == nil {
+			move = &withProgress
+		}
+	}
+	r.Title, r.Live = "Settings", true
+	render(r, http.StatusOK, "settings", move)
+	return nil
+}
+
+func durabilityField(first ...option) *field {
+	return &field{Name: "durability", Label: "Durability", Help: "What happens before a write is acknowledged.", Options: append(first,
+		option{"async", "async: written by the primary"}, option{"local", "local: fsynced by the primary"},
+		option{"replicated", "replicated: written by all in-sync nodes"}, option{"durable", "durable: fsynced by all in-sync nodes"})}
+}
+
+// revisionField remembers which version of the namespace a form has shown, for form.updateNamespace.
+func revisionField(r *request) *field {
+	f := &field{Name: "revision", Kind: "hidden"}
+	if r.Namespace != nil {
+		f.Value = strconv.FormatUint(r.Namespace.ModifiedRevision, 10)
+	}
+	return f
+}
+
+// updateNamespace saves the settings of a form that has a revisionField, unless someone else has changed them since.
+func (f *form) updateNamespace(r *request, in adminapi.UpdateNamespace, done string) error {
+	revision, err := strconv.ParseUint(f.value("revision"), 10, 64)
+	if err != nil {
+		revision = r.Namespace.ModifiedRevision
+	}
+	updated, err := r.api.UpdateNamespace(r.Context(), r.Name, in, f.options(adminapi.WithIfMatch(revision))...)
+	if statusOf(err) == http.StatusPreconditionFailed {
+		*f.field("revision") = *revisionField(r)
+		return problem(http.StatusConflict, "The namespace was changed after you opened this page, so nothing was saved. Submit the form again to overwrite that change, or cancel to see it.")
+	}
+	if err != nil {
+		return err
+	}
+	return r.done(f.Cancel, updated.Change, "%s", done)
+}
+
+func changeSettings(r *request) *form {
+	f := &form{
+		Title: "Durability, writes and labels", Button: "Save settings", Cancel: r.namespaceURL("settings"),
+		Effects: []string{"The settings apply to the next command of every client."},
+		Fields: []*field{
+			durabilityField(), {Name: "read_only", Label: "Writes", Options: []option{{"false", "Allowed"}, {"true", "Refused: the namespace is read-only"}}},
+			labelsField(), revisionField(r),
+		},
+	}
+	f.load = func() error {
+		f.field("durability").Value, f.field("read_only").Value = r.Namespace.Durability, strconv.FormatBool(r.Namespace.ReadOnly)
+		f.field("labels").Value = formatLabels(r.Namespace.Labels)
+		return nil
+	}
+	f.submit = func() error {
+		labels, err := f.labels()
+		if err != nil {
+			return err
+		}
+		in := adminapi.UpdateNamespace{Durability: f.value("durability"), ReadOnly: new(f.value("read_only") == "true"), Labels: map[string]*string{}}
+		for key := range r.Namespace.Labels {
+			in.Labels[key] = nil
+		}
+		for key, value := range labels {
+			in.Labels[key] = &value
+		}
+		return f.updateNamespace(r, in, "The settings are saved.")
+	}
+	return f
+}
+
+func suspendNamespace(r *request) *form {
+	f := &form{
+		Title: "Suspend namespace", Button: "Suspend namespace", Confirm: r.Name, Cancel: r.namespaceURL("settings"), Fields: []*field{revisionField(r)},
+		Effects: []string{"All of its clients are disconnected, and can't connect until you resume it. Its data and tokens are kept."},
+	}
+	f.submit = func() error {
+		return f.updateNamespace(r, adminapi.UpdateNamespace{Suspended: new(true)}, "The namespace is suspended.")
+	}
+	return f
+}
+
+func resumeNamespace(r *request) *form {
+	f := &form{
+		Title: "Resume namespace", Button: "Resume namespace", Cancel: r.namespaceURL("settings"), Fields: []*field{revisionField(r)},
+		Effects: []string{"Its clients can connect again, with the tokens that they had."},
+	}
+	f.submit = func() error {
+		return f.updateNamespace(r, adminapi.UpdateNamespace{Suspended: new(false)}, "The namespace is active again.")
+	}
+	return f
+}
+
+func deleteNamespace(r *request) *form {
+	f := &form{
+		Title: "Delete namespace", Button: "Delete namespace", Confirm: r.Name, Cancel: r.namespaceURL("settings"),
+		Effects: []string{"All of its clients are disconnected, and all of its tokens are revoked for good."},
+	}
+	f.load = func() error {
+		trial, err := r.api.DeleteNamespace(r.Context(), r.Name, adminapi.DryRun())
+		if err != nil {
+			return err
+		}
+		data := "Its data"
+		if u := r.Namespace.Usage; u != nil && u.Keys != nil && u.Bytes != nil {
+			data += fmt.Sprintf(" (%s, %s)", plural(*u.Keys, "key"), size(*u.Bytes))
+		}
+		if trial.Namespace == nil || trial.Namespace.PurgeAt == nil {
+			f.Effects = append(f.Effects, data+" is erased at once. This can't be undone.")
+		} else {
+			f.Effects = append(f.Effects, data+" is erased at "+utc(*trial.Namespace.PurgeAt)+". Until then you can undelete the namespace.")
+		}
+		return nil
+	}
+	f.submit = func() error {
+		deleted, err := r.api.DeleteNamespace(r.Context(), r.Name, f.options(adminapi.WithIfMatch(r.Namespace.ModifiedRevision))...)
+		if err != nil {
+			return err
+		}
+		return r.done(r.console.url("namespaces"), deleted.Change, "The namespace %s is deleted.", r.Name)
+	}
+	return f
+}
+
+func moveNamespace(r *request) *form {
+	f := &form{
+		Title: "Move to another group", Button: "Start move", Cancel: r.namespaceURL("settings"),
+		Effects: []string{"The data is copied while clients keep working. At the end, their commands wait briefly for the switch, and open transactions fail."},
+		Fields: []*field{
+			{Name: "to", Label: "Target group"},
+			{Name: "bytes_per_second", Label: "Copy rate per second", Example: "the node's default", Help: "Such as 8MiB. A lower rate disturbs other namespaces less."},
+		},
+	}
+	f.load = func() error {
+		groups, err := r.api.Groups(r.Context())
+		to := f.field("to")
+		for _, g := range groups.Groups {
+			if id := strconv.FormatUint(uint64(g.ID), 10); g.ID != r.Namespace.Group {
+				to.Options = append(to.Options, option{id, fmt.Sprintf("Group %s: %s", id, cmp.Or(g.Primary, "no nodes yet"))})
+			}
+		}
+		if err == nil && len(to.Options) == 0 {
+			return problem(http.StatusConflict, "The cluster has no other group. Create one with atoll group create, and add nodes to it.")
+		}
+		return err
+	}
+	f.submit = func() error {
+		to, err := strconv.ParseUint(f.value("to"), 10, 32)
+		if err != nil {
+			return invalid("to", errors.New("choose a group"))
+		}
+		rate, err := units.ParseSize(cmp.Or(f.value("bytes_per_second"), "0"))
+		if err != nil {
+			return invalid("bytes_per_second", err)
+		}
+		moved, err := r.api.MoveNamespace(r.Context(), r.Name, adminapi.MoveNamespace{To: uint32(to), BytesPerSecond: uint64(rate)}, f.options()...)
+		if err != nil {
+			return err
+		}
+		return r.done(f.Cancel, moved.Change, "The move to group %d is requested.", to)
+	}
+	return f
+}
+
+func cancelMove(r *request) *form {
+	f := &form{
+		Title: "Cancel the move", Button: "Cancel the move", Cancel: r.namespaceURL("settings"),
+		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped."},
+	}
+	f.submit = func() error {
+		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.options()...)
+		if err != nil {
+			return err
+		}
+		return r.done(f.Cancel, cancelled.Change, "The move is cancelled.")
+	}
+	return f
+}

@@ -1,0 +1,121 @@
+package console
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/url"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// linkLife is how long an unused sign-in link stays valid.
+const linkLife = 5 * time.Minute
+
+type signInPage struct {
+	Next string // The page to go to afterwards, without the base path.
+	Code string // The code of a sign-in link that the user has yet to confirm.
+	Err  error
+}
+
+// showSignIn shows the sign-in form, or follows a sign-in link.
+func showSignIn(r *request) {
+	page := signInPage{Next: r.FormValue("next"), Code: r.FormValue("code")}
+	// Another site could sign the user in with a token of its choice, and a preview of the link would use it up. So the
+	// link is followed at once only if it was opened from outside the browser, and otherwise needs a click.
+	site := r.Header.Get("Sec-Fetch-Site")
+	if page.Code != "" && r.Method == http.MethodGet && (site == "" || site == "none") && r.Header.Get("Sec-Purpose") == "" {
+		signIn(r)
+		return
+	}
+	if _, hadSession, _ := readCookie[session](r, sessionCookie); hadSession && page.Code == "" && statusOf(r.authorize("get-caller")) == http.StatusUnauthorized {
+		page.Err = problem(http.StatusUnauthorized, "Your session has ended, or its token has expired or was revoked. Sign in again.")
+		_ = setCookie(r, sessionCookie, session{}, -time.Second) // It can't fail where reading has succeeded.
+	}
+	r.frame = frame{Title: "Sign in"}
+	render(r, http.StatusOK, "sign_in", page)
+}
+
+// signIn begins a session with a token, or with the code of a sign-in link.
+func signIn(r *request) {
+	page := signInPage{Next: r.FormValue("next")}
+	token, now := strings.TrimSpace(r.PostFormValue("token")), r.console.config.Now()
+	if code := r.FormValue("code"); code != "" {
+		var ok bool
+		if token, ok = r.console.links.get(code, now, true); !ok {
+			page.Err = problem(http.StatusUnauthorized, "This link was used already, has expired, or comes from another metadata node. Run atoll console again.")
+		}
+	} else if token == "" || len(token) > adminapi.SecretBytesMax {
+		page.Err = problem(http.StatusUnauthorized, "Enter a token. It has at most %d bytes.", adminapi.SecretBytesMax)
+	}
+	if page.Err == nil {
+		_, page.Err = r.client(token).Caller(r.Context(), "")
+	}
+	if page.Err == nil {
+		page.Err = r.beginSession(token)
+	}
+	if page.Err != nil {
+		r.Title = "Sign in"
+		render(r, statusOf(page.Err), "sign_in", page)
+		return
+	}
+	r.redirect(r.console.ownURL(page.Next))
+}
+
+// returnPath returns the page to which the user returns after signing in, or nothing for the home page.
+func (r *request) returnPath() string {
+	if r.URL.Path == "/" {
+		return ""
+	}
+	return r.URL.RequestURI()
+}
+
+// ownURL returns the URL of the console's page with this path and query. It ignores a scheme and a host, so that a link
+// to the sign-in page can't send the user to another site.
+func (c *Console) ownURL(pathAndQuery string) string {
+	u, err := url.Parse(pathAndQuery)
+	if err != nil {
+		return c.url()
+	}
+	return c.url(strings.Split(path.Clean("/" + u.Path)[1:], "/")...) + query(u.Query())
+}
+
+// signOut ends the session. This node also refuses copies of its cookie from now on.
+func signOut(r *request) {
+	if s, err := r.session(); err == nil {
+		r.console.signedOut.put(s.ID, "", r.console.config.Now(), s.Expires)
+	}
+	if err := setCookie(r, sessionCookie, session{}, -time.Second); err != nil {
+		r.fail(err)
+		return
+	}
+	r.redirect(r.console.url("sign-in"))
+}
+
+// createLink answers "atoll console" with a one-time link that signs in with the request's bearer token.
+func createLink(r *request) {
+	token := strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")
+	reply := json.NewEncoder(r.w) // Writing fails only if the client is gone.
+	if _, err := r.client(token).Caller(r.Context(), ""); err != nil {
+		p, ok := errors.AsType[*adminapi.Problem](err)
+		if !ok {
+			p = problem(http.StatusInternalServerError, "%v", err)
+		}
+		r.w.Header().Set("Content-Type", "application/problem+json")
+		r.w.WriteHeader(p.Status)
+		_ = reply.Encode(p)
+		return
+	}
+	code, now := rand.Text(), r.console.config.Now()
+	link := adminapi.ConsoleLink{URL: "/sign-in?code=" + code, ExpiresAt: now.Add(linkLife).UTC()}
+	if external := r.console.external; external.Host != "" {
+		link.URL = external.Scheme + "://" + external.Host + r.console.url("sign-in") + "?code=" + code
+	}
+	r.console.links.put(code, token, now, link.ExpiresAt)
+	r.w.Header().Set("Content-Type", "application/json")
+	_ = reply.Encode(link)
+}

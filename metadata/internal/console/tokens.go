@@ -1,0 +1,175 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const tokensPerPage = 50
+
+type tokensPage struct {
+	Tokens []adminapi.Token
+	Next   string // The URL of the next page.
+	Now    time.Time
+}
+
+func listTokens(r *request) error {
+	tokens, err := r.api.Tokens(r.Context(), r.Name)
+	if err != nil {
+		return err
+	}
+	page := tokensPage{Now: r.console.config.Now()}
+	for _, t := range tokens {
+		if len(page.Tokens) == tokensPerPage {
+			page.Next = r.here("after", page.Tokens[tokensPerPage-1].ID)
+			break
+		}
+		if t.ID > r.FormValue("after") {
+			page.Tokens = append(page.Tokens, t)
+		}
+	}
+	r.Title, r.Live = "Tokens", true
+	render(r, http.StatusOK, "tokens", page)
+	return nil
+}
+
+type secretPage struct {
+	Token      adminapi.CreatedToken
+	Connection string // A URL for Redis clients. It is empty for a token that is only for the API.
+	Warning    string
+}
+
+// showSecret shows a new token. It is the response to the form itself, so that the secret is stored nowhere.
+func showSecret(r *request, title string, n adminapi.Namespace, token adminapi.CreatedToken, change adminapi.Change) {
+	page := secretPage{Token: token, Warning: lagWarning(change)}
+	if token.Role != "viewer" && token.Role != "operator" {
+		primary, err := primaryOf(r.Context(), r.api, n.Group)
+		if err != nil {
+			primary.RESPAddr, page.Warning = "HOST:6379", page.Warning+" Put a data node's address in place of HOST: "+err.Error()+"."
+		}
+		page.Connection = (&url.URL{Scheme: "redis", User: url.UserPassword("default", token.Secret), Host: primary.RESPAddr}).String()
+	}
+	r.Title, r.Tab, r.Name, r.Namespace = title, "tokens", n.Name, &n
+	render(r, http.StatusOK, "secret", page)
+}
+
+// primaryOf returns the primary of a group.
+func primaryOf(ctx context.Context, api *adminapi.Client, group uint32) (adminapi.Node, error) {
+	g, err := api.Group(ctx, group)
+	if err != nil {
+		return adminapi.Node{}, err
+	}
+	if g.Primary == "" {
+		return adminapi.Node{}, fmt.Errorf("group %d has no data node yet", group)
+	}
+	return api.Node(ctx, g.Primary)
+}
+
+func createToken(r *request) *form {
+	f := &form{
+		Title: "New token", Button: "Create token", Cancel: r.namespaceURL("tokens"),
+		Effects: []string{"The next page shows the token's secret once. Atoll stores only its hash."},
+		Fields: []*field{
+			{Name: "label", Label: "Label", Example: "web-frontend", Help: "Says who uses the token."},
+			{Name: "role", Label: "Role", Options: []option{{"read-write", "read-write"}, {"read-only", "read-only"}}},
+			{Name: "expires_at", Label: "Lifetime", Example: "unlimited", Help: "Such as 12h or 90d."},
+		},
+	}
+	f.load = func() error {
+		cluster, err := r.api.Cluster(r.Context())
+		if role := f.field("role"); cluster.DefaultNamespaceID == r.Namespace.ID {
+			role.Options = append(role.Options, option{"viewer", "viewer: reads the console and the API"},
+				option{"operator", "operator: manages namespaces and tokens"}, option{"admin", "admin: does everything"})
+		}
+		return err
+	}
+	f.submit = func() error {
+		in := adminapi.CreateToken{Label: f.value("label"), Role: f.value("role")}
+		if text := f.value("expires_at"); text != "" {
+			life, err := positiveDuration(text)
+			if err != nil {
+				return invalid("expires_at", err)
+			}
+			in.ExpiresAt = new(r.console.config.Now().Add(life))
+		}
+		created, err := r.api.CreateToken(r.Context(), r.Name, in, f.options()...)
+		if err == nil {
+			showSecret(r, "Token created", *r.Namespace, created.Token, created.Change)
+		}
+		return err
+	}
+	return f
+}
+
+func positiveDuration(text string) (time.Duration, error) {
+	d, err := units.ParseDuration(text)
+	if err == nil && d <= 0 {
+		err = errors.New("the duration must be more than zero")
+	}
+	return d, err
+}
+
+// loadToken adds a description of the page's token to a form.
+func (f *form) loadToken(r *request) error {
+	t, err := r.api.Token(r.Context(), r.Name, r.PathValue("id"))
+	if statusOf(err) == http.StatusNotFound && r.Method == http.MethodPost { // The API knows whether this is a retry.
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	about := fmt.Sprintf("The %s token %s", t.Role, t.ID)
+	if t.Label != "" {
+		about += " (" + adminapi.Escape(t.Label) + ")"
+	}
+	about += " has " + plural(t.Connections, "open connection") + "."
+	if t.ID == r.Caller.Token.ID {
+		about += " You are signed in with this token, and your session ends with it."
+	}
+	f.Effects = append([]string{about}, f.Effects...)
+	return nil
+}
+
+func rotateToken(r *request) *form {
+	f := &form{
+		Title: "Rotate token", Button: "Rotate token", Confirm: r.Name, Cancel: r.namespaceURL("tokens"),
+		Effects: []string{"A new token with the same role replaces it, and the next page shows its secret once. Clients that still use the old token after the overlap are disconnected."},
+		Fields:  []*field{{Name: "overlap_ms", Label: "Overlap", Value: "1h", Help: "How long the old token stays valid, such as 10m or 7d. With 0s it ends at once."}},
+	}
+	f.load = func() error { return f.loadToken(r) }
+	f.submit = func() error {
+		overlap, err := units.ParseDuration(f.value("overlap_ms"))
+		if err != nil {
+			return invalid("overlap_ms", err)
+		}
+		created, err := r.api.RotateToken(r.Context(), r.Name, r.PathValue("id"), adminapi.RotateToken{OverlapMs: overlap.Milliseconds()}, f.options()...)
+		if err == nil {
+			showSecret(r, "Token rotated", *r.Namespace, created.Token, created.Change)
+		}
+		return err
+	}
+	return f
+}
+
+func revokeToken(r *request) *form {
+	f := &form{
+		Title: "Revoke token", Button: "Revoke token", Confirm: r.Name, Cancel: r.namespaceURL("tokens"),
+		Effects: []string{"Its connections are closed, and it never works again."},
+	}
+	f.load = func() error { return f.loadToken(r) }
+	f.submit = func() error {
+		change, err := r.api.RevokeToken(r.Context(), r.Name, r.PathValue("id"), f.options()...)
+		if err != nil {
+			return err
+		}
+		return r.done(f.Cancel, change, "The token %s is revoked.", r.PathValue("id"))
+	}
+	return f
+}
