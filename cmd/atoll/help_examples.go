@@ -96,6 +96,8 @@ func examples() map[string]string {
 
 		"cluster update": "atoll cluster update --require-token on\natoll cluster update --default-durability local",
 
+		"console": "atoll console\natoll console --token the-secret-of-acme",
+
 		"status": "atoll status\natoll status -o json",
 		"export": "atoll export acme --rdb acme.rdb\natoll export acme --rdb - --token the-secret-of-acme",
 		"health": "atoll health\natoll health data --resp-addr 127.0.0.1:6379\natoll health --writes",

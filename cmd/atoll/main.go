@@ -34,7 +34,7 @@ func commandTree(p *cli.Program) *cobra.Command {
 		ctl.NamespaceCommand(p), ctl.TokenCommand(p), ctl.AuditCommand(p),
 		ctl.ClusterCommand(p), ctl.GroupCommand(p), ctl.NodeCommand(p), ctl.TLSCommand(p),
 		backup, ctl.LostCommand(p), transfer.ImportCommand(p), transfer.ExportCommand(p),
-		ctl.StatusCommand(p), ctl.HealthCommand(p), ctl.TopCommand(p), ctl.DebugCommand(p),
+		ctl.StatusCommand(p), ctl.HealthCommand(p), ctl.TopCommand(p), ctl.ConsoleCommand(p), ctl.DebugCommand(p),
 		ctl.RedisCLICommand(p), ctl.BenchCommand(p),
 		ctl.ConfigCommand(p), manCommand(p), p.VersionCommand(),
 	)

@@ -96,6 +96,16 @@ func TestConfigRefusals(t *testing.T) {
 		{"join: [a:1, b]", "", "", []string{"join", `"b" is not host:port`}},
 		{"", "", "--node-id=a b", []string{"--node-id", "ATOLL_NODE_ID", `"a b" takes letters`}},
 		{"", "ATOLL_NODE_ID=..", "", []string{"--node-id", "a dot or two"}},
+		{"", "", "--console-url=ops.example.com/atoll", []string{"--console-url", "http or https URL"}},
+		{"", "", "--console-url=ftp://ops.example.com", []string{"--console-url", "http or https URL"}},
+		{"", "", "--console-url=https://:443/atoll", []string{"--console-url", "with a host"}},
+		{"", "", "--console-url=https://ops.example.com:70000", []string{"--console-url", "65535"}},
+		{"", "ATOLL_CONSOLE_URL=https://me:secret@ops.example.com", "", []string{"--console-url", "a user"}},
+		{"console-url: https://ops.example.com/?", "", "", []string{"console-url", "a query"}},
+		{"", "", "--console-url=https://ops.example.com/#", []string{"--console-url", "a fragment"}},
+		{"", "", "--console-url=https://ops.example.com//atoll", []string{"--console-url", "invalid path"}},
+		{"", "", "--console-url=https://ops.example.com/a/../b", []string{"--console-url", "invalid path"}},
+		{"", "", "--console-url=https://ops.example.com/a;b", []string{"--console-url", "invalid path"}},
 		{"", "", "--data-dir=", []string{"--data-dir", "it is empty"}},
 		{"", "ATOLL_ADMIN_ADDR=", "", []string{"--admin-addr", "it is empty"}},
 		{"resp-adr: x", "", "", []string{`no key "resp-adr"`}},
@@ -138,5 +148,16 @@ func TestValueFormsInFiles(t *testing.T) {
 	// Templates and JSON encoders write whole numbers as floats.
 	if c, err := load(t, "max-clients: 1e+06\nwrite-buffer: 3.3554432e+07\n", nil); err != nil || c.Int("max-clients") != 1e6 || c.Int("write-buffer") != 32<<20 {
 		t.Errorf("a config file: %v", err)
+	}
+}
+
+func TestConsoleURL(t *testing.T) {
+	for _, url := range []string{"", "http://ops", "https://ops.example.com/", "https://[::1]:8443/tools/atoll-v1.2/", "https://ops.example.com/atoll"} {
+		if c, err := load(t, "", nil, "--console-url="+url); err != nil || c.Text("console-url") != url || !c.Bool("console") {
+			t.Errorf("%q: %v", url, err)
+		}
+	}
+	if _, err := load(t, "", nil, "--console-url=https://me:secret@ops"); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("a URL with a password: %v", err)
 	}
 }

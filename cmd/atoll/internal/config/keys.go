@@ -9,6 +9,7 @@ const (
 	kindText     kind = "text"
 	kindEnum     kind = "word" // one of the key's Choices
 	kindAddr     kind = "host:port"
+	kindURL      kind = "URL" // http or https, with a host and optionally a path; may be empty
 	kindID       kind = "id"
 	kindAddrs    kind = "host:port list" // comma-separated, or a YAML list
 	kindNames    kind = "name list"      // like kindAddrs, with names that have no spaces
@@ -54,6 +55,8 @@ var table = []Key{
 	{Name: "http-addr", Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API"},
 	{Name: "http-tls-cert", Kind: kindText, Help: "PEM certificate chain for http-addr, which then accepts only TLS; the certificate and key files are reloaded when they change"},
 	{Name: "http-tls-key", Kind: kindText, Help: "PEM private key of the certificate"},
+	{Name: "console", Kind: kindBool, Default: "true", Help: "serve the web console on http-addr; --console=false leaves only the admin API"},
+	{Name: "console-url", Kind: kindURL, Help: "address at which a reverse proxy publishes the console, such as https://ops.example.com/atoll/; sets the base path of its pages and a Host header that it accepts, and with https marks its cookies Secure"},
 	{Name: "allow-plaintext", Kind: kindBool, Default: "false", Help: "allow resp-addr, metrics-addr, and http-addr without a certificate to listen on non-loopback addresses; anyone who can read the network traffic can then read tokens and data"},
 	{Name: "cluster-addr", Kind: kindAddr, Default: "127.0.0.1:7379", Help: "address to listen on for the other nodes of the cluster"},
 	{Name: ContainerKey, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
@@ -137,7 +140,7 @@ func NodeKeys(more ...string) []string {
 
 // MetaKeys returns the additional keys of a process with a metadata node.
 func MetaKeys() []string {
-	return []string{"http-addr", "http-tls-cert", "http-tls-key", "delete-grace"}
+	return []string{"http-addr", "http-tls-cert", "http-tls-key", "console", "console-url", "delete-grace"}
 }
 
 // DataKeys returns NodeKeys and the keys of a data node, followed by more.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -51,6 +53,8 @@ func (k Key) Parse(raw any) (any, error) {
 			return s, nil
 		}
 		return s, checkAddr(s)
+	case kindURL:
+		return s, checkURL(s)
 	case kindID:
 		if err := ident.Check(s); s != "" && err != nil {
 			return nil, fmt.Errorf("%q %w", s, err)
@@ -79,6 +83,30 @@ func (k Key) Parse(raw any) (any, error) {
 func checkAddr(s string) error {
 	if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
 		return fmt.Errorf("%q is not host:port", adminapi.ShownAddr(s))
+	}
+	return nil
+}
+
+// basePath matches a path that needs no escaping in a link or a cookie, and has no empty or dot segments.
+var basePath = regexp.MustCompile(`^(/[\w~-][\w.~-]*)*/?$`)
+
+// checkURL accepts an empty string, and a URL below which pages can be published.
+func checkURL(s string) error {
+	if s == "" {
+		return nil
+	}
+	u, err := url.Parse(s)
+	shown := adminapi.ShownAddr(s)
+	switch {
+	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
+		return fmt.Errorf("%q is not an http or https URL with a host, such as https://ops.example.com/atoll/", shown)
+	case u.User != nil || strings.ContainsAny(s, "?#"):
+		return fmt.Errorf("%q must not have a user, a query or a fragment", shown)
+	case !basePath.MatchString(u.EscapedPath()):
+		return fmt.Errorf("%q has an invalid path: its segments take letters, digits, '-', '_', '~' and '.', and can't be empty or start with '.'", shown)
+	}
+	if _, err := strconv.ParseUint(u.Port(), 10, 16); u.Port() != "" && err != nil {
+		return fmt.Errorf("%q has a port above 65535", shown)
 	}
 	return nil
 }

@@ -232,7 +232,9 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	}
 	t.Add("created", n.CreatedAt)
 	t.Add("modified", n.ModifiedAt)
-	t.Add("revision", n.ModifiedRevision)
+	if n.ModifiedRevision > 0 { // The API shows no revision to a tenant's token.
+		t.Add("revision", n.ModifiedRevision)
+	}
 	return t
 }
 

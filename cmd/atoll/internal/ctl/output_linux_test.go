@@ -97,3 +97,10 @@ func TestAuditOnATerminal(t *testing.T) {
 		t.Errorf("follow printed %q", screen)
 	}
 }
+
+func TestConsoleOnATerminal(t *testing.T) {
+	screen, stderr, code := newAPI(t, answerJSON(consoleLink())).onTerminal("console")
+	if code != 0 || screen != consoleLink().URL+"\n" || !strings.Contains(stderr, "It works once, until 09:30:00") {
+		t.Errorf("exit code %d, screen %q, stderr %q", code, screen, stderr)
+	}
+}

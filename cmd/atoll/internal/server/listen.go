@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,6 +124,15 @@ func (n *node) httpTLS(l *listeners) (err error) {
 	}
 	l.http = n.httpCerts.Listen(l.http)
 	return nil
+}
+
+// consoleURL returns the address at which a browser reaches the console.
+func (n *node) consoleURL() string {
+	scheme := "http://"
+	if n.httpCerts != nil {
+		scheme = "https://"
+	}
+	return cmp.Or(n.config.Text("console-url"), scheme+n.lis.advertised.http+"/")
 }
 
 // listenAddr listens on addr, which is the value of a configuration key.

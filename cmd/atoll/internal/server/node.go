@@ -122,6 +122,8 @@ func (n *node) openMeta(ctx context.Context) error {
 		Version:        cli.Version,
 		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),
 		DeleteGrace:    n.config.Duration("delete-grace"),
+		Console:        n.config.Bool("console"),
+		ConsoleURL:     n.config.Text("console-url"),
 		SecretBytesMin: int(n.config.Int("secret-bytes-min")),
 		Identity:       n.identity, Roles: n.roles,
 		HTTPCertificate: func() *x509.Certificate { return leafOf(n.httpCerts) },
@@ -373,6 +375,9 @@ func (n *node) logStart() {
 		args = append(args, "http", n.lis.http.Addr().String(), "admin_token_file", filepath.Join(n.dir.Path, datadir.AdminTokenFile))
 	}
 	n.log.Info("atoll runs", args...)
+	if n.meta != nil && n.config.Bool("console") {
+		n.log.Info("the web console is on: atoll console prints a link that signs you in", "url", n.consoleURL())
+	}
 	switch {
 	case n.meta == nil:
 	case len(n.config.Exposed) > 0:
