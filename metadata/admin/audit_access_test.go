@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // access calls recordAccess as a request with the given token would.
@@ -127,18 +128,18 @@ func TestConcurrentAccessesWait(t *testing.T) {
 	for _, failure := range []error{nil, consensus.ErrNoLeader} {
 		w := newWorld(t)
 		w.before, w.proposed = failure, nil
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			slow := stalled{w, make(chan struct{})}
 			a := &api{Config: Config{Consensus: slow, Control: w, Now: time.Now}}
 			gone, leave := context.WithCancel(t.Context())
 			go func() { _ = w.access(gone, a, "root", "default", "read keys") }()
-			synctest.Wait()
+			bubbletest.Wait()
 			results := make(chan error, 8)
 			for range cap(results) {
 				go func() { results <- w.access(t.Context(), a, "root", "default", "read keys") }()
 			}
 			leave()
-			if synctest.Wait(); len(results) > 0 {
+			if bubbletest.Wait(); len(results) > 0 {
 				t.Errorf("%d requests went on before the record was committed", len(results))
 			}
 			close(slow.resume)
@@ -160,6 +161,31 @@ func TestRecentAccessesAreBounded(t *testing.T) {
 	for id := range uint64(3 * accessesMax) {
 		if _, first := r.join(accessKey{namespaceID: id}, now); !first || len(r.records) > accessesMax {
 			t.Fatalf("access %d: first %v, %d remembered", id, first, len(r.records))
+		}
+	}
+}
+
+// Each operation that shows an admin a tenant's data, or changes it, is recorded. It fails if the record can't be
+// committed, which is also the case below format version 3.
+func TestDataOperationsAreAudited(t *testing.T) {
+	for _, op := range securedOperations() {
+		if !slices.Contains(tenantData, op.OperationID) && op.OperationID != "delete-keys" || op.OperationID == "list-commands" {
+			continue
+		}
+		w := newWorld(t)
+		path := w.prepare(op, op.Path)
+		w.before = consensus.ErrNoLeader
+		if status, body := w.send(op, path); status != http.StatusServiceUnavailable || !strings.Contains(string(body), "audit log") {
+			t.Errorf("%s while proposals fail: %d %s", op.OperationID, status, body)
+		}
+		w.before = nil
+		if status, body := w.send(op, path); status != http.StatusOK || w.accesses() != 1 {
+			t.Errorf("%s: %d records, %d %s", op.OperationID, w.accesses(), status, body)
+		}
+		old := newWorldOf(t, 2)
+		old.must(&raftfsm.CreateNamespace{Name: "acme"})
+		if status, body := old.send(op, path); status != http.StatusConflict || !strings.Contains(string(body), adminapi.CodeUpgradePending) {
+			t.Errorf("%s at format version 2: %d %s", op.OperationID, status, body)
 		}
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // handlerWith returns the API's handler with another Consensus and clock.
@@ -95,14 +95,14 @@ func (s stalled) Propose(ctx context.Context, c raftfsm.Command, o consensus.Pro
 func TestP9TenantRequestsInFlight(t *testing.T) {
 	w := newWorld(t)
 	secret := w.addToken("acme", atollpb.Role_ROLE_READ_ONLY)
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		slow := stalled{w, make(chan struct{})}
 		h := w.handlerWith(slow, nil)
 		var requests sync.WaitGroup
 		for range tenantInFlightMax {
 			requests.Go(func() { serveAs(h, secret, http.MethodGet, "/v1/caller") })
 		}
-		synctest.Wait()
+		bubbletest.Wait()
 		if out := serveAs(h, secret, http.MethodGet, "/v1/caller"); out.Code != 429 || !strings.Contains(out.Body.String(), "16 API requests in progress") {
 			t.Errorf("%d %s", out.Code, out.Body)
 		}
