@@ -71,7 +71,7 @@ func (a *apiSession) readKeys() ([]byte, *apiProblem) {
 			value, err := r.Value(subject)
 			return encodeResult(value), err
 		case atollpb.AccessOp_ACCESS_OP_LARGEST_KEYS:
-			return encodeResult(r.Largest()), nil
+			return encodeResult(r.Largest(a.ctx)), nil
 		case atollpb.AccessOp_ACCESS_OP_COUNT_KEYS:
 			count, err := r.Count(subject)
 			return encodeResult(count), err

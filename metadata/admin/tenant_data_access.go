@@ -78,9 +78,10 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	}
 	result, p := a.askPrimary(ctx, state, n, r)
 	if p != nil && p.Code() == adminapi.CodeUnavailable { // Nothing has happened, and the namespace may have a new primary.
-		now := a.Consensus.State()
-		if moved := now.Namespace(n.Id); moved != nil && now.Revision() > state.Revision() && now.GroupWith(moved).GetPrimary() != state.GroupWith(n).GetPrimary() {
-			result, p = a.askPrimary(ctx, now, moved, r)
+		if now, err := a.Consensus.Read(ctx); err == nil {
+			if moved := now.Namespace(n.Id); moved != nil && now.GroupWith(moved).GetPrimary() != state.GroupWith(n).GetPrimary() {
+				result, p = a.askPrimary(ctx, now, moved, r)
+			}
 		}
 	}
 	if p != nil {

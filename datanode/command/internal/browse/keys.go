@@ -13,6 +13,7 @@ package browse
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"hash/maphash"
 	"math/rand/v2"
 	"slices"
@@ -114,8 +115,9 @@ func (r *Reader) Names(prefix []byte) (names [][]byte, next string, err error) {
 }
 
 // Largest returns the largest keys of a sample. The runs of a sample begin at random keys. RandomKey favors keys with
-// rare prefixes, so the sample tends to cover every kind of key that an application has.
-func (r *Reader) Largest() adminapi.LargestKeys {
+// rare prefixes, so the sample tends to cover every kind of key that an application has. Finding a random
+// key is slow if keys share very long prefixes, so the sample ends early when ctx ends.
+func (r *Reader) Largest(ctx context.Context) adminapi.LargestKeys {
 	out := adminapi.LargestKeys{Keys: []adminapi.Key{}, Total: uint64(r.Space.Tx.Counters(r.Space.DB).Keys)}
 	seed, seen := maphash.MakeSeed(), map[uint64]bool{}
 	visit := func(key []byte, row *store.Row) bool {
@@ -132,7 +134,7 @@ func (r *Reader) Largest() adminapi.LargestKeys {
 		return true
 	}
 	if out.Total > sampleAllMax || r.scan(nil, nil, sampleAllMax, readBytesMax, visit) != nil {
-		for range sampleRuns {
+		for run := 0; run < sampleRuns && ctx.Err() == nil; run++ {
 			from, _ := r.Space.RandomKey(rand.Int64N)
 			r.scan(from, nil, sampleRunKeys, readBytesMax/sampleRuns, visit)
 		}
