@@ -168,43 +168,33 @@ func runWithLimits(b *browsed, _ *cluster.Process) {
 	// A step of deleting is admitted as a whole, although it has two commands.
 	b.update(adminapi.UpdateNamespace{Suspended: new(false), Limits: map[string]*adminapi.SetLimit{"commands_per_second": {Hard: 1}}})
 	cluster.Must(b.T, remove())
-	// One reply exhausts this rate for a minute.
+	// One reply exhausts this rate for most of a minute.
 	b.update(adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{"commands_per_second": nil, "out_bytes_per_second": {Hard: 1}}})
-	b.run("SET " + strings.Repeat("k", 100) + " v" + " GET")
-	var err error
-	for err == nil {
-		_, err = b.api.Keys(b.Context(), b.name, adminapi.KeyQuery{})
-	}
+	_, err := b.api.LargestKeys(b.Context(), b.name, 0)
+	cluster.Must(b.T, err)
+	_, err = b.api.Keys(b.Context(), b.name, adminapi.KeyQuery{})
 	wantProblem(b.T, err, adminapi.CodeTooMuch, "limit of reply bytes per second")
 	_, err = b.api.SlowLog(b.Context(), b.name)
 	cluster.Must(b.T, err)
 }
 
-func runAudited(b *browsed, p *cluster.Process) {
+// The audit log names the kind of access, and has no text that the caller has chosen.
+func runAudited(b *browsed, _ *cluster.Process) {
 	b.run("flushall")
 	b.run("my-password")
 	b.run("slowlog len")
 	b.keys(adminapi.KeyQuery{Prefix: "my-key"})
-	p.Until("auditing the flush", func(ctx context.Context) error {
-		records, err := b.api.Audit(ctx, adminapi.AuditFilter{Namespace: b.name})
-		if err != nil {
-			return err
-		}
-		fields := map[string]bool{}
-		for _, r := range records {
-			for _, c := range r.Changes {
-				if fields[c.After] = true; r.Action != "create-namespace" && c.Field == "source" && strings.HasPrefix(c.After, "127.0.0.1:") {
-					fields["the address"] = true
-				}
-			}
-		}
-		for _, want := range []string{"run FLUSHALL", "run unknown command", "run SLOWLOG LEN", "read keys", "the address", records[0].Actor} {
-			if !fields[want] {
-				return fmt.Errorf("%q is missing in %+v", want, records)
-			}
-		}
-		return nil
-	})
+	_, err := b.api.SlowLog(b.Context(), b.name)
+	cluster.Must(b.T, err)
+	records, err := b.api.Audit(b.Context(), adminapi.AuditFilter{Namespace: b.name, Action: "access-data"})
+	cluster.Must(b.T, err)
+	var got []string
+	for _, r := range records {
+		got = append(got, r.Changes[0].After)
+	}
+	if want := []string{"run FLUSHALL", "run unknown command", "run SLOWLOG LEN", "read keys"}; !slices.Equal(got, want) {
+		b.Errorf("the audit log has %q", got)
+	}
 }
 
 func runSlowly(b *browsed, p *cluster.Process) {
@@ -260,7 +250,14 @@ func TestBrowseAcrossGroups(t *testing.T) {
 
 	owner := groups[1].Primary()
 	id := meta.IDOf(owner)
+	interrupted := make(chan error)
+	go func() {
+		_, err := b.api.RunCommand(t.Context(), b.name, adminapi.RunCommand{Command: `EVAL "redis.log(redis.LOG_WARNING, 'has-begun') while true do end" 0`})
+		interrupted <- err
+	}()
+	owner.WaitLog("has-begun")
 	owner.Kill()
+	wantProblem(t, <-interrupted, adminapi.CodeIndeterminate, "may or may not")
 	_, err = b.api.Keys(t.Context(), b.name, adminapi.KeyQuery{})
 	wantProblem(t, err, adminapi.CodeUnavailable, fmt.Sprintf("data node %q is down", id))
 	_, err = tenant.api.DeleteKeys(t.Context(), b.name, adminapi.DeleteKeys{Prefix: "k"})

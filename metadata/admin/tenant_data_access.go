@@ -20,9 +20,12 @@ import (
 
 const (
 	accessWait = 8 * time.Second // how long a request for a namespace's data waits for the data node
-	// The number of such requests that this node executes at once: in total, and for one namespace.
-	dataRequestsMax      = 64
+	// The number of such requests that this node executes at once: in total, and for one namespace. Above
+	// dataRequestsBusy a namespace gets only busyRequestsMax, so that a few slow namespaces can't lock out the others.
+	dataRequestsMax      = 256
 	namespaceRequestsMax = 8
+	dataRequestsBusy     = 64
+	busyRequestsMax      = 2
 )
 
 // accessSlots counts the requests for namespaces' data that are in progress.
@@ -35,7 +38,7 @@ type accessSlots struct {
 func (s *accessSlots) acquire(namespace uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.total == dataRequestsMax || s.byNamespace[namespace] == namespaceRequestsMax {
+	if n := s.byNamespace[namespace]; s.total == dataRequestsMax || n == namespaceRequestsMax || s.total >= dataRequestsBusy && n >= busyRequestsMax {
 		return false
 	}
 	if s.byNamespace == nil {

@@ -2,10 +2,17 @@ package admin
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
+	"strings"
+	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -14,7 +21,7 @@ func (n *lostNode) serveAccess(r *atollpb.AccessRequest, reply *atollpb.AccessRe
 	if n.access != nil {
 		sent, err := n.access(r)
 		if sent {
-			options[0].(grpc.PeerCallOption).PeerAddr.Addr = &net.TCPAddr{}
+			options[len(options)-1].(grpc.PeerCallOption).PeerAddr.Addr = &net.TCPAddr{}
 		}
 		if err != nil {
 			return err
@@ -25,4 +32,93 @@ func (n *lostNode) serveAccess(r *atollpb.AccessRequest, reply *atollpb.AccessRe
 	}
 	reply.Result, err = json.Marshal(dataExamples()[operations[r.Op]].response)
 	return err
+}
+
+// A failed call is indeterminate only if it may write and was sent. No problem has gRPC's text.
+func TestP8FailedAccess(t *testing.T) {
+	w := newWorld(t)
+	w.must(&raftfsm.CreateNamespace{Name: "acme"})
+	for _, c := range []struct {
+		code        codes.Code
+		sent        bool
+		read, write string
+	}{
+		{codes.Unavailable, false, adminapi.CodeUnavailable, adminapi.CodeUnavailable},
+		{codes.Unavailable, true, adminapi.CodeUnavailable, adminapi.CodeIndeterminate},
+		{codes.DeadlineExceeded, true, adminapi.CodeUnavailable, adminapi.CodeIndeterminate},
+		{codes.FailedPrecondition, true, adminapi.CodeUnavailable, adminapi.CodeUnavailable},
+		{codes.Unimplemented, true, adminapi.CodeUpgradePending, adminapi.CodeUpgradePending},
+	} {
+		w.lost.access = func(r *atollpb.AccessRequest) (bool, error) {
+			if r.Op == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND {
+				return true, nil
+			}
+			return c.sent, status.Error(c.code, "connection error")
+		}
+		_, listed := w.client.Keys(t.Context(), "acme", adminapi.KeyQuery{})
+		_, completed := w.client.Commands(t.Context(), "acme")
+		_, deleted := w.client.DeleteKeys(t.Context(), "acme", adminapi.DeleteKeys{Prefix: "a"})
+		_, ran := w.client.RunCommand(t.Context(), "acme", adminapi.RunCommand{Command: "DEL a"})
+		all := errors.Join(listed, completed, deleted, ran)
+		if codeOf(listed) != c.read || codeOf(completed) != c.read || codeOf(deleted) != c.write || codeOf(ran) != c.write || strings.Contains(all.Error(), "connection") {
+			t.Errorf("%+v: %v", c, all)
+		}
+	}
+}
+
+func TestAccessNeedsFormat3(t *testing.T) {
+	w := newWorldOf(t, 2)
+	if _, err := w.client.SlowLog(t.Context(), raftfsm.DefaultNamespace); codeOf(err) != adminapi.CodeUpgradePending {
+		t.Error(err)
+	}
+}
+
+func TestConcurrentAccessIsBounded(t *testing.T) {
+	w := newWorld(t)
+	w.must(&raftfsm.CreateNamespace{Name: "acme"})
+	arrived, release, done := make(chan struct{}), make(chan struct{}), make(chan error)
+	w.lost.access = func(*atollpb.AccessRequest) (bool, error) {
+		select {
+		case arrived <- struct{}{}:
+			<-release
+		case <-release:
+		}
+		return true, nil
+	}
+	ask := func() error {
+		_, err := w.client.SlowLog(t.Context(), "acme")
+		return err
+	}
+	for range namespaceRequestsMax {
+		go func() { done <- ask() }()
+		<-arrived
+	}
+	go func() { done <- ask() }()
+	select {
+	case err := <-done:
+		if codeOf(err) != adminapi.CodeTooMuch {
+			t.Errorf("one request too many: %v", err)
+		}
+	case <-arrived:
+		t.Error("one request too many was sent")
+	}
+	close(release)
+	for range namespaceRequestsMax {
+		if err := errors.Join(<-done, ask()); err != nil {
+			t.Error(err)
+		}
+	}
+
+	var slots accessSlots
+	admitted := map[int]int{} // The number of namespaces by their number of requests.
+	for namespace := range uint64(200) {
+		n := 0
+		for slots.acquire(namespace) {
+			n++
+		}
+		admitted[n]++
+	}
+	if admitted[8] != 8 || admitted[2] != 96 || admitted[0] != 96 {
+		t.Errorf("admitted %v", admitted)
+	}
 }

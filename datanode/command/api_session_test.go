@@ -1,0 +1,153 @@
+package command_test
+
+import (
+	"context"
+	"encoding/base64"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// runForAPI runs a command for an admin in a namespace, and returns the result or the problem's code. It calls meanwhile
+// after the session has got its grant.
+func runForAPI(ctx context.Context, b *commandtest.Bench, namespace uint64, mayWrite bool, line string, meanwhile func()) string {
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: namespace, TokenId: "t-admin", Source: "192.0.2.9:1", MayWrite: mayWrite}
+	got := b.Executor.Access(ctx, r, func([]byte) ([]string, bool) {
+		meanwhile()
+		return strings.Fields(line), true
+	})
+	return got.ProblemCode + string(got.Result)
+}
+
+// The session's grant names an admin's token, but is never renewed by it or forwarded with it.
+func TestP6APISessionKeepsItsGrant(t *testing.T) {
+	install := func(change func(*atollpb.Namespace)) func(*commandtest.Bench) {
+		return func(b *commandtest.Bench) {
+			f := commandtest.FullView(1000)
+			change(f.Namespaces[1])
+			b.Install(t, f)
+		}
+	}
+	newView := install(func(*atollpb.Namespace) {})
+	for name, c := range map[string]struct {
+		namespace uint64
+		mayWrite  bool
+		meanwhile func(*commandtest.Bench)
+		want      string
+	}{
+		"new view":          {commandtest.AID, true, newView, `"OK"`},
+		"default namespace": {commandtest.DefaultID, false, newView, "NOPERM"},
+		"suspended":         {commandtest.AID, true, install(func(n *atollpb.Namespace) { n.Suspended = true }), adminapi.CodePrecondition},
+		"deleted":           {commandtest.AID, true, install(func(n *atollpb.Namespace) { n.State = atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE }), adminapi.CodeNotFound},
+		"demoted":           {commandtest.AID, true, func(b *commandtest.Bench) { b.Node.SetReplica(true) }, adminapi.CodeUnavailable},
+		"loading":           {commandtest.AID, true, func(b *commandtest.Bench) { b.Node.SetLoading(true) }, adminapi.CodeUnavailable},
+	} {
+		b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true})
+		b.Node.OnForward = func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error {
+			t.Errorf("%s: the command was forwarded", name)
+			return command.ErrNotForwarded
+		}
+		if got := runForAPI(t.Context(), b, c.namespace, c.mayWrite, "SET k v", func() { c.meanwhile(b) }); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %s, want %s", name, got, c.want)
+		}
+	}
+}
+
+func TestAPIFlushNamesItsCaller(t *testing.T) {
+	b := commandtest.New(t)
+	runForAPI(t.Context(), b, commandtest.AID, true, "FLUSHALL", func() {})
+	if f := b.Executor.TakeFlushes(); len(f) != 1 || f[0].NamespaceId != commandtest.AID || f[0].TokenId != "t-admin" || f[0].Source != "192.0.2.9:1" {
+		t.Errorf("the flushes are %v", f)
+	}
+}
+
+func TestAPIRequestsStopWaiting(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "CLIENT", "PAUSE", "3600000", "WRITE")
+	ctx, cancel := context.WithCancel(t.Context())
+	if got := runForAPI(ctx, b, commandtest.AID, true, "SET k v", cancel); got != adminapi.CodeUnavailable || b.Do(t, s, "EXISTS", "k") != ":0\r\n" {
+		t.Errorf("during a pause: %s", got)
+	}
+	future := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_LIST_KEYS, NamespaceId: commandtest.AID, Revision: 1000}
+	if got := b.Executor.Access(ctx, future, nil); got.ProblemCode != adminapi.CodeUnavailable {
+		t.Errorf("with an old view: %v", got)
+	}
+}
+
+func TestP9APIRequestsAreBounded(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
+	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", strings.Repeat("v", 1<<20))
+	if got := runForAPI(t.Context(), b, commandtest.AID, false, "MGET"+strings.Repeat(" k", 20), func() {}); !strings.Contains(got, "LIMIT") {
+		t.Errorf("a reply above the memory budget: %.100s", got)
+	}
+	for range 40 { // Each request releases its memory.
+		if got := runForAPI(t.Context(), b, commandtest.AID, false, "GET k", func() {}); !strings.Contains(got, "vvv") {
+			t.Fatalf("a reply within the budget: %.200s", got)
+		}
+	}
+	running := 0
+	var nest func()
+	nest = func() {
+		if running++; running < 100 {
+			runForAPI(t.Context(), b, commandtest.AID, false, "PING", nest)
+		}
+	}
+	runForAPI(t.Context(), b, commandtest.AID, false, "PING", nest)
+	if running != 16 {
+		t.Errorf("%d requests ran at once", running)
+	}
+}
+
+func TestBrowsingIsNoAccessForEviction(t *testing.T) {
+	b, f := commandtest.New(t), commandtest.FullView(1000)
+	f.Namespaces[1].Eviction, f.Namespaces[1].Limits = atollpb.EvictionPolicy_EVICTION_POLICY_ALLKEYS_LFU, &atollpb.Limits{Keys: &atollpb.Limit{Hard: 100}}
+	b.Install(t, f)
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "SET", "k", "v")
+	before := b.Do(t, s, "OBJECT", "FREQ", "k")
+	for range 200 {
+		b.Executor.Access(t.Context(), &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, Subject: []byte("k")}, nil)
+	}
+	browsed := b.Do(t, s, "OBJECT", "FREQ", "k")
+	for range 200 {
+		b.Do(t, s, "GET", "k")
+	}
+	if read := b.Do(t, s, "OBJECT", "FREQ", "k"); browsed != before || read == before {
+		t.Errorf("the frequency is %q at first, %q after browsing, and %q after reading", before, browsed, read)
+	}
+}
+
+// Any cursor yields a page or is refused as invalid.
+func FuzzBrowseCursor(f *testing.F) {
+	b := commandtest.New(f)
+	s := b.Session(f, commandtest.AWriteSecret)
+	for i := range 200 {
+		n := strconv.Itoa(i)
+		b.Pipeline(f, s, []string{"HSET", "2", n, n}, []string{"ZADD", "3", n, n}, []string{"RPUSH", "4", n}, []string{"SADD", "5", n}, []string{"XADD", "6", "*", n, n})
+	}
+	b.Pipeline(f, s, []string{"SET", "1", "text"}, []string{"JSON.SET", "7", "$", `{"a":[1,"\\"]}`}, []string{"BF.ADD", "8", "a"})
+	for tag := range byte(9) {
+		for _, position := range []string{"", "7", "4611686018427387903", "1-1", "\xff\xff\xff\xff\xff\xff\xff\xff\x7f\xff", "\x00\x00\x00\x00\x00\x00\x00\x05\x00\x03"} {
+			f.Add(tag, position)
+			f.Add(tag|0x80, position)
+		}
+	}
+	f.Fuzz(func(t *testing.T, tag byte, position string) {
+		r := &atollpb.AccessRequest{
+			Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, Subject: []byte(strconv.Itoa(int(tag % 128 % 9))),
+			After: base64.RawURLEncoding.EncodeToString(append([]byte{tag}, position...)),
+		}
+		if r.Subject[0] == '0' {
+			r.Op, r.Subject = atollpb.AccessOp_ACCESS_OP_LIST_KEYS, nil
+		}
+		if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != "" && got.ProblemCode != adminapi.CodeInvalid {
+			t.Error(got)
+		}
+	})
+}
