@@ -49,14 +49,15 @@ type Config struct {
 
 // Console is the handler of a metadata node's HTTP listener.
 type Console struct {
-	config    Config
-	external  *url.URL // Config.URL. Its host is empty if there is no proxy.
-	base      string   // The prefix of all links: empty, or a path without a trailing slash.
-	mux       *http.ServeMux
-	origins   *http.CrossOriginProtection
-	templates func() map[string]*template.Template // By page name, parsed at the first visit.
-	links     expiringMap                          // Token secrets, by the code of an unused sign-in link.
-	signedOut expiringMap                          // The ids of sessions that were ended on this node.
+	config        Config
+	external      *url.URL // Config.URL. Its host is empty if there is no proxy.
+	base          string   // The prefix of all links: empty, or a path without a trailing slash.
+	mux           *http.ServeMux
+	origins       *http.CrossOriginProtection
+	templates     func() map[string]*template.Template // By page name, parsed at the first visit.
+	staticVersion string                               // A hash of the static files, which is part of their URLs.
+	links         expiringMap                          // Token secrets, by the code of an unused sign-in link.
+	signedOut     expiringMap                          // The ids of sessions that were ended on this node.
 }
 
 // New returns a console in front of the admin API.
@@ -67,7 +68,7 @@ func New(config Config) (*Console, error) {
 	}
 	c := &Console{config: config, external: external, mux: http.NewServeMux(), origins: http.NewCrossOriginProtection()}
 	c.base = strings.TrimSuffix(path.Clean("/"+external.Path), "/")
-	c.templates = sync.OnceValue(c.parseTemplates)
+	c.templates, c.staticVersion = sync.OnceValue(c.parseTemplates), hashStaticFiles()
 	if external.Host != "" { // The proxy may replace the Host header, with which the Origin header is otherwise compared.
 		if err := c.origins.AddTrustedOrigin(external.Scheme + "://" + strings.ToLower(external.Host)); err != nil {
 			return nil, fmt.Errorf("console URL: %w", err)
@@ -137,14 +138,16 @@ func (c *Console) url(segments ...string) string {
 	return (&url.URL{Path: c.base}).EscapedPath() + "/" + strings.Join(escaped, "/")
 }
 
-// serveStatic serves the stylesheet, the script and the icon. Their URLs contain staticVersion, so they never change.
-func serveStatic(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+// serveStatic serves the stylesheet, the script and the icon. Browsers may keep them for good, unless the page that asks
+// for them has come from a node with another version.
+func (c *Console) serveStatic(w http.ResponseWriter, r *http.Request) {
+	if r.FormValue("v") == c.staticVersion {
+		w.Header().Set("Cache-Control", "max-age=31536000, immutable")
+	}
 	http.ServeFileFS(w, r, files, r.URL.Path)
 }
 
-// staticVersion returns a short hash of the static files.
-func staticVersion() string {
+func hashStaticFiles() string {
 	sum := sha256.New()
 	names, _ := fs.Glob(files, "static/*") // Embedded files can't fail to be read.
 	for _, name := range names {

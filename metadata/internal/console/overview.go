@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -123,3 +124,11 @@ func (p overviewPage) LastBackup() time.Time {
 
 // NamespaceCount returns the number of namespaces, formatted.
 func (p overviewPage) NamespaceCount() string { return groupDigits(uint64(p.Namespaces.Value.Total)) }
+
+// NamespaceOf returns the name of the namespace that a problem concerns, if it concerns one.
+func (overviewPage) NamespaceOf(p adminapi.ClusterProblem) string {
+	if name, ok := strings.CutPrefix(p.Subject, "namespace "); ok {
+		return name
+	}
+	return ""
+}

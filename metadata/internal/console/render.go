@@ -54,10 +54,9 @@ func (c *Console) parseTemplates() map[string]*template.Template {
 }
 
 func (c *Console) templateFuncs() template.FuncMap {
-	version := staticVersion()
 	return template.FuncMap{
 		"url":         c.url,
-		"static":      func(name string) string { return c.url("static", name) + "?v=" + version },
+		"static":      func(name string) string { return c.url("static", name) + "?v=" + c.staticVersion },
 		"text":        adminapi.Escape, // For users' text: makes control characters and changes of direction visible.
 		"sentence":    func(err error) string { return sentence(err.Error()) },
 		"capital":     capital,
@@ -83,10 +82,11 @@ func sentence(text string) string {
 	return strings.TrimSuffix(capital(adminapi.Escape(text)), ".") + "."
 }
 
+// capital begins a text with a capital letter, unless it begins with a command or with a field's name.
 func capital(text string) string {
 	first, size := utf8.DecodeRuneInString(text)
-	if size == 0 {
-		return ""
+	if word, _, _ := strings.Cut(text, " "); size == 0 || word == "atoll" || strings.ContainsAny(word, "_.") {
+		return text
 	}
 	return string(unicode.ToUpper(first)) + text[size:]
 }

@@ -76,7 +76,7 @@ func (c *Console) registerRoutes() {
 	handle := func(pattern string, serve func(*request)) {
 		c.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { serve(c.newRequest(w, r)) })
 	}
-	c.mux.HandleFunc("GET /static/{file}", serveStatic)
+	c.mux.HandleFunc("GET /static/{file}", c.serveStatic)
 	handle("GET /sign-in", showSignIn)
 	handle("POST /sign-in", signIn)
 	handle("POST "+adminapi.ConsoleLinksPath, createLink)

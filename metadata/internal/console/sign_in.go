@@ -34,7 +34,9 @@ func showSignIn(r *request) {
 	}
 	if _, hadSession, _ := readCookie[session](r, sessionCookie); hadSession && page.Code == "" && statusOf(r.authorize("get-caller")) == http.StatusUnauthorized {
 		page.Err = problem(http.StatusUnauthorized, "Your session has ended, or its token has expired or was revoked. Sign in again.")
-		_ = setCookie(r, sessionCookie, session{}, -time.Second) // It can't fail where reading has succeeded.
+		if r.Header.Get(refreshHeader) == "" { // The script loads this page once more, and the message must still be there.
+			_ = setCookie(r, sessionCookie, session{}, -time.Second) // It can't fail where reading has succeeded.
+		}
 	}
 	r.frame = frame{Title: "Sign in"}
 	render(r, http.StatusOK, "sign_in", page)
