@@ -45,7 +45,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 		}
 		skip = max(0, skip-in.Last)
 	}
-	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}, TokenLabels: map[string]string{}}
+	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}, TokenLabels: map[string]string{}, NamespaceNames: map[string]string{}}
 	for r := range state.Audit(in.After) {
 		if !filter(r) {
 			continue
@@ -60,8 +60,19 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 		}
 		out.Records = append(out.Records, *r)
 		maps.Copy(out.TokenLabels, adminapi.Label(*r, labels.of).TokenLabels)
+		addNamespaceNames(out.NamespaceNames, state, r)
 	}
 	return &reply[adminapi.AuditList]{out}, nil
+}
+
+// addNamespaceNames adds the names of the namespaces that a record mentions, by id.
+func addNamespaceNames(names map[string]string, state *raftfsm.State, r *audit.Record) {
+	for _, c := range r.Changes {
+		text := adminapi.NamespaceIDOf(c)
+		if id, err := strconv.ParseUint(text, 10, 64); err == nil && state.Namespace(id) != nil {
+			names[text] = state.Namespace(id).Name
+		}
+	}
 }
 
 // auditFilter returns a predicate that selects the audit records matching the request's parameters.

@@ -2,13 +2,13 @@ package adminapi
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 
@@ -21,7 +21,8 @@ type AuditList struct {
 	Records  []audit.Record `json:"records"`
 	Next     uint64         `json:"next,omitempty" doc:"pass this as the after parameter to get the next page; absent on the last page"`
 
-	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"the latest labels of the tokens that are actors in these records, by token id"`
+	TokenLabels    map[string]string `json:"token_labels,omitempty" doc:"the latest labels of the tokens that are actors in these records, by token id"`
+	NamespaceNames map[string]string `json:"namespace_names,omitempty" doc:"the present names of the namespaces that these records mention, by id; absent for those that have been purged"`
 }
 
 // LabelledRecord is an audit record with the labels of the tokens that it mentions. Labels can change, so the record's
@@ -48,6 +49,17 @@ func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
 		}
 	}
 	return out
+}
+
+// NamespaceIDOf returns the id of the namespace that a change in an audit record mentions, or "".
+func NamespaceIDOf(c audit.FieldChange) string {
+	switch {
+	case c.Record == "namespace" || c.Record == "restore":
+		return c.ID
+	case c.Field == "namespace_id":
+		return cmp.Or(c.After, c.Before)
+	}
+	return ""
 }
 
 // StateChange is the effect of one or more changes on the metadata. It contains the complete new version of each
@@ -100,16 +112,7 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, erro
 func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRecord, error) {
 	all := []LabelledRecord{}
 	for {
-		q := url.Values{"limit": {strconv.Itoa(pageLen)}}
-		for name, value := range map[string]string{
-			"after": numeral(f.After), "before": numeral(f.Before), "last": numeral(uint64(f.Last)),
-			"namespace": f.Namespace, "actor": f.Actor, "action": f.Action,
-		} {
-			if value != "" {
-				q.Set(name, value)
-			}
-		}
-		page, err := call[AuditList](ctx, c, http.MethodGet, at("/v1/audit?"+q.Encode()), nil)
+		page, err := c.AuditPage(ctx, f)
 		if err != nil {
 			return nil, err
 		}
@@ -121,6 +124,15 @@ func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRe
 		}
 		f.After = page.Next
 	}
+}
+
+// AuditPage returns the first page of the audit records that match a filter.
+func (c *Client) AuditPage(ctx context.Context, f AuditFilter) (AuditList, error) {
+	q := withoutEmpty(map[string]string{
+		"limit": strconv.Itoa(pageLen), "after": numeral(f.After), "before": numeral(f.Before), "last": numeral(uint64(f.Last)),
+		"namespace": f.Namespace, "actor": f.Actor, "action": f.Action,
+	})
+	return call[AuditList](ctx, c, http.MethodGet, at("/v1/audit?"+q.Encode()), nil)
 }
 
 func numeral(n uint64) string {

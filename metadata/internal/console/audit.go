@@ -7,15 +7,16 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/audit"
 )
 
 const recordsPerPage = 30
 
 type auditPage struct {
-	Filter        adminapi.AuditFilter
-	Records       []adminapi.LabelledRecord // The newest first.
-	Newest, Older string                    // The URLs of other pages.
-	Err           error
+	adminapi.AuditList // With the newest record first.
+	Filter             adminapi.AuditFilter
+	Newest, Older      string // The URLs of other pages.
+	Err                error
 }
 
 func listAudit(r *request) error {
@@ -27,7 +28,7 @@ func listAudit(r *request) error {
 	page := auditPage{Filter: adminapi.AuditFilter{
 		Namespace: param("namespace"), Actor: param("actor"), Action: param("action"), Before: before, Last: recordsPerPage + 1,
 	}}
-	page.Records, page.Err = r.api.LabelledAudit(r.Context(), page.Filter)
+	page.AuditList, page.Err = r.api.AuditPage(r.Context(), page.Filter)
 	slices.Reverse(page.Records)
 	if len(page.Records) > recordsPerPage {
 		page.Records = page.Records[:recordsPerPage]
@@ -42,30 +43,26 @@ func listAudit(r *request) error {
 }
 
 // Actor returns the label of the token that made a change, or else the actor's id.
-func (auditPage) Actor(r adminapi.LabelledRecord) string {
+func (p auditPage) Actor(r audit.Record) string {
 	token, _, _ := strings.Cut(r.Actor, "@")
-	if label := r.TokenLabels[token]; label != "" {
-		return label
-	}
-	return token
+	return cmp.Or(p.TokenLabels[token], token)
 }
 
-// Subject summarises a record by the first thing that it changed: its kind, its name or id, and the changed fields.
-func (auditPage) Subject(r adminapi.LabelledRecord) string {
-	const fieldsMax = 4
+// Subject names the first thing that a record has changed, and the namespace to which that belongs.
+func (p auditPage) Subject(r audit.Record) string {
 	first := r.Changes[0]
-	name, fields := first.ID, []string{}
+	subject := first.Record + " " + first.ID
+	if first.Record == "cluster" {
+		subject = first.Record
+	}
 	for _, c := range r.Changes {
-		if c.Record != first.Record || c.ID != first.ID {
-			continue
+		name, known := p.NamespaceNames[adminapi.NamespaceIDOf(c)]
+		switch {
+		case known && first.Record == "namespace":
+			return "namespace " + name
+		case known:
+			return subject + " of " + name
 		}
-		if c.Field == "name" {
-			name = cmp.Or(c.After, c.Before)
-		}
-		fields = append(fields, c.Field)
 	}
-	if len(fields) > fieldsMax {
-		fields = append(fields[:fieldsMax], "…")
-	}
-	return first.Record + " " + name + ": " + strings.Join(fields, ", ")
+	return subject
 }

@@ -13,6 +13,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/atolldb/atoll/internal/audittext"
 	"github.com/atolldb/atoll/internal/units"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -59,6 +60,7 @@ func (c *Console) templateFuncs() template.FuncMap {
 		"static":      func(name string) string { return c.url("static", name) + "?v=" + c.staticVersion },
 		"text":        adminapi.Escape, // For users' text: makes control characters and changes of direction visible.
 		"sentence":    func(err error) string { return sentence(err.Error()) },
+		"auditValue":  audittext.Value,
 		"capital":     capital,
 		"size":        size,
 		"count":       count,

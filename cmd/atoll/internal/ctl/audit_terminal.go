@@ -2,13 +2,9 @@ package ctl
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
-	"time"
 
-	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
-	"github.com/atolldb/atoll/cmd/atoll/internal/config"
-	"github.com/atolldb/atoll/internal/units"
+	"github.com/atolldb/atoll/internal/audittext"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -52,38 +48,12 @@ func terminalChanges(r *adminapi.LabelledRecord) string {
 		text.WriteString(strings.TrimSuffix(c.Field, "_ms") + " ")
 		switch {
 		case c.Before == "":
-			text.WriteString(auditValue(c.Field, c.After))
+			text.WriteString(audittext.Value(c.Field, c.After))
 		case c.After == "":
-			text.WriteString("was " + auditValue(c.Field, c.Before))
+			text.WriteString("was " + audittext.Value(c.Field, c.Before))
 		default:
-			text.WriteString(auditValue(c.Field, c.Before) + " -> " + auditValue(c.Field, c.After))
+			text.WriteString(audittext.Value(c.Field, c.Before) + " -> " + audittext.Value(c.Field, c.After))
 		}
 	}
 	return text.String()
-}
-
-// enumPrefixes are the prefixes of the stored names of enum values, by field.
-var enumPrefixes = map[string]string{
-	"role": "role_", "durability": "durability_", "default_durability": "durability_", "state": "namespace_state_", "eviction": "eviction_policy_",
-}
-
-// auditValue formats the stored text of a field.
-func auditValue(field, value string) string {
-	// A field in milliseconds is a Unix time if it reaches this threshold, and a duration otherwise. The threshold is a
-	// date in 1973, and exceeds any configurable duration.
-	const timesFromMs = 100_000_000_000
-	n, err := strconv.ParseInt(value, 10, 64)
-	switch prefix, enum := enumPrefixes[field]; {
-	case enum:
-		return config.Hyphenate(strings.TrimPrefix(value, prefix))
-	case err != nil && value != "true":
-		return strconv.Quote(value)
-	case strings.HasSuffix(field, "_ms") && n >= timesFromMs:
-		return cli.CellOf(time.UnixMilli(n)).Terminal
-	case strings.HasSuffix(field, "_ms"):
-		return units.FormatDuration(time.Duration(n) * time.Millisecond)
-	case strings.HasPrefix(field, "limits.") && isSizeLimit(field):
-		return units.FormatSize(n)
-	}
-	return value
 }
