@@ -183,7 +183,7 @@ func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raf
 		first.HeartbeatTimeout++
 		first.ElectionTimeout++
 	}
-	if n.raft, err = raft.NewRaft(&first, n.adaptor, n.logs, stable, snapshots, n.transport); err != nil || !electNow {
+	if n.raft, err = raft.NewRaft(&first, n.adaptor, n.logs, stable, snapshots, retryingTransport{n.transport}); err != nil || !electNow {
 		return err
 	}
 	usual := n.raft.ReloadableConfig()
