@@ -56,8 +56,9 @@ type Console struct {
 	origins       *http.CrossOriginProtection
 	templates     func() map[string]*template.Template // By page name, parsed at the first visit.
 	staticVersion string                               // A hash of the static files, which is part of their URLs.
-	links         expiringMap                          // Token secrets, by the code of an unused sign-in link.
-	signedOut     expiringMap                          // The ids of sessions that were ended on this node.
+	links         expiringMap[string]                  // Token secrets, by the code of an unused sign-in link.
+	signedOut     expiringMap[bool]                    // The ids of sessions that were ended on this node.
+	submissions   expiringMap[time.Time]               // When forms first arrived, by the hash of their Idempotency-Key.
 }
 
 // New returns a console in front of the admin API.

@@ -3,9 +3,12 @@ package console
 import (
 	"cmp"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -83,18 +86,29 @@ func (f *form) options(more ...adminapi.Option) []adminapi.Option {
 	return append(more, adminapi.WithIdempotencyKey(f.Key), adminapi.WaitApplied(appliedWait))
 }
 
+// submittedAt returns when this node first received the form with its present key. A duration in a field counts from
+// then, so that a retry makes the same API request.
+func (f *form) submittedAt(r *request) time.Time {
+	const retriesWithin = 10 * time.Minute
+	sum, now := sha256.Sum256([]byte(f.Key)), r.console.config.Now()
+	at, ok := r.console.submissions.get(string(sum[:]), now, false)
+	if !ok {
+		at = now
+		r.console.submissions.put(string(sum[:]), at, now, now.Add(retriesWithin))
+	}
+	return at
+}
+
 // serve shows the form, or submits it and shows it again if that fails. failure is the error of request.authorize.
 func (f *form) serve(r *request, failure error) error {
 	r.Title, f.Action = f.Title, r.here()
 	if f.Confirm != "" {
 		f.requireName(f.Confirm)
 	}
-	if r.Namespace != nil {
-		f.NamespaceID = strconv.FormatUint(r.Namespace.ID, 10)
-	}
 	if err := r.parseForm(); err != nil {
 		return err
 	}
+	f.NamespaceID = r.formNamespaceID()
 	if failure == nil && f.load != nil {
 		failure = f.load()
 	}
@@ -122,8 +136,13 @@ func (f *form) serve(r *request, failure error) error {
 func (f *form) post(r *request, failure error) error {
 	for _, field := range f.Fields {
 		field.Value = r.PostFormValue(field.Name)
+		// A menu may lack an option because the form could not be loaded. It must still show the user's choice.
+		if field.Value != "" && field.Options != nil && !slices.ContainsFunc(field.Options, func(o option) bool { return o.Value == field.Value }) {
+			field.Options = append(field.Options, option{field.Value, adminapi.Escape(field.Value)})
+			failure = cmp.Or(failure, invalid(field.Name, errors.New("this choice is not available")))
+		}
 	}
-	f.Key, f.NamespaceID = cmp.Or(r.PostFormValue("key"), rand.Text()), cmp.Or(r.PostFormValue("namespace_id"), f.NamespaceID)
+	f.Key = cmp.Or(r.PostFormValue("key"), rand.Text())
 	if err := cmp.Or(failure, r.checkSameNamespace()); err != nil {
 		return err
 	}
@@ -133,15 +152,28 @@ func (f *form) post(r *request, failure error) error {
 	return f.submit()
 }
 
+// formNamespaceID returns the id of the namespace for which a form was first shown.
+func (r *request) formNamespaceID() string {
+	if id := r.PostFormValue("namespace_id"); id != "" || r.Namespace == nil {
+		return id
+	}
+	return strconv.FormatUint(r.Namespace.ID, 10)
+}
+
 // checkSameNamespace fails if a form was shown for another namespace than the one that has the name now.
 func (r *request) checkSameNamespace() error {
-	if id := r.PostFormValue("namespace_id"); id != "" && r.Namespace != nil && id != strconv.FormatUint(r.Namespace.ID, 10) {
+	if r.Namespace != nil && r.formNamespaceID() != strconv.FormatUint(r.Namespace.ID, 10) {
 		return problem(http.StatusConflict, "The namespace was deleted or renamed after you opened this page, and another one has its name now. Nothing was changed.")
 	}
 	return nil
 }
 
+// parseForm reads the posted fields. It refuses other encodings, which would look like a form with empty fields.
 func (r *request) parseForm() error {
+	const encoding = "application/x-www-form-urlencoded"
+	if kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); r.Method == http.MethodPost && kind != encoding {
+		return problem(http.StatusUnsupportedMediaType, "A form must be sent as %s. Nothing was changed.", encoding)
+	}
 	err := r.ParseForm()
 	if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
 		return problem(http.StatusRequestEntityTooLarge, "The form is larger than %s. Nothing was changed.", size(formBytesMax))
@@ -164,7 +196,8 @@ func (f *form) showError(err error) {
 		return
 	}
 	for _, field := range f.Fields {
-		if field.Kind != "hidden" && strings.HasPrefix("body."+field.Name+".", p.Errors[0].Location+".") {
+		own, faulty := "body."+field.Name+".", p.Errors[0].Location+"."
+		if field.Kind != "hidden" && (strings.HasPrefix(own, faulty) || strings.HasPrefix(faulty, own)) {
 			f.Err, field.Err = nil, err
 			return
 		}

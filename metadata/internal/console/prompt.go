@@ -9,23 +9,26 @@ import (
 )
 
 type promptPage struct {
-	DB       string
-	Commands []adminapi.CommandHelp
-	Line     string // What to leave in the input, after a command that was not run.
-	Confirm  bool   // The command in Line needs the namespace's name typed.
-	Ran      string // The command that was submitted, as it is shown.
-	Reply    *adminapi.Reply
-	Err      error
+	DB          string
+	NamespaceID string
+	Commands    []adminapi.CommandHelp
+	Line        string // What to leave in the input, after a command that was not run.
+	Confirm     bool   // The command in Line needs the namespace's name typed.
+	Ran         string // The command that was submitted, as it is shown.
+	Reply       *adminapi.Reply
+	Err         error
 }
 
 // showPrompt shows the prompt, and runs a submitted command. The script moves the outcome into the page's transcript.
-func showPrompt(r *request) error {
-	page := promptPage{}
-	if r.Method == http.MethodPost {
-		page.Err = page.run(r)
+func showPrompt(r *request, failure error) error {
+	if err := r.parseForm(); err != nil {
+		return err
 	}
-	page.DB = r.FormValue("db")
-	if r.Header.Get(refreshHeader) == "" { // The script keeps the list that it has.
+	page := promptPage{DB: r.FormValue("db"), NamespaceID: r.formNamespaceID()}
+	if r.Method == http.MethodPost {
+		page.Err = page.run(r, failure)
+	}
+	if failure == nil && r.Header.Get(refreshHeader) == "" { // The script keeps the list that it has.
 		list, err := r.api.Commands(r.Context(), r.Name)
 		if page.Commands = list.Commands; page.Err == nil {
 			page.Err = err
@@ -36,13 +39,10 @@ func showPrompt(r *request) error {
 	return nil
 }
 
-func (p *promptPage) run(r *request) error {
-	if err := r.parseForm(); err != nil {
-		return err
-	}
+func (p *promptPage) run(r *request, failure error) error {
 	line := strings.TrimSpace(r.PostFormValue("command"))
 	if line == "" {
-		return nil
+		return failure
 	}
 	name := strings.ToUpper(strings.Trim(strings.Fields(line)[0], `"'`))
 	p.Ran, p.Line = line, line
@@ -51,11 +51,11 @@ func (p *promptPage) run(r *request) error {
 		p.Ran, p.Line = name+" …", ""
 	case "FLUSHALL", "FLUSHDB":
 		if p.Confirm = strings.TrimSpace(r.PostFormValue("confirm")) != r.Name; p.Confirm {
-			return problem(http.StatusUnprocessableEntity, "%s deletes all keys at once. Type the namespace's name to confirm.", name)
+			failure = cmp.Or[error](failure, problem(http.StatusUnprocessableEntity, "%s deletes all keys at once. Type the namespace's name to confirm.", name))
 		}
 	}
 	db, err := r.number("db", 32)
-	if err := cmp.Or(err, r.checkSameNamespace()); err != nil {
+	if err := cmp.Or(failure, err, r.checkSameNamespace()); err != nil {
 		return err
 	}
 	reply, err := r.api.RunCommand(r.Context(), r.Name, adminapi.RunCommand{DB: uint32(db), Command: line})

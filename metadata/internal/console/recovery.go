@@ -58,7 +58,7 @@ func restoreNamespace(r *request) *form {
 		},
 	}
 	f.submit = func() error {
-		at, err := units.ParseTime(f.value("at"), r.console.config.Now().UTC())
+		at, err := units.ParseTime(f.value("at"), f.submittedAt(r).UTC())
 		if err != nil {
 			return invalid("at", err)
 		}

@@ -16,7 +16,9 @@ type Route struct {
 
 	tab  string // The navigation item to which the page belongs.
 	show func(*request) error
-	form func(*request) *form
+	// accept takes the place of show for a page with a form. After a POST it is called even if the request has failed
+	// already, so that the user's input is not lost.
+	accept func(_ *request, failure error) error
 }
 
 // Routes returns all pages that need a signed-in user.
@@ -25,7 +27,7 @@ func Routes() []Route {
 		return Route{Path: path, Operation: operation, tab: tab, show: show}
 	}
 	change := func(path, operation, tab string, form func(*request) *form) Route {
-		return Route{Path: path, Operation: operation, Posts: true, tab: tab, form: form}
+		return Route{Path: path, Operation: operation, Posts: true, tab: tab, accept: func(r *request, failure error) error { return form(r).serve(r, failure) }}
 	}
 	const one = "/namespaces/{name}"
 	return []Route{
@@ -42,7 +44,7 @@ func Routes() []Route {
 		page(one+"/keys/largest", "list-largest-keys", "keys", listLargestKeys),
 		page(one+"/keys/count", "count-keys", "keys", countKeys),
 		change(one+"/keys/delete", "delete-keys", "keys", deleteKeys),
-		{Path: one + "/prompt", Operation: "run-command", Posts: true, tab: "prompt", show: showPrompt},
+		{Path: one + "/prompt", Operation: "run-command", Posts: true, tab: "prompt", accept: showPrompt},
 
 		page(one+"/tokens", "list-tokens", "tokens", listTokens),
 		change(one+"/tokens/new", "create-token", "tokens", createToken),
@@ -94,8 +96,8 @@ func (route Route) serve(r *request) {
 	r.Tab = route.tab
 	err := r.authorize(route.Operation)
 	switch {
-	case route.form != nil && (err == nil || r.Method == http.MethodPost): // A failure must not lose what the user has typed.
-		err = route.form(r).serve(r, err)
+	case route.accept != nil && (err == nil || r.Method == http.MethodPost):
+		err = route.accept(r, err)
 	case statusOf(err) == http.StatusForbidden && r.URL.Path == "/" && r.Caller != nil: // A tenant's home is its namespace.
 		r.redirect(r.console.url("namespaces", r.Caller.Token.Namespace))
 		return

@@ -11,7 +11,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"sync"
+	"path"
 	"time"
 )
 
@@ -74,7 +74,7 @@ func setCookie[T session | notice](r *request, name string, value T, life time.D
 	}
 	http.SetCookie(r.w, &http.Cookie{
 		Name: c.namePrefix + name, Value: base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plain, []byte(name))),
-		Path: r.console.url(), MaxAge: int(life.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
+		Path: path.Clean(r.console.url()), MaxAge: int(life.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
 		Secure: r.TLS != nil || r.console.external.Scheme == "https",
 	})
 	return nil
@@ -119,43 +119,4 @@ func (r *request) takeNotice() *notice {
 		return nil
 	}
 	return &n
-}
-
-// expiringMax bounds the entries of an expiringMap.
-const expiringMax = 10_000
-
-// expiringMap is a map whose entries expire. When it is full, a new entry replaces the oldest. The zero value is empty.
-type expiringMap struct {
-	mu      sync.Mutex
-	entries map[string]expiringEntry
-	order   []string // The keys, oldest first, including those that were removed early.
-}
-
-type expiringEntry struct {
-	value   string
-	expires time.Time
-}
-
-func (m *expiringMap) put(key, value string, now, expires time.Time) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for len(m.order) >= expiringMax || len(m.order) > 0 && !now.Before(m.entries[m.order[0]].expires) {
-		delete(m.entries, m.order[0])
-		m.order = m.order[1:]
-	}
-	if m.entries == nil {
-		m.entries = map[string]expiringEntry{}
-	}
-	m.entries[key], m.order = expiringEntry{value, expires}, append(m.order, key)
-}
-
-// get returns the value of a key that has not expired, and removes the key if asked.
-func (m *expiringMap) get(key string, now time.Time, remove bool) (string, bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	e := m.entries[key]
-	if remove {
-		delete(m.entries, key)
-	}
-	return e.value, now.Before(e.expires)
 }

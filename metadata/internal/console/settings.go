@@ -11,15 +11,24 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+type settingsPage struct {
+	Move      *adminapi.Move
+	IsDefault bool // The default namespace can't be moved or deleted.
+}
+
 func showSettings(r *request) error {
-	move := r.Namespace.Move
-	if move != nil && !move.Ended() {
+	cluster, err := r.api.Cluster(r.Context())
+	if err != nil {
+		return err
+	}
+	page := settingsPage{r.Namespace.Move, cluster.DefaultNamespaceID == r.Namespace.ID}
+	if page.Move != nil && !page.Move.Ended() {
 		if withProgress, err := r.api.Move(r.Context(), r.Name); err == nil {
-			move = &withProgress
+			page.Move = &withProgress
 		}
 	}
 	r.Title, r.Live = "Settings", true
-	render(r, http.StatusOK, "settings", move)
+	render(r, http.StatusOK, "settings", page)
 	return nil
 }
 

@@ -27,8 +27,8 @@ func showSignIn(r *request) {
 	page := signInPage{Next: r.FormValue("next"), Code: r.FormValue("code")}
 	// Another site could sign the user in with a token of its choice, and a preview of the link would use it up. So the
 	// link is followed at once only if it was opened from outside the browser, and otherwise needs a click.
-	site := r.Header.Get("Sec-Fetch-Site")
-	if page.Code != "" && r.Method == http.MethodGet && (site == "" || site == "none") && r.Header.Get("Sec-Purpose") == "" {
+	site := r.Header.Get("Sec-Fetch-Site") // Browsers leave it out over plain HTTP, except to loopback addresses.
+	if page.Code != "" && r.Method == http.MethodGet && (site == "none" || site == "" && r.Referer() == "") && r.Header.Get("Sec-Purpose") == "" {
 		signIn(r)
 		return
 	}
@@ -89,7 +89,7 @@ func (c *Console) ownURL(pathAndQuery string) string {
 // signOut ends the session. This node also refuses copies of its cookie from now on.
 func signOut(r *request) {
 	if s, err := r.session(); err == nil {
-		r.console.signedOut.put(s.ID, "", r.console.config.Now(), s.Expires)
+		r.console.signedOut.put(s.ID, true, r.console.config.Now(), s.Expires)
 	}
 	if err := setCookie(r, sessionCookie, session{}, -time.Second); err != nil {
 		r.fail(err)

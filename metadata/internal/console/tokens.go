@@ -97,7 +97,7 @@ func createToken(r *request) *form {
 			if err != nil {
 				return invalid("expires_at", err)
 			}
-			in.ExpiresAt = new(r.console.config.Now().Add(life))
+			in.ExpiresAt = new(f.submittedAt(r).Add(life))
 		}
 		created, err := r.api.CreateToken(r.Context(), r.Name, in, f.options()...)
 		if err == nil {

@@ -67,8 +67,8 @@ if (byId("main").hasAttribute("data-refresh")) {
 }
 
 // Reloading a page that shows a secret must not submit its form again.
-const once = document.querySelector("[data-once]");
-if (once) history.replaceState(null, "", once.dataset.once);
+const secret = document.querySelector("[data-reload-url]");
+if (secret) history.replaceState(null, "", secret.dataset.reloadUrl);
 
 for (const button of document.querySelectorAll("[data-copy]")) {
   button.hidden = false;
