@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -16,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/internal/diagnosis"
+	"github.com/atolldb/atoll/metadata/internal/nameindex"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -38,10 +40,12 @@ func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Dia
 	return diagnosis.Summarize(problems), nil
 }
 
-// problems gathers the input of the diagnosis and runs it. It uses only RPCs that earlier releases answer too, so it
-// works whichever release the leader runs.
+// problems gathers the input of the diagnosis and runs it. It works whichever release the leader runs.
 func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
 	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}, TimeoutScale: n.config.TimeoutScale}
+	in.Replicated = func(group uint32) iter.Seq[*atollpb.Namespace] {
+		return n.control.Names().Search(nameindex.ReplicatedIn(group), "").Namespaces
+	}
 	if in.Behind, err = n.control.Behind(ctx); err != nil {
 		return nil, err
 	}

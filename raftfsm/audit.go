@@ -208,6 +208,21 @@ func (r reader) Audit(after uint64) iter.Seq[*audit.Record] {
 	return above(r, tableAudit, indexID, after, func(record *audit.Record) uint64 { return record.Revision })
 }
 
+// AuditBefore iterates over the audit records with revisions below before, newest first.
+func (r reader) AuditBefore(before uint64) iter.Seq[*audit.Record] {
+	return func(yield func(*audit.Record) bool) {
+		rows, err := r.txn.ReverseLowerBound(tableAudit, indexID, before)
+		if err != nil {
+			panic(err) // only if the schema lacks the table or index
+		}
+		for obj := rows.Next(); obj != nil; obj = rows.Next() {
+			if record, ok := obj.(*audit.Record); ok && record.Revision != before && !yield(record) {
+				return
+			}
+		}
+	}
+}
+
 // auditRow encodes an audit record in a snapshot. Decoding recomputes and verifies the record's hash.
 type auditRow struct{ *audit.Record }
 

@@ -53,7 +53,7 @@ func FromView(frames iter.Seq[*atollpb.ViewFrame]) (*FSM, error) {
 	}
 	t.txn.Commit()
 	state.reader = newReader(f.db)
-	state.countNamespaces()
+	state.counts = countNamespaces(state.reader)
 	f.state.Store(state)
 	f.feed.reset(state.revision)
 	return f, nil

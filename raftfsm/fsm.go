@@ -26,7 +26,7 @@ func New() (*FSM, error) {
 		return nil, fmt.Errorf("make state: %w", err)
 	}
 	f := &FSM{codec: newCodec(), db: db, feed: newFeed()}
-	f.state.Store(&State{reader: newReader(db)})
+	f.state.Store(&State{reader: newReader(db), counts: countNamespaces(newReader(db))})
 	return f, nil
 }
 
@@ -73,7 +73,7 @@ func (f *FSM) Apply(index uint64, data []byte) (Outcome, error) {
 		next.audits = t.audit(state.audits, &p)
 	}
 	t.txn.Commit()
-	next.revision, next.revoked, next.active = index, t.revoked, t.active
+	next.revision, next.revoked, next.counts = index, t.revoked, t.counts
 	next.reader = newReader(f.db)
 	f.state.Store(&next)
 	f.feed.append(t.delta)

@@ -193,7 +193,7 @@ func readSnapshot(in io.Reader) (*memdb.MemDB, *State, error) {
 	}
 	txn.Commit()
 	state.reader = newReader(db)
-	state.countNamespaces()
+	state.counts = countNamespaces(state.reader)
 	return db, state, nil
 }
 

@@ -19,17 +19,7 @@ type State struct {
 	requests int // rows in the table of request ids
 	audits   int // rows in the audit table
 	revoked  int // rows in the table of revoked token hashes
-	active   int // namespaces that are not deleted
-}
-
-// NamespaceCount returns the number of namespaces that are not deleted.
-func (s *State) NamespaceCount() int { return s.active }
-
-// countNamespaces sets the count of a state that was loaded and not built by commands.
-func (s *State) countNamespaces() {
-	for range s.Namespaces("") {
-		s.active++
-	}
+	counts   *namespaceCounts
 }
 
 // Revision returns the Raft log index of the last command that changed the state, or 0 if the state is empty.
@@ -66,7 +56,7 @@ func (s *State) Try(c Command, timeMs int64) (Result, *State, *Error) {
 		return Result{}, nil, refusal
 	}
 	next := *s
-	next.revoked, next.active = t.revoked, t.active
+	next.revoked, next.counts = t.revoked, t.counts
 	if next.applied = t.index; t.changed() {
 		next.revision = t.index
 	}

@@ -19,7 +19,7 @@ type txn struct {
 	timeMs  int64
 	before  uint64 // the state's revision before the command
 	revoked int    // rows in the table of revoked token hashes
-	active  int    // namespaces that are not deleted
+	counts  *namespaceCounts
 	delta   *atollpb.ViewFrame
 	// touched lists the changed records for the audit log, in the order of their first change.
 	touched []touched
@@ -29,7 +29,7 @@ type txn struct {
 // begin starts the transaction of the command at a log index. db must hold the state s.
 func (s *State) begin(db *memdb.MemDB, index uint64, timeMs int64) *txn {
 	return &txn{
-		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, active: s.active,
+		reader: reader{txn: db.Txn(true)}, index: index, timeMs: timeMs, before: s.revision, revoked: s.revoked, counts: s.counts,
 		delta: &atollpb.ViewFrame{FromRevision: s.revision, Revision: index, Last: true},
 	}
 }
@@ -92,12 +92,7 @@ func (t *txn) putNamespace(n *atollpb.Namespace) {
 	n.ModifiedRevision, n.ModifiedMs = t.index, t.timeMs
 	old := t.Namespace(n.Id)
 	t.note("namespace", number(n.Id), old, n)
-	if old != nil && isActive(old) {
-		t.active--
-	}
-	if isActive(n) {
-		t.active++
-	}
+	t.counts = t.counts.replace(old, n)
 	t.insert(tableNamespaces, n)
 	t.delta.Namespaces = put(t.delta.Namespaces, n, (*atollpb.Namespace).GetId)
 }

@@ -36,22 +36,24 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 	if err != nil {
 		return nil, err
 	}
-	skip := 0
-	if in.Last > 0 {
-		for r := range state.Audit(in.After) {
+	after, before := in.After, cmp.Or(in.Before, state.Revision()+1)
+	if left := in.Last; left > 0 {
+		for r := range state.AuditBefore(before) {
+			if left == 0 || r.Revision <= after {
+				after = max(after, r.Revision)
+				break
+			}
 			if filter(r) {
-				skip++
+				left--
 			}
 		}
-		skip = max(0, skip-in.Last)
 	}
 	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}, TokenLabels: map[string]string{}, NamespaceNames: map[string]string{}}
-	for r := range state.Audit(in.After) {
-		if !filter(r) {
-			continue
+	for r := range state.Audit(after) {
+		if r.Revision >= before {
+			break
 		}
-		if skip > 0 {
-			skip--
+		if !filter(r) {
 			continue
 		}
 		if len(out.Records) == in.Limit {
@@ -91,7 +93,7 @@ func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) 
 		tokens = tokensOf(state, id)
 	}
 	return func(r *audit.Record) bool {
-		if in.Before != 0 && r.Revision >= in.Before || in.Action != "" && r.Action != in.Action {
+		if in.Action != "" && r.Action != in.Action {
 			return false
 		}
 		token, _, _ := strings.Cut(r.Actor, "@")

@@ -7,7 +7,6 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -137,20 +136,10 @@ func (a *api) updateNode(ctx context.Context, in *updateNodeInput) (*reply[admin
 	}
 	out := adminapi.UpdatedNode{Node: describeNode(state, n, reports)}
 	if g := state.GroupOf(n.Id); out.Node.Draining && slices.Contains(g.InSync, n.Id) {
-		out.HoldsUp = countReplicated(state, g.Id)
+		out.HoldsUp = uint64(state.ReplicatedCount(g.Id))
 	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.UpdatedNode]{out}, nil
-}
-
-// countReplicated counts a group's namespaces with durability replicated or durable, whose writes wait for replicas.
-func countReplicated(state *raftfsm.State, group uint32) (count uint64) {
-	for n := range state.Namespaces("") {
-		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED && placement.Owner(n.Placement) == group {
-			count++
-		}
-	}
-	return count
 }
 
 type removeNodeInput struct {

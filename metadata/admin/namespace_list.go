@@ -76,7 +76,7 @@ func (a *api) byPressure(ctx context.Context, in *listNamespacesInput, labels []
 	}
 	var top []uint64
 	if a.ByPressure != nil {
-		if top, err = a.ByPressure(ctx, strings.ToLower(in.Search), labels, in.Limit); err != nil {
+		if top, err = a.ByPressure(ctx, in.Search, labels, in.Limit); err != nil {
 			return nil, nil, a.problem(err)
 		}
 	}

@@ -10,6 +10,7 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -31,6 +32,8 @@ type Input struct {
 	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
 	Voters  []Voter
 	Behind  []control.Behind // nodes that keep the cluster from raising its format version
+	// Replicated iterates in name order over a group's replicated and durable namespaces. Nil: State is searched for them.
+	Replicated func(group uint32) iter.Seq[*atollpb.Namespace]
 
 	TimeoutScale rpc.TimeoutScale // multiplies how long a data node may be unreachable before that is a problem
 }

@@ -102,14 +102,25 @@ func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, r
 // replicatedNamespaces lists the names of the group's namespaces with durability `replicated` or `durable`. It returns
 // "" if there are none.
 func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
+	count := f.State.ReplicatedCount(g.Id)
+	if count == 0 {
+		return ""
+	}
+	candidates := f.State.Namespaces("")
+	if f.Replicated != nil {
+		candidates = f.Replicated(g.Id)
+	}
 	var names []string
-	for n := range f.State.Namespaces("") {
-		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED && f.State.GroupWith(n).GetId() == g.Id {
-			names = append(names, n.Name)
+	for n := range candidates {
+		if raftfsm.ReplicatedIn(n) != g.Id {
+			continue
+		}
+		if names = append(names, n.Name); len(names) == namesMax {
+			break
 		}
 	}
-	if len(names) > namesMax {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesMax], ", "), len(names)-namesMax)
+	if count > namesMax {
+		return fmt.Sprintf("%s and %d more", strings.Join(names, ", "), count-namesMax)
 	}
 	return strings.Join(names, ", ")
 }

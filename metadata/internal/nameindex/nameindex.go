@@ -26,18 +26,23 @@ const (
 
 // Query selects namespaces.
 type Query struct {
-	search string // In lower case.
-	labels []raftfsm.SetLabel
+	search       string // In lower case.
+	labels       []raftfsm.SetLabel
+	replicatedIn uint32 // 0: any durability and group.
 }
 
 // NewQuery selects the namespaces that have all the labels, and whose name contains search, ignoring case.
 func NewQuery(search string, labels []raftfsm.SetLabel) Query {
-	return Query{strings.ToLower(search), labels}
+	return Query{search: strings.ToLower(search), labels: labels}
 }
+
+// ReplicatedIn selects the namespaces for which raftfsm.ReplicatedIn returns this group.
+func ReplicatedIn(group uint32) Query { return Query{replicatedIn: group} }
 
 // Matches reports whether the query selects a namespace.
 func (q Query) Matches(n *atollpb.Namespace) bool {
-	return (q.search == "" || strings.Contains(strings.ToLower(n.Name), q.search)) && raftfsm.HasLabels(n, q.labels)
+	return (q.search == "" || strings.Contains(strings.ToLower(n.Name), q.search)) && raftfsm.HasLabels(n, q.labels) &&
+		(q.replicatedIn == 0 || raftfsm.ReplicatedIn(n) == q.replicatedIn)
 }
 
 // Source is a metadata node's local state and its recent changes.
@@ -153,6 +158,7 @@ func (x *Index) appendBlocks(blocks []block, after string, namespaces []*atollpb
 			for _, l := range n.Labels {
 				f.add(x.label(l.Key, l.Value))
 			}
+			f.add(maphash.Comparable(x.seed, raftfsm.ReplicatedIn(n)))
 			after = n.Name
 		}
 	}
@@ -188,6 +194,9 @@ func (x *Index) Search(q Query, after string) Result {
 	grams(q.search, min(len(q.search), gramMax), need)
 	for _, l := range q.labels {
 		need(x.label(l.Key, l.Value))
+	}
+	if q.replicatedIn != 0 {
+		need(maphash.Comparable(x.seed, q.replicatedIn))
 	}
 	if len(bits) == 0 {
 		state := x.source.State()

@@ -1,0 +1,57 @@
+package raftfsm
+
+import (
+	"maps"
+
+	"github.com/atolldb/atoll/internal/placement"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// namespaceCounts counts the active namespaces. It is derived from their records and is not in snapshots. A State's
+// counts are immutable.
+type namespaceCounts struct {
+	active     int
+	replicated map[uint32]int // by the group that owns them
+}
+
+// NamespaceCount returns the number of namespaces that are not deleted.
+func (s *State) NamespaceCount() int { return s.counts.active }
+
+// ReplicatedCount returns the number of active namespaces for which ReplicatedIn returns this group.
+func (s *State) ReplicatedCount(group uint32) int { return s.counts.replicated[group] }
+
+// ReplicatedIn returns the group that owns a namespace with durability replicated or durable, whose writes wait for
+// replicas. It returns 0 for other namespaces.
+func ReplicatedIn(n *atollpb.Namespace) uint32 {
+	if n.Durability < atollpb.Durability_DURABILITY_REPLICATED {
+		return 0
+	}
+	return placement.Owner(n.Placement)
+}
+
+// countNamespaces counts the namespaces of a state that was loaded, and not built by commands.
+func countNamespaces(r reader) *namespaceCounts {
+	c := &namespaceCounts{replicated: map[uint32]int{}}
+	for n := range r.Namespaces("") {
+		c.add(n, 1)
+	}
+	return c
+}
+
+// replace returns the counts after a namespace's record has changed. old is nil for a new namespace.
+func (c *namespaceCounts) replace(old, n *atollpb.Namespace) *namespaceCounts {
+	next := &namespaceCounts{c.active, maps.Clone(c.replicated)}
+	next.add(old, -1)
+	next.add(n, 1)
+	return next
+}
+
+func (c *namespaceCounts) add(n *atollpb.Namespace, by int) {
+	if n == nil || !isActive(n) {
+		return
+	}
+	c.active += by
+	if group := ReplicatedIn(n); group != 0 {
+		c.replicated[group] += by
+	}
+}
