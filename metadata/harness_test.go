@@ -30,6 +30,8 @@ type process struct {
 
 	identity *mtls.Identity // nil: the cluster port is plain text
 
+	earlierRelease atomic.Bool // see hideNewQueries
+
 	node   *Node
 	mux    *rpc.Mux
 	server *grpc.Server
@@ -94,7 +96,7 @@ func (p *process) start() {
 		p.t.Fatal(err)
 	}
 	opened.Store(p.node)
-	p.server = grpc.NewServer(options...)
+	p.server = grpc.NewServer(append(options, grpc.ChainUnaryInterceptor(p.hideNewQueries))...)
 	p.node.Register(p.server)
 	p.served, p.ran = make(chan error, 1), make(chan error, 1)
 	go func(s *grpc.Server, l net.Listener, served chan<- error) { served <- s.Serve(l) }(p.server, p.mux.GRPC(), p.served)

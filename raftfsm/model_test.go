@@ -232,6 +232,7 @@ func (v *model) equal(o *model) bool {
 // checkIndexes checks that the state's indexes are consistent with each other.
 func checkIndexes(t *rapid.T, s *State) {
 	checkNamespaces(t, s)
+	checkCounts(t, s)
 	byNamespace := 0
 	for k := range s.AllTokens() {
 		if s.TokenByHash(k.Hash) != k || !isActive(s.Namespace(k.NamespaceId)) {
@@ -249,6 +250,20 @@ func checkIndexes(t *rapid.T, s *State) {
 	}
 	if tokens != byNamespace {
 		t.Fatalf("%d tokens, %d by namespace", tokens, byNamespace)
+	}
+}
+
+// checkCounts compares the counts that commands maintain with the records.
+func checkCounts(t *rapid.T, s *State) {
+	active, replicated := 0, map[uint32]int{}
+	for n := range s.Namespaces("") {
+		active++
+		replicated[ReplicatedIn(n)]++
+	}
+	for g := range s.Groups() {
+		if s.NamespaceCount() != active || s.ReplicatedCount(g.Id) != replicated[g.Id] {
+			t.Fatalf("the counts are %+v, want %d and %v", s.counts, active, replicated)
+		}
 	}
 }
 
@@ -379,6 +394,7 @@ func checkPrefix(t *rapid.T, commands, outcomes [][]byte, k int, want []byte) {
 	if again := dump(t, f.State()); !bytes.Equal(again, snapshot) {
 		t.Fatalf("restored at %d, the snapshot differs", k)
 	}
+	checkCounts(t, f.State())
 	apply(k, len(commands))
 	if !bytes.Equal(dump(t, f.State()), want) {
 		t.Fatalf("restored at %d, the end differs", k)

@@ -211,3 +211,46 @@ func TestUsageIsBounded(t *testing.T) {
 		t.Errorf("%d tokens and %d namespaces, of which none has changed", ts, ns)
 	}
 }
+
+// Each command is in the activity of exactly one report, also if more namespaces are active than fit in a report.
+func TestUsageReportsActivityOnce(t *testing.T) {
+	const namespaces, rounds = 1200, 3
+	u := newUses(t)
+	u.addNamespaces(namespaces)
+	sums := map[uint64][3]uint64{}
+	collect := func() {
+		clear(u.spaces)
+		u.collect()
+		for id, use := range u.spaces {
+			a, sum := use.Activity, sums[id]
+			sums[id] = [3]uint64{sum[0] + a.GetCommands(), sum[1] + a.GetHits(), sum[2] + a.GetMisses()}
+		}
+	}
+	sessions := make([]*command.Session, namespaces)
+	for i := range sessions {
+		sessions[i] = u.b.Session(t, fmt.Sprint("secret", i))
+	}
+	for range rounds {
+		for _, s := range sessions {
+			expect(t, u.b, s, "EXISTS k k missing", ":2")
+		}
+		collect()
+	}
+	for id := uint64(1000); id < 1000+namespaces; id++ {
+		if sums[id][1] == 0 {
+			t.Fatalf("namespace %d was in none of %d reports", id, rounds)
+		}
+	}
+	u.u.Again()
+	for range 8 {
+		collect()
+	}
+	for id := uint64(1000); id < 1000+namespaces; id++ {
+		if want := [3]uint64{3 + rounds, 2 * rounds, rounds}; sums[id] != want { // with one SET and two AUTH
+			t.Fatalf("namespace %d has %v commands, hits and misses, want %v", id, sums[id], want)
+		}
+	}
+	if got := u.u.Covered(); got != time.Second {
+		t.Errorf("the last report covers %v", got)
+	}
+}

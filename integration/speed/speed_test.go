@@ -58,6 +58,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("paced", testSpeedRateLimited)
 	t.Run("full sync", testSpeedSync)
 	t.Run("namespaces", testSpeedNamespaces)
+	t.Run("console", testSpeedConsole)
 	t.Run("fair", testSpeedFair)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("group", testSpeedGroup)

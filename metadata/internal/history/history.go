@@ -166,7 +166,8 @@ func (s *series) at(step int32) *point {
 	}
 	next := point{step: step, size: s.last().size}
 	for len(s.points) > 0 && s.points[0].step <= step-steps {
-		s.before, s.points = s.points[0].size, slices.Delete(s.points, 0, 1)
+		s.before = s.points[0].size
+		s.points = slices.Delete(s.points, 0, 1)
 	}
 	if n := len(s.points); n == cap(s.points) { // append would grow beyond the number of steps
 		s.points = append(slices.Grow([]point(nil), min(2*n, int(steps))), s.points...)

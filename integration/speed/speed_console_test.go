@@ -1,0 +1,108 @@
+package speed
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// testSpeedConsole compares how long the console's pages take with 100 namespaces and with many. Both servers run at
+// the same time, and are asked in turn.
+func testSpeedConsole(t *testing.T) {
+	few, many := startConsole(t, 100), startConsole(t, *speedNamespaces)
+	w := table(t, fmt.Sprintf("console page\tms with 100\tms with %d\tratio of medians, at most 3\tms of the first view with %[1]d", *speedNamespaces))
+	for _, page := range []string{
+		"/", "/namespaces", "/namespaces?q=zzz", "/namespaces?q=env%3Dnone", "/namespaces?q=t-000042", "/namespaces?q=env%3Drare",
+		"/namespaces?q=env%3Dprod", "/namespaces?sort=name", "/namespaces/tenant-000042", "/audit",
+	} {
+		first := many(page)
+		var a, b []float64
+		for range 40 * *speedRounds {
+			a, b = append(a, few(page)), append(b, many(page))
+		}
+		fmt.Fprintf(w, "%s\t%.2f\t%.2f\t%.2f\t%.0f\n", page, median(a), median(b), median(b)/median(a), first)
+	}
+}
+
+// startConsole starts a server whose namespaces all have limits, labels and reported usage, and signs in. It returns a
+// function that fetches a page and returns the milliseconds that this took.
+func startConsole(t *testing.T, namespaces int) func(page string) float64 {
+	server := cluster.StartServer(t)
+	fillConsole(t, server, namespaces)
+	jar, err := cookiejar.New(nil)
+	cluster.Must(t, err)
+	client, base := &http.Client{Jar: jar}, "http://"+server.HTTPAddr
+	t.Cleanup(client.CloseIdleConnections)
+	read := func(response *http.Response, err error) {
+		cluster.Must(t, err)
+		_, err = io.Copy(io.Discard, response.Body)
+		cluster.Must(t, errors.Join(err, response.Body.Close()))
+		if response.StatusCode != http.StatusOK || response.Request.URL.Path == "/sign-in" {
+			t.Fatalf("%s: %s", response.Request.URL, response.Status)
+		}
+	}
+	read(client.PostForm(base+"/sign-in", url.Values{"token": {server.AdminToken()}, "next": {"/backups"}})) //nolint:bodyclose // read closes it
+	return func(page string) float64 {
+		began := time.Now()
+		read(client.Get(base + page)) //nolint:bodyclose // read closes it
+		return time.Since(began).Seconds() * 1000
+	}
+}
+
+// fillConsole creates the namespaces with one key each, and waits until the metadata leader has their usage.
+func fillConsole(t *testing.T, server *cluster.Process, namespaces int) {
+	const callers, batch = 50, 50
+	admin := server.Admin()
+	name := func(i int) string { return fmt.Sprintf("tenant-%06d", i) }
+	secret := func(i int) string { return fmt.Sprintf("the-secret-of-%08d", i) }
+	var all sync.WaitGroup
+	for caller := range callers {
+		all.Go(func() {
+			for i := caller; i < namespaces && !t.Failed(); i += callers {
+				env := []string{"prod", "test"}[i%2]
+				if i%max(namespaces/5, 1) == 0 {
+					env = "rare"
+				}
+				if _, err := admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{
+					Name: name(i), Token: &adminapi.CreateToken{Secret: secret(i)}, Labels: map[string]string{"env": env, "customer": fmt.Sprint(i)},
+					Limits: map[string]adminapi.SetLimit{"keys": {Hard: uint64(2 + i%50)}, "bytes": {Hard: 1 << 30}, "commands_per_second": {Hard: 100}},
+				}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	client := server.Redis(server.CreateNamespace("last"), func(o *redis.Options) { o.ReadTimeout = time.Minute })
+	for first := 0; first < namespaces && !t.Failed(); first += batch {
+		pipe := client.Pipeline()
+		for i := first; i < min(first+batch, namespaces); i++ {
+			pipe.Do(t.Context(), "AUTH", secret(i))
+			pipe.Set(t.Context(), "k", "v", 0)
+		}
+		_, err := pipe.Exec(t.Context())
+		cluster.Must(t, err)
+	}
+	// A node reports 1,000 namespaces a second, and in the order in which they were used.
+	for i := min(namespaces-1, 999); i < namespaces; i += 1000 {
+		server.Until("reporting the usage of "+name(i), func(ctx context.Context) error {
+			n, err := admin.Namespace(ctx, name(i))
+			if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
+				err = errors.New("no keys are reported")
+			}
+			return err
+		})
+	}
+}
