@@ -30,17 +30,17 @@ func (b *browsed) expect(line, want string) {
 }
 
 func showReply(r adminapi.Reply) string {
-	text := r.Kind
+	parts := []string{r.Kind}
 	if r.Value != nil {
-		text += " " + r.Value.Text
+		parts = append(parts, r.Value.Text)
 	}
 	for _, item := range r.Items {
-		text += " (" + showReply(item) + ")"
+		parts = append(parts, "("+showReply(item)+")")
 	}
 	if r.More > 0 {
-		text += fmt.Sprintf(" +%d", r.More)
+		parts = append(parts, fmt.Sprintf("+%d", r.More))
 	}
-	return text
+	return strings.Join(parts, " ")
 }
 
 // as returns the namespace as a new token of it sees it.
