@@ -189,7 +189,6 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
-	c.maintainRanking()
 	return &atollpb.ReportResponse{Revision: state.Revision()}, nil
 }
 

@@ -33,9 +33,14 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 // sizeOf returns the size of a namespace that its primary has last reported, or nil if that is unknown. The caller must
 // hold mu.
 func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size {
-	use := c.reports[primary].uses.of(n.Id)
-	// Nodes don't report namespaces that were always empty. A zero may also be from before a move to the node's group.
-	if use.GetKeys() == 0 && (use == nil && n.CreatedMs < c.since.UnixMilli() || n.Placement.GetPlacedBy() != 0) {
+	uses := c.reports[primary].uses
+	use := uses.of(n.Id)
+	// Nodes don't report namespaces that were always empty. But a namespace that is older than the node's first report
+	// may also be missing because the node has not listed it yet.
+	if use == nil && (uses == nil || n.CreatedMs < uses.since.UnixMilli()) {
+		return nil
+	}
+	if use.GetKeys() == 0 && n.Placement.GetPlacedBy() != 0 { // The zero may be from before the move to this group.
 		return nil
 	}
 	return &history.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}

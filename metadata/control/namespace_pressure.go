@@ -15,24 +15,31 @@ import (
 )
 
 const (
-	// rankingIdleMax is how long the leader maintains the ranking after its last use.
+	// rankingWarmMax is how long the leader updates the ranking in the background after a request for the order.
+	rankingWarmMax = 2 * time.Minute
+	// rankingIdleMax is how long the leader keeps the ranking in memory after any request.
 	rankingIdleMax = 15 * time.Minute
-	// usesPerStep is the number of namespaces whose usage is read in one request to the leader, or under one hold of mu.
-	usesPerStep = 1000
+	// usesPerRequest bounds the size of a response from a leader of an earlier release.
+	usesPerRequest = 1000
 )
 
 // ranker maintains the leader's ranking of all namespaces by pressure, so that a request needn't read all of them.
 //
-// The first request builds the ranking. From then on, reports and changes of the metadata update the scores of the
-// namespaces that they name. A change of leader, of a primary, or of a node's liveness affects every score. It discards
-// the ranking, and the next request builds it again, so that a failover has no extra work.
+// The first request builds the ranking. From then on, reports only note which namespaces have changed, and each request
+// scores those again, together with the namespaces whose metadata has changed. While somebody watches the order, this is
+// also done once per tick, which leaves little work for a request. The diagnosis doesn't start these background updates,
+// because every scrape of the metrics runs it.
+//
+// A change of leader, of a primary, or of a node's liveness affects every score. It discards the ranking, and the next
+// request builds it again, so that a failover has no extra work.
 type ranker struct {
-	mu       sync.Mutex        // Taken before Controller.mu.
-	ranking  *pressure.Ranking // Nil while nobody uses it.
-	revision uint64
-	nodes    []rankedNode
-	usedAt   time.Time
-	expireAt time.Time // When recent refusals are next checked for their age.
+	mu        sync.Mutex        // Taken before Controller.mu.
+	ranking   *pressure.Ranking // Nil while nobody uses it.
+	revision  uint64
+	nodes     []rankedNode
+	usedAt    time.Time // The time of the last request of either kind.
+	orderedAt time.Time // The time of the last request for the order.
+	expireAt  time.Time // When recent refusals are next checked for their age.
 }
 
 // rankedNode holds the facts about a node on which all scores depend.
@@ -60,21 +67,23 @@ func (c *Controller) ByPressure(ctx context.Context, search string, labels []raf
 	// The leader runs an earlier release, so fetch the usage of every match.
 	found, ranking := c.names.Search(nameindex.NewQuery(search, labels), ""), pressure.NewRanking()
 	all := idsOf(found)
-	for ids := range slices.Chunk(all, usesPerStep) {
+	for ids := range slices.Chunk(all, usesPerRequest) {
 		reports, err := c.UsesOf(ctx, ids)
 		if err != nil {
 			return nil, err
 		}
-		uses := map[uint64][]pressure.Use{}
+		scores := newScores(found.State, ids)
 		for _, r := range reports {
 			clock, _ := r.clock()
 			for _, use := range r.NamespaceUses {
-				primary := found.State.GroupWith(found.State.Namespace(use.NamespaceId)).GetPrimary()
-				uses[use.NamespaceId] = append(uses[use.NamespaceId], pressure.Use{NamespaceUse: use, Live: r.Live, Primary: r.NodeId == primary, ClockMs: clock.UnixMilli()})
+				if s := scores[use.NamespaceId]; s != nil {
+					primary := found.State.GroupWith(s.Namespace).GetPrimary()
+					s.Add(pressure.Use{NamespaceUse: use, Live: r.Live, Primary: r.NodeId == primary, ClockMs: clock.UnixMilli()})
+				}
 			}
 		}
-		for _, id := range ids {
-			ranking.Set(pressure.Of(found.State.Namespace(id), uses[id]))
+		for _, s := range scores {
+			ranking.Set(s)
 		}
 	}
 	return ranking.TopOf(limit, all), nil
@@ -118,6 +127,7 @@ func (c *Controller) localByPressure(q *atollpb.PressureQuery) []uint64 {
 	found := c.names.Search(query, "")
 	c.ranker.mu.Lock()
 	defer c.ranker.mu.Unlock()
+	c.ranker.orderedAt = time.Now()
 	c.updateRanking(true)
 	// If many namespaces match, the top of the ranking has enough of them. If few do, it is cheaper to sort them all.
 	if ids, ok := c.ranker.ranking.Top(int(q.Limit), found.Cost, query.Matches); ok {
@@ -126,35 +136,56 @@ func (c *Controller) localByPressure(q *atollpb.PressureQuery) []uint64 {
 	return c.ranker.ranking.TopOf(int(q.Limit), idsOf(found))
 }
 
-// maintainRanking updates the ranking after a report, if there is a ranking and no request is using it.
-func (c *Controller) maintainRanking() {
-	if c.ranker.mu.TryLock() {
-		defer c.ranker.mu.Unlock()
-		if c.ranker.ranking != nil {
-			c.updateRanking(false)
+// runRanking maintains the ranking until ctx ends.
+func (c *Controller) runRanking(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-time.After(tick):
+			c.maintainRanking(now)
 		}
 	}
 }
 
-// updateRanking brings the ranking up to date. If that takes building it anew, it does so only if needed is set, and
-// otherwise discards it. The caller must hold ranker.mu.
-func (c *Controller) updateRanking(needed bool) {
+// maintainRanking updates the ranking while somebody watches the order, and discards it once nobody uses it.
+func (c *Controller) maintainRanking(now time.Time) {
+	r := &c.ranker
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.ranking == nil:
+	case now.Sub(r.usedAt) >= rankingIdleMax:
+		c.discardRanking()
+	case now.Sub(r.orderedAt) < rankingWarmMax:
+		c.updateRanking(false)
+	}
+}
+
+// discardRanking frees the ranking. The caller must hold ranker.mu.
+func (c *Controller) discardRanking() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ranker.ranking, c.ranker.nodes, c.rescore = nil, nil, nil
+}
+
+// updateRanking brings the ranking up to date. If it has to be rebuilt, that is done only for a request, and otherwise
+// it is discarded. The caller must hold ranker.mu.
+func (c *Controller) updateRanking(forRequest bool) {
 	r, now := &c.ranker, time.Now()
-	if needed {
+	if forRequest {
 		r.usedAt = now
 	}
 	state, changes, ok := nameindex.Changes(c.node, r.revision)
 	c.mu.Lock()
-	nodes := c.rankedNodes(state, now)
-	ok = ok && r.ranking != nil && slices.Equal(nodes, r.nodes) && now.Sub(r.usedAt) < rankingIdleMax
-	ids := slices.Collect(maps.Keys(c.rescore))
-	if c.rescore = nil; ok || needed {
-		c.rescore = map[uint64]struct{}{}
-	}
+	nodes, reported := c.rankedNodes(state, now), c.rescore
+	c.rescore = map[uint64]struct{}{}
 	c.mu.Unlock()
+	ok = ok && r.ranking != nil && slices.Equal(nodes, r.nodes)
 	r.revision, r.nodes = state.Revision(), nodes
 	switch {
 	case ok:
+		ids := slices.Collect(maps.Keys(reported))
 		for _, change := range changes {
 			for _, n := range change.Namespaces {
 				ids = append(ids, n.Id)
@@ -163,21 +194,34 @@ func (c *Controller) updateRanking(needed bool) {
 		if now.After(r.expireAt) {
 			ids, r.expireAt = append(ids, r.ranking.Expiring()...), now.Add(10*tick)
 		}
-		var changed []*atollpb.Namespace
+		scores := newScores(state, ids)
 		for _, id := range ids {
-			if n := state.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
-				changed = append(changed, n)
-			} else {
+			if scores[id] == nil {
 				r.ranking.Remove(id)
 			}
 		}
-		c.score(changed)
-	case needed:
+		c.rank(scores)
+	case forRequest:
+		scores := make(map[uint64]*pressure.Score, state.NamespaceCount())
+		for n := range state.Namespaces("") {
+			scores[n.Id] = &pressure.Score{Namespace: n}
+		}
 		r.ranking = pressure.NewRanking()
-		c.score(slices.Collect(state.Namespaces("")))
+		c.rank(scores)
 	default:
-		r.ranking, r.nodes = nil, nil
+		c.discardRanking()
 	}
+}
+
+// newScores returns an empty score for each of the namespaces that is active, by id.
+func newScores(state *raftfsm.State, ids []uint64) map[uint64]*pressure.Score {
+	scores := make(map[uint64]*pressure.Score, len(ids))
+	for _, id := range ids {
+		if n := state.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+			scores[id] = &pressure.Score{Namespace: n}
+		}
+	}
+	return scores
 }
 
 // rankedNodes lists the registered nodes that have reported. The caller must hold mu.
@@ -194,31 +238,31 @@ func (c *Controller) rankedNodes(state *raftfsm.State, now time.Time) (nodes []r
 	return nodes
 }
 
-// score puts namespaces into the ranking. It holds mu only briefly at a time, because leases need that lock too. The
-// caller must hold ranker.mu.
-func (c *Controller) score(namespaces []*atollpb.Namespace) {
-	var uses []pressure.Use
-	var scores []pressure.Score
-	for part := range slices.Chunk(namespaces, usesPerStep) {
-		scores = scores[:0]
+// rank adds the nodes' reports to empty scores, and puts these into the ranking. Leases need mu too, so it is held only
+// to copy one node's pointers; a stored NamespaceUse never changes. The caller must hold ranker.mu.
+func (c *Controller) rank(scores map[uint64]*pressure.Score) {
+	var uses []*atollpb.NamespaceUse
+	for _, node := range c.ranker.nodes {
+		uses = uses[:0]
 		c.mu.Lock()
-		now := time.Now()
-		for _, n := range part {
-			uses = uses[:0]
-			for _, node := range c.ranker.nodes {
-				if use := node.uses.of(n.Id); use != nil {
-					last := c.reports[node.id]
-					uses = append(uses, pressure.Use{
-						NamespaceUse: use, Live: node.live, Primary: node.primaryOf == placement.Owner(n.Placement),
-						ClockMs: last.report.GetTimeMs() + now.Sub(last.at).Milliseconds(),
-					})
-				}
+		last := c.reports[node.id]
+		// Read the smaller map. With many groups, each node has reported only a small part of the namespaces.
+		if len(node.uses.namespaces) <= len(scores) {
+			uses = slices.AppendSeq(uses, maps.Values(node.uses.namespaces))
+		} else {
+			for id := range scores {
+				uses = append(uses, node.uses.namespaces[id])
 			}
-			scores = append(scores, pressure.Of(n, uses))
 		}
 		c.mu.Unlock()
-		for _, s := range scores {
-			c.ranker.ranking.Set(s)
+		clockMs := last.report.GetTimeMs() + time.Since(last.at).Milliseconds()
+		for _, use := range uses {
+			if s := scores[use.GetNamespaceId()]; s != nil && use != nil {
+				s.Add(pressure.Use{NamespaceUse: use, Live: node.live, Primary: node.primaryOf == placement.Owner(s.Namespace.Placement), ClockMs: clockMs})
+			}
 		}
+	}
+	for _, s := range scores {
+		c.ranker.ranking.Set(s)
 	}
 }

@@ -19,8 +19,9 @@ const sweepMin = 1024
 type nodeUsage struct {
 	tokens     map[string]*atollpb.TokenUse
 	namespaces map[uint64]*atollpb.NamespaceUse
-	sweepAt    int   // Number of entries at which the next sweep runs.
-	activityAt int64 // The time_ms of the last report whose activity was added to the history.
+	since      time.Time // When the first of these reports arrived.
+	sweepAt    int       // Number of entries at which the next sweep runs.
+	activityAt int64     // The time_ms of the last report whose activity was added to the history.
 }
 
 // of returns the usage of a namespace, or nil if the node has not reported any. u may be nil.
@@ -39,7 +40,7 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 	// A node sends a report again, to another metadata node, if it gets no answer. Its activity must count only once.
 	counts := r.ActivityMs != 0 && (u == nil || u.activityAt != r.TimeMs)
 	if u == nil || r.UsesBegin || last.report.Incarnation != r.Incarnation {
-		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, sweepAt: sweepMin}
+		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, since: now, sweepAt: sweepMin}
 	}
 	if counts {
 		u.activityAt = r.TimeMs

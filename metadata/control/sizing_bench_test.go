@@ -57,6 +57,10 @@ func BenchmarkSizing(b *testing.B) {
 		receive := func(b *testing.B) {
 			var r atollpb.ReportRequest
 			must(b, proto.Unmarshal(messages[next%len(messages)], &r))
+			r.Report.TimeMs += int64(next) // Otherwise the report counts as a repeat, and its usage as unchanged.
+			for _, use := range r.Report.NamespaceUses {
+				use.CommandsPerSecond += uint64(next % 7)
+			}
 			_, err := c.HandleReport(b.Context(), &r)
 			must(b, err)
 			next++
@@ -66,6 +70,14 @@ func BenchmarkSizing(b *testing.B) {
 		}
 		b.Logf("bytes: %d in a report of %d namespaces, %d more of heap for all nodes' reports", len(messages[len(messages)-1]), active, heapBytes()-before)
 		measure(b, fmt.Sprint("report of ", active), receive)
+		c.localByPressure(&atollpb.PressureQuery{Limit: 50})
+		measure(b, fmt.Sprint("all nodes' reports of ", active, " and the ranking"), func(b *testing.B) {
+			for range messages {
+				receive(b)
+			}
+			c.localByPressure(&atollpb.PressureQuery{Limit: 50})
+		})
+		c.maintainRanking(time.Now().Add(rankingIdleMax)) // discards the ranking
 	}
 	measure(b, "controller pass", func(b *testing.B) { c.step(b.Context(), term) })
 }
@@ -83,7 +95,7 @@ func measure(b *testing.B, name string, f func(*testing.B)) {
 	})
 }
 
-func must(b *testing.B, err error) {
+func must(b testing.TB, err error) {
 	if err != nil {
 		b.Helper()
 		b.Fatal(err)
@@ -99,7 +111,7 @@ func heapBytes() int64 {
 }
 
 // sizingLeader returns the Controller of a new cluster of one voter, and its term. The Controller doesn't run.
-func sizingLeader(b *testing.B) (*Controller, uint64) {
+func sizingLeader(b testing.TB) (*Controller, uint64) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(b, err)
 	dir, log := b.TempDir(), slog.New(slog.DiscardHandler)
@@ -191,11 +203,12 @@ func sizingReport(s *raftfsm.State, node *atollpb.Node, active []uint64) *atollp
 		NodeId: node.Id, Incarnation: node.Incarnation, ClusterAddr: node.ClusterAddr, FormatVersion: rpc.FormatNewest, ViewRevision: s.Revision(),
 		State: atollpb.NodeState_NODE_STATE_SERVING, Written: &atollpb.Position{HistoryId: s.GroupOf(node.Id).HistoryId, Epoch: 1, Index: index},
 		SyncedIndex: index, CommitIndex: index, AppliedIndex: index, Keys: 1e8, Bytes: 1e11, TimeMs: time.Now().UnixMilli(),
-		Disk: &atollpb.DiskUse{CapacityBytes: 1e12, FreeBytes: 8e11},
+		Disk: &atollpb.DiskUse{CapacityBytes: 1e12, FreeBytes: 8e11}, ActivityMs: 1000,
 	}
 	for _, id := range active {
 		r.NamespaceUses = append(r.NamespaceUses, &atollpb.NamespaceUse{
 			NamespaceId: id, Keys: 1e5, Bytes: 1e8, Connections: 5, CommandsPerSecond: 100, InBytesPerSecond: 1e4, OutBytesPerSecond: 1e4,
+			Activity: &atollpb.NamespaceActivity{Commands: 100, ExecutionNs: 1e6, Hits: 80, Misses: 10},
 		})
 		for t := range s.Tokens(id) {
 			r.TokenUses = append(r.TokenUses, &atollpb.TokenUse{TokenId: t.Id, LastUsedMs: r.TimeMs, Connections: 5})

@@ -16,8 +16,11 @@ import (
 const (
 	// LimitedWindow is how long a namespace comes first after a hard limit has refused or delayed one of its commands.
 	LimitedWindow = 5 * time.Minute
-	// overSoftPercent is the least nearness to a hard limit that a namespace above a soft limit counts as having.
+	// A namespace above a soft limit is ranked as if it used at least overSoftPercent of a hard limit.
 	overSoftPercent = 80
+	// From fullPercent of a hard limit on, a namespace is a candidate for the diagnosis. Its own threshold is 99%; one
+	// less allows for rounding.
+	fullPercent = 98
 )
 
 // Use is what one node has reported about a namespace.
@@ -27,44 +30,43 @@ type Use struct {
 	ClockMs       int64 // The present time on the node's clock, in Unix milliseconds.
 }
 
-// Score is the pressure on a namespace.
+// Score is the pressure on a namespace. Set Namespace, and then call Add with each node's report.
 type Score struct {
 	Namespace *atollpb.Namespace
 	// The criteria of the order, the most important first.
-	limited, percent, commands, bytes uint64
+	limited  uint64 // 1 if a command was refused or delayed within LimitedWindow.
+	percent  uint64 // The highest use of any hard limit.
+	commands uint64 // Per second, on all nodes.
+	bytes    uint64 // The size on the primary.
 	// Some node, which need not be live or the primary, has reported a recent refusal or a hard limit that is reached.
 	recent, full bool
 }
 
-// Of combines the nodes' reports about a namespace.
-func Of(n *atollpb.Namespace, uses []Use) Score {
-	s, l := Score{Namespace: n}, n.GetLimits()
-	for _, u := range uses {
-		recent := u.LimitedMs != 0 && u.ClockMs-u.LimitedMs < LimitedWindow.Milliseconds()
-		size := max(percent(u.Keys, l.GetKeys()), percent(u.Bytes, l.GetBytes()))
-		if n.Eviction.Evicts() { // A cache is meant to be full.
-			size = 0
-		}
-		connections := percent(uint64(u.Connections), l.GetConnections())
-		// The diagnosis calls 99% full. One less allows for rounding.
-		s.recent, s.full = s.recent || recent, s.full || max(size, connections) >= 98
-		if !u.Live {
-			continue
-		}
-		if recent {
-			s.limited = 1
-		}
-		if u.Primary {
-			s.percent, s.bytes = max(s.percent, size), u.Bytes
-		}
-		if len(u.OverSoft) > 0 {
-			s.percent = max(s.percent, overSoftPercent)
-		}
-		s.percent = max(s.percent, connections, percent(u.CommandsPerSecond, l.GetCommandsPerSecond()),
-			percent(u.InBytesPerSecond, l.GetInBytesPerSecond()), percent(u.OutBytesPerSecond, l.GetOutBytesPerSecond()))
-		s.commands += u.CommandsPerSecond
+// Add includes one node's report about the namespace in the score.
+func (s *Score) Add(u Use) {
+	l := s.Namespace.GetLimits()
+	recent := u.LimitedMs != 0 && u.ClockMs-u.LimitedMs < LimitedWindow.Milliseconds()
+	size := max(percent(u.Keys, l.GetKeys()), percent(u.Bytes, l.GetBytes()))
+	if s.Namespace.Eviction.Evicts() { // A cache is meant to be full.
+		size = 0
 	}
-	return s
+	connections := percent(uint64(u.Connections), l.GetConnections())
+	s.recent, s.full = s.recent || recent, s.full || max(size, connections) >= fullPercent
+	if !u.Live {
+		return
+	}
+	if recent {
+		s.limited = 1
+	}
+	if u.Primary {
+		s.percent, s.bytes = max(s.percent, size), u.Bytes
+	}
+	if len(u.OverSoft) > 0 {
+		s.percent = max(s.percent, overSoftPercent)
+	}
+	s.percent = max(s.percent, connections, percent(u.CommandsPerSecond, l.GetCommandsPerSecond()),
+		percent(u.InBytesPerSecond, l.GetInBytesPerSecond()), percent(u.OutBytesPerSecond, l.GetOutBytesPerSecond()))
+	s.commands += u.CommandsPerSecond
 }
 
 func percent(use uint64, l *atollpb.Limit) uint64 {
@@ -108,13 +110,13 @@ func (r *Ranking) Remove(id uint64) {
 	delete(r.full, id)
 }
 
-// Set replaces a namespace's score.
-func (r *Ranking) Set(s Score) {
+// Set replaces a namespace's score. The caller must not change s afterwards.
+func (r *Ranking) Set(s *Score) {
 	id := s.Namespace.Id
 	r.Remove(id)
 	if !s.isZero() {
-		r.byID[id] = &s
-		r.order.ReplaceOrInsert(&s, struct{}{})
+		r.byID[id] = s
+		r.order.ReplaceOrInsert(s, struct{}{})
 	}
 	if s.recent {
 		r.recent[id] = true

@@ -11,7 +11,9 @@ func TestRanking(t *testing.T) {
 	r := NewRanking()
 	set := func(id uint64, live bool, clockMs int64, use *atollpb.NamespaceUse) {
 		n := &atollpb.Namespace{Id: id, Limits: &atollpb.Limits{Connections: &atollpb.Limit{Hard: 10}}}
-		r.Set(Of(n, []Use{{NamespaceUse: use, Live: live, Primary: true, ClockMs: clockMs}}))
+		s := &Score{Namespace: n}
+		s.Add(Use{NamespaceUse: use, Live: live, Primary: true, ClockMs: clockMs})
+		r.Set(s)
 	}
 	everything := func(*atollpb.Namespace) bool { return true }
 	check := func(wantTop, wantAtLimit []uint64) {
