@@ -144,6 +144,9 @@ func reportJSON(r control.Report) *adminapi.NodeReport {
 			FreeBytes: d.FreeBytes, CapacityBytes: d.CapacityBytes,
 		}
 	}
+	if b := r.Backup; b.GetTends() && b.LastMs != 0 {
+		out.LastBackupAt = new(timeOf(b.LastMs))
+	}
 	if r.RestoreWindowMs != 0 {
 		out.RestoreWindowStart = new(timeOf(r.RestoreWindowMs))
 	}

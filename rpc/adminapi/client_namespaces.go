@@ -97,6 +97,12 @@ func (c *Client) Tokens(ctx context.Context, name string) ([]Token, error) {
 	})
 }
 
+// TokenPage returns at most limit tokens of a namespace, beginning after the given id.
+func (c *Client) TokenPage(ctx context.Context, name, after string, limit int) (TokenList, error) {
+	q := withoutEmpty(map[string]string{"after": after, "limit": numeral(uint64(limit))})
+	return call[TokenList](ctx, c, http.MethodGet, namespace(name).then("/tokens?"+q.Encode()), nil)
+}
+
 // AllTokens returns the tokens of all namespaces. If the caller is an admin, they include their hashes.
 func (c *Client) AllTokens(ctx context.Context) ([]Token, error) {
 	return pages(at("/v1/tokens"), func(to target) ([]Token, string, error) {

@@ -108,6 +108,11 @@ func (c *Client) Moves(ctx context.Context, opts ...Option) ([]Move, error) {
 	})
 }
 
+// MovePage returns the first of those moves, at most limit.
+func (c *Client) MovePage(ctx context.Context, limit int) (MoveList, error) {
+	return call[MoveList](ctx, c, http.MethodGet, at("/v1/moves?limit="+numeral(uint64(limit))), nil)
+}
+
 // AssignNamespace makes a group the owner of a namespace that no group serves, and discards the other groups' copies.
 func (c *Client) AssignNamespace(ctx context.Context, name string, in AssignNamespace, opts ...Option) (AssignedNamespace, error) {
 	return call[AssignedNamespace](ctx, c, http.MethodPost, namespace(name).then("/assign"), in, opts...)

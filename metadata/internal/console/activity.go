@@ -18,7 +18,8 @@ const chartWidth, chartHeight = 600, 100
 // chart is one measure of a namespace's history, ready for an SVG element.
 type chart struct {
 	Title      string
-	Latest     string // The newest value. It is empty if there is none.
+	Known      bool   // The hour has at least one value.
+	Latest     string // The present value. It is empty if there is none.
 	Highest    string
 	Top        string // The value at the upper edge.
 	Line, Area string // SVG path data.
@@ -100,6 +101,9 @@ func (m measure) draw(h adminapi.History) chart {
 		runs[len(runs)-1] = append(runs[len(runs)-1], sample{at, value})
 		c.Latest, highest, previous = m.format(value), max(highest, value), at
 		values[(at+step-1)/step] = c.Latest
+	}
+	if c.Known = len(runs) > 0; span-previous > 2*step {
+		c.Latest = ""
 	}
 	top := m.top(highest)
 	x := func(s sample) float64 { return chartWidth * float64(s.at) / float64(span) }

@@ -55,9 +55,11 @@ func scheduleBackups(r *request) *form {
 		},
 	}
 	counts := []string{"keep_last", "keep_daily", "keep_weekly"}
+	var present section[adminapi.Backups]
 	f.load = func() error {
 		// The form must work while the present destination doesn't, so an error only leaves it empty.
-		if s := loadSection(r, r.api.Backups).Value.Schedule; s != nil {
+		present = loadSection(r, r.api.Backups)
+		if s := present.Value.Schedule; s != nil {
 			f.field("place").Value, f.field("every_ms").Value = s.Place, units.FormatDuration(time.Duration(s.EveryMs)*time.Millisecond)
 			for i, n := range []int{s.KeepLast, s.KeepDaily, s.KeepWeekly} {
 				f.field(counts[i]).Value = strconv.Itoa(n)
@@ -86,6 +88,11 @@ func scheduleBackups(r *request) *form {
 			*to = &n
 		}
 		in.KeepLast = *cmp.Or(keepLast, new(0))
+		if mayDeleteBackups(present, in) {
+			if err := f.confirmLate(r, "backups", "backups beyond these counts will be deleted from the destination"); err != nil {
+				return err
+			}
+		}
 		scheduled, err := r.api.ScheduleBackups(r.Context(), in, f.options()...)
 		if err != nil {
 			return err
@@ -93,6 +100,16 @@ func scheduleBackups(r *request) *form {
 		return r.done(f.Cancel, scheduled.Change, "The schedule is saved.")
 	}
 	return f
+}
+
+// mayDeleteBackups reports whether a new schedule lowers a count of backups to keep. While the present schedule is unknown,
+// any count may be lower.
+func mayDeleteBackups(present section[adminapi.Backups], in adminapi.ScheduleBackups) bool {
+	s := present.Value.Schedule
+	if s == nil {
+		return present.Err != nil && (in.KeepLast != 0 || in.KeepDaily != nil || in.KeepWeekly != nil)
+	}
+	return cmp.Or(in.KeepLast, s.KeepLast) < s.KeepLast || *cmp.Or(in.KeepDaily, &s.KeepDaily) < s.KeepDaily || *cmp.Or(in.KeepWeekly, &s.KeepWeekly) < s.KeepWeekly
 }
 
 func runBackup(r *request) *form {

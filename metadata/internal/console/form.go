@@ -71,6 +71,22 @@ func (f *form) requireName(name string) {
 	f.Confirm, f.Fields = name, append(f.Fields, &field{Name: "confirm", Label: "Type " + adminapi.Escape(name) + " to confirm"})
 }
 
+// confirmLate is for a change that is destructive only with certain values. Unless the user has typed the name, it adds the
+// field for that and returns an error with the reason.
+func (f *form) confirmLate(r *request, name, reason string) error {
+	if r.confirmedBy(name) {
+		return nil
+	}
+	f.requireName(name)
+	return invalid("confirm", errors.New(reason))
+}
+
+// confirmedBy reports whether the user has typed this name to confirm a change.
+func (r *request) confirmedBy(name string) bool {
+	typed := strings.TrimSpace(r.PostFormValue("confirm"))
+	return typed == name || typed == adminapi.Escape(name)
+}
+
 // value returns a submitted field without surrounding spaces.
 func (f *form) value(name string) string { return strings.TrimSpace(f.field(name).Value) }
 
@@ -104,9 +120,6 @@ func (f *form) serve(r *request, failure error) error {
 	r.Title, f.Action = f.Title, r.here()
 	if f.Confirm != "" {
 		f.requireName(f.Confirm)
-	}
-	if err := r.parseForm(); err != nil {
-		return err
 	}
 	f.NamespaceID = r.formNamespaceID()
 	if failure == nil && f.load != nil {
@@ -146,8 +159,8 @@ func (f *form) post(r *request, failure error) error {
 	if err := cmp.Or(failure, r.checkSameNamespace()); err != nil {
 		return err
 	}
-	if f.Confirm != "" && f.value("confirm") != f.Confirm {
-		return invalid("confirm", errors.New("this is not the same name, so nothing was changed"))
+	if f.Confirm != "" && !r.confirmedBy(f.Confirm) {
+		return invalid("confirm", fmt.Errorf("this is not the name %s, so nothing was changed", f.Confirm))
 	}
 	return f.submit()
 }

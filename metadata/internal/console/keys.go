@@ -1,11 +1,8 @@
 package console
 
 import (
-	"fmt"
 	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -124,85 +121,4 @@ func listLargestKeys(r *request) error {
 	r.Title = "Largest keys"
 	render(r, http.StatusOK, "largest_keys", largestKeysPage{keyTable{largest.Keys, r.namespaceURL("keys", "value"), q.DB}, largest.Sampled, largest.Total})
 	return nil
-}
-
-// scanPage shows the progress of counting or deleting keys. Its form requests the next steps, and the script submits it.
-type scanPage struct {
-	adminapi.KeyQuery
-	Count    uint64 // The keys that were counted or deleted so far.
-	Deleting bool
-	Action   string // The URL of the next steps. It is empty if the scan is complete.
-	Err      error
-}
-
-// scan advances a count or a deletion by a bounded number of steps.
-func (p *scanPage) scan(step func(adminapi.KeyQuery) (adminapi.KeyCount, error)) (complete bool) {
-	for range stepsPerRequest {
-		var got adminapi.KeyCount
-		if got, p.Err = step(p.KeyQuery); p.Err != nil {
-			return false
-		}
-		if p.Count, p.After = p.Count+got.Count, got.Next; p.After == "" {
-			return true
-		}
-	}
-	return false
-}
-
-func (r *request) scanPage() (page scanPage, err error) {
-	if page.KeyQuery, err = r.keyQuery(); err != nil {
-		return page, err
-	}
-	page.Type = ""
-	page.Count, err = r.number("count", 64)
-	return page, err
-}
-
-func countKeys(r *request) error {
-	page, err := r.scanPage()
-	if err != nil {
-		return err
-	}
-	if !page.scan(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) { return r.api.CountKeys(r.Context(), r.Name, q) }) {
-		page.Action = r.namespaceURL("keys", "count")
-	}
-	r.Title = "Count keys"
-	render(r, statusOf(page.Err), "scan", page)
-	return nil
-}
-
-// deleteKeys asks to confirm the deletion of the keys that countKeys has counted, and then takes its steps.
-func deleteKeys(r *request) *form {
-	q := r.URL.Query()
-	db := q.Get("db")
-	f := &form{
-		Title: "Delete keys by prefix", Button: "Delete keys", Confirm: r.Name,
-		Cancel: r.namespaceURL("keys") + query(url.Values{}, "db", db, "prefix", q.Get("prefix")),
-	}
-	var page scanPage
-	f.load = func() (err error) {
-		if page, err = r.scanPage(); err != nil {
-			return err
-		}
-		counted, err := strconv.ParseUint(q.Get("counted"), 10, 64)
-		if err != nil || page.Prefix == "" {
-			return problem(http.StatusBadRequest, "Search for a prefix and count its keys first.")
-		}
-		f.Effects = []string{
-			fmt.Sprintf("Every key of database %d that begins with “%s” is deleted, whatever its type. The count has found %s.", page.DB, adminapi.Escape(adminapi.Unescape(page.Prefix)), plural(counted, "key")),
-			"Many keys take several steps, so keep this page open. Only a restore to an earlier moment brings them back.",
-		}
-		return nil
-	}
-	f.submit = func() error {
-		page.Deleting, page.Action = true, r.here()
-		if page.scan(func(q adminapi.KeyQuery) (adminapi.KeyCount, error) {
-			return r.api.DeleteKeys(r.Context(), r.Name, adminapi.DeleteKeys{DB: q.DB, Prefix: q.Prefix, After: q.After})
-		}) {
-			return r.done(f.Cancel, adminapi.Change{}, "Deleted %s.", plural(page.Count, "key"))
-		}
-		render(r, statusOf(page.Err), "scan", page)
-		return nil
-	}
-	return f
 }

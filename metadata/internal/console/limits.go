@@ -114,25 +114,26 @@ func changeLimits(r *request) *form {
 			}
 			in.Limits[kind.Name] = &adminapi.SetLimit{Hard: hard, Soft: soft}
 		}
-		if deletesKeys(*r.Namespace, in) && strings.TrimSpace(r.PostFormValue("confirm")) != r.Name {
-			f.requireName(r.Name)
-			return invalid("confirm", errors.New("the namespace is above these limits, so saving them deletes keys"))
+		if mayDeleteKeys(*r.Namespace, in) {
+			if err := f.confirmLate(r, r.Name, "saving these limits deletes keys, if the namespace is above them"); err != nil {
+				return err
+			}
 		}
 		return f.updateNamespace(r, in, "The limits are saved.")
 	}
 	return f
 }
 
-// deletesKeys reports whether a change of limits and eviction policy makes a namespace evict keys that it would
-// otherwise keep for now.
-func deletesKeys(n adminapi.Namespace, in adminapi.UpdateNamespace) bool {
+// mayDeleteKeys reports whether a change of limits and eviction policy can make a namespace evict keys that it would
+// otherwise keep for now. While its usage is unknown, any such limit can.
+func mayDeleteKeys(n adminapi.Namespace, in adminapi.UpdateNamespace) bool {
 	if in.Eviction == adminapi.NoEviction {
 		return false
 	}
 	return slices.ContainsFunc(limitUses(n), func(use limitUse) bool {
 		hard := in.Limits[use.Name].Hard
 		changed := n.Eviction == "" || hard != n.Limits[use.Name].Hard
-		return (use.Name == "bytes" || use.Name == "keys") && changed && hard > 0 && use.used != nil && *use.used > hard
+		return (use.Name == "bytes" || use.Name == "keys") && changed && hard > 0 && (use.used == nil || *use.used > hard)
 	})
 }
 

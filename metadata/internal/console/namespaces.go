@@ -81,10 +81,10 @@ func createNamespace(r *request) *form {
 			return err
 		}
 		created, err := r.api.CreateNamespace(r.Context(), in, f.options()...)
-		if err == nil {
-			showSecret(r, "Namespace created", created.Namespace, *created.Token, created.Change)
+		if err != nil {
+			return err
 		}
-		return err
+		return showFirstToken(r, "Namespace created", created)
 	}
 	return f
 }
@@ -109,12 +109,21 @@ func undeleteNamespace(r *request) *form {
 	}
 	f.submit = func() error {
 		created, err := r.api.UndeleteNamespace(r.Context(), id, adminapi.Undelete{Name: f.value("name"), Token: &adminapi.CreateToken{}}, f.options()...)
-		if err == nil {
-			showSecret(r, "Namespace undeleted", created.Namespace, *created.Token, created.Change)
+		if err != nil {
+			return err
 		}
-		return err
+		return showFirstToken(r, "Namespace undeleted", created)
 	}
 	return f
+}
+
+// showFirstToken shows the token that came with a namespace. The reply to a repeated request may lack it.
+func showFirstToken(r *request, title string, created adminapi.CreatedNamespace) error {
+	if created.Token == nil {
+		return r.done(r.console.url("namespaces", created.Namespace.Name, "tokens"), created.Change, "%s. Its first token can't be shown again, so create another one.", title)
+	}
+	showSecret(r, title, created.Namespace, *created.Token, created.Change)
+	return nil
 }
 
 func labelsField() *field {

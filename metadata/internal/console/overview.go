@@ -2,7 +2,9 @@ package console
 
 import (
 	"context"
+	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -21,17 +23,16 @@ type overviewPage struct {
 	Diagnosis  section[adminapi.Diagnosis]
 	Cluster    section[adminapi.Cluster]
 	Groups     section[groupsSummary]
-	Backups    section[adminapi.Backups]
-	Moves      section[[]adminapi.Move]
+	Moves      section[adminapi.MoveList]
 	Namespaces section[adminapi.NamespaceList]
-	MoreMoves  int
 }
 
 // groupsSummary holds the totals of all groups, and one page of them in detail.
 type groupsSummary struct {
 	Nodes, LiveNodes int
-	Keys, Bytes      uint64 // On the primaries that are live.
-	Partial          bool   // Some primary is not.
+	Keys, Bytes      uint64    // On the primaries that are live.
+	Partial          bool      // Some primary is not.
+	LastBackup       time.Time // The oldest of the groups' newest backups. It is zero if some group has reported none.
 	Page             []groupRow
 	Next             string // The URL of the next page.
 }
@@ -51,12 +52,11 @@ func overview(r *request) error {
 	var all sync.WaitGroup
 	all.Go(func() { page.Diagnosis = loadSection(r, r.api.Problems) })
 	all.Go(func() { page.Cluster = loadSection(r, r.api.Cluster) })
-	all.Go(func() { page.Backups = loadSection(r, r.api.Backups) })
 	all.Go(func() {
 		page.Groups = loadSection(r, func(ctx context.Context) (groupsSummary, error) { return loadGroups(ctx, r, uint32(after)) })
 	})
 	all.Go(func() {
-		page.Moves = loadSection(r, func(ctx context.Context) ([]adminapi.Move, error) { return r.api.Moves(ctx) })
+		page.Moves = loadSection(r, func(ctx context.Context) (adminapi.MoveList, error) { return r.api.MovePage(ctx, movesShown) })
 	})
 	all.Go(func() {
 		page.Namespaces = loadSection(r, func(ctx context.Context) (adminapi.NamespaceList, error) {
@@ -64,9 +64,6 @@ func overview(r *request) error {
 		})
 	})
 	all.Wait()
-	if moves := page.Moves.Value; len(moves) > movesShown {
-		page.Moves.Value, page.MoreMoves = moves[:movesShown], len(moves)-movesShown
-	}
 	r.Title, r.Live = "Overview", true
 	render(r, http.StatusOK, "overview", page)
 	return nil
@@ -90,6 +87,7 @@ func loadGroups(ctx context.Context, r *request, after uint32) (groupsSummary, e
 			sum.Partial = true
 		}
 	}
+	sum.LastBackup = lastBackup(list.Nodes)
 	groups, err := r.api.Groups(ctx)
 	for _, g := range groups.Groups {
 		if g.ID <= after {
@@ -111,15 +109,21 @@ func (groupRow) DiskUsed(d *adminapi.DiskUse) uint64 {
 	return d.CapacityBytes - min(d.FreeBytes, d.CapacityBytes)
 }
 
-// LastBackup returns the time since which every group has a backup. It is zero if some group has none.
-func (p overviewPage) LastBackup() time.Time {
-	oldest := p.Backups.Value.State.LastAt
-	for _, g := range p.Backups.Value.Groups {
-		if g.LastAt.Before(oldest) {
-			oldest = g.LastAt
+// lastBackup returns the time since which every group has a backup. It uses the nodes' reports, because the list of backups
+// would read the destination at every refresh.
+func lastBackup(nodes []adminapi.Node) time.Time {
+	newest := map[uint32]time.Time{} // By group.
+	for _, n := range nodes {
+		at := newest[n.Group]
+		if n.Report != nil && n.Report.LastBackupAt != nil && n.Report.LastBackupAt.After(at) {
+			at = *n.Report.LastBackupAt
 		}
+		newest[n.Group] = at
 	}
-	return oldest
+	if len(newest) == 0 {
+		return time.Time{}
+	}
+	return slices.MinFunc(slices.Collect(maps.Values(newest)), time.Time.Compare)
 }
 
 // NamespaceCount returns the number of namespaces, formatted.

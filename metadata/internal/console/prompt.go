@@ -21,9 +21,6 @@ type promptPage struct {
 
 // showPrompt shows the prompt, and runs a submitted command. The script moves the outcome into the page's transcript.
 func showPrompt(r *request, failure error) error {
-	if err := r.parseForm(); err != nil {
-		return err
-	}
 	page := promptPage{DB: r.FormValue("db"), NamespaceID: r.formNamespaceID()}
 	if r.Method == http.MethodPost {
 		page.Err = page.run(r, failure)
@@ -44,13 +41,13 @@ func (p *promptPage) run(r *request, failure error) error {
 	if line == "" {
 		return failure
 	}
-	name := strings.ToUpper(strings.Trim(strings.Fields(line)[0], `"'`))
+	name := strings.ToUpper(adminapi.Unescape(strings.NewReplacer(`"`, "", "'", "").Replace(strings.Fields(line)[0])))
 	p.Ran, p.Line = line, line
 	switch name {
 	case "AUTH", "HELLO": // Their arguments may contain a token.
 		p.Ran, p.Line = name+" …", ""
 	case "FLUSHALL", "FLUSHDB":
-		if p.Confirm = strings.TrimSpace(r.PostFormValue("confirm")) != r.Name; p.Confirm {
+		if p.Confirm = !r.confirmedBy(r.Name); p.Confirm {
 			failure = cmp.Or[error](failure, problem(http.StatusUnprocessableEntity, "%s deletes all keys at once. Type the namespace's name to confirm.", name))
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -26,10 +27,7 @@ func showRecovery(r *request) error {
 		page.Flushes = loadSection(r, func(ctx context.Context) (adminapi.FlushedData, error) { return r.api.Flushes(ctx, r.Name) })
 	})
 	all.Go(func() {
-		page.Restores = loadSection(r, func(ctx context.Context) ([]adminapi.Restore, error) {
-			list, err := r.api.GroupRestores(ctx, r.Namespace.Group)
-			return slices.DeleteFunc(list.Restores, func(x adminapi.Restore) bool { return x.Namespace != r.Namespace.Name && x.Into != r.Namespace.Name }), err
-		})
+		page.Restores = loadSection(r, func(ctx context.Context) ([]adminapi.Restore, error) { return restoresOf(ctx, r) })
 	})
 	page.Earliest = loadSection(r, func(ctx context.Context) (*time.Time, error) {
 		primary, err := primaryOf(ctx, r.api, r.Namespace.Group)
@@ -44,6 +42,12 @@ func showRecovery(r *request) error {
 	return nil
 }
 
+// restoresOf returns the restores from or into the page's namespace.
+func restoresOf(ctx context.Context, r *request) ([]adminapi.Restore, error) {
+	list, err := r.api.GroupRestores(ctx, r.Namespace.Group)
+	return slices.DeleteFunc(list.Restores, func(x adminapi.Restore) bool { return x.Namespace != r.Namespace.Name && x.Into != r.Namespace.Name }), err
+}
+
 func restoreNamespace(r *request) *form {
 	f := &form{
 		Title: "Restore to a moment", Button: "Start restore", Confirm: r.Name, Cancel: r.namespaceURL("recovery"),
@@ -54,8 +58,12 @@ func restoreNamespace(r *request) *form {
 		Fields: []*field{
 			{Name: "at", Label: "Moment", Example: "15 minutes ago", Help: "How long ago, or a time such as 2030-01-02 09:30:00. Times without a zone are in UTC."},
 			{Name: "only", Label: "Key pattern", Example: "all keys", Help: "Such as user:*", Half: true},
-			{Name: "into", Label: "Target namespace", Example: "this one", Help: "A new or empty namespace.", Half: true},
+			{Name: "into", Label: "Target namespace", Example: "this one", Help: "A new or empty one, unless you give a pattern.", Half: true},
 		},
+	}
+	// With a pattern, the target needn't be empty. The name to type is that of the namespace whose keys are overwritten.
+	if into := strings.TrimSpace(r.PostFormValue("into")); into != "" && strings.TrimSpace(r.PostFormValue("only")) != "" {
+		f.Confirm = into
 	}
 	f.submit = func() error {
 		at, err := units.ParseTime(f.value("at"), f.submittedAt(r).UTC())
@@ -75,6 +83,13 @@ func stopRestore(r *request) *form {
 	f := &form{
 		Title: "Stop the restore", Button: "Stop the restore", Cancel: r.namespaceURL("recovery"),
 		Effects: []string{"The namespace stays as it was. If the restore has a key pattern, the keys that it has written remain."},
+	}
+	f.load = func() error {
+		restores, err := restoresOf(r.Context(), r)
+		if err == nil && !slices.ContainsFunc(restores, func(x adminapi.Restore) bool { return x.ID == r.PathValue("id") }) {
+			return problem(http.StatusNotFound, "This namespace has no such restore.")
+		}
+		return err
 	}
 	f.submit = func() error {
 		restore, err := r.api.StopRestore(r.Context(), r.PathValue("id"))

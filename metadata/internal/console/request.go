@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/url"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"time"
@@ -79,17 +81,24 @@ func (r *request) client(token string) *adminapi.Client {
 }
 
 func (r *request) transport() handlerTransport {
-	return handlerTransport{r.console.config.API, r.RemoteAddr}
+	return handlerTransport{r.console.config.API, r.console.config.Log, r.RemoteAddr}
 }
 
 // handlerTransport is an http.RoundTripper that calls a handler in this process.
 type handlerTransport struct {
 	handler    http.Handler
+	log        *slog.Logger
 	remoteAddr string // The browser's address, for the audit log and the delay after wrong tokens.
 }
 
 // RoundTrip implements http.RoundTripper.
-func (t handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+func (t handlerTransport) RoundTrip(r *http.Request) (_ *http.Response, err error) {
+	defer func() { // Pages call the API from goroutines of their own, where net/http can't keep a panic from ending the process.
+		if p := recover(); p != nil {
+			t.log.Error("an API call of the console panicked", "path", r.URL.Path, "panic", p, "stack", string(debug.Stack()))
+			err = problem(http.StatusInternalServerError, "The request has failed unexpectedly. See this node's log.")
+		}
+	}()
 	r = r.Clone(r.Context())
 	r.RemoteAddr = t.remoteAddr
 	if r.Body == nil {

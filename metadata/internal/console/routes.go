@@ -97,7 +97,10 @@ func (route Route) serve(r *request) {
 	err := r.authorize(route.Operation)
 	switch {
 	case route.accept != nil && (err == nil || r.Method == http.MethodPost):
-		err = route.accept(r, err)
+		failure := err
+		if err = r.parseForm(); err == nil {
+			err = route.accept(r, failure)
+		}
 	case statusOf(err) == http.StatusForbidden && r.URL.Path == "/" && r.Caller != nil: // A tenant's home is its namespace.
 		r.redirect(r.console.url("namespaces", r.Caller.Token.Namespace))
 		return

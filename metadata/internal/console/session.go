@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"net/http"
 	"path"
+	"strings"
 	"time"
 )
 
@@ -75,7 +76,8 @@ func setCookie[T session | notice](r *request, name string, value T, life time.D
 	http.SetCookie(r.w, &http.Cookie{
 		Name: c.namePrefix + name, Value: base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plain, []byte(name))),
 		Path: path.Clean(r.console.url()), MaxAge: int(life.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		Secure: r.TLS != nil || r.console.external.Scheme == "https",
+		// A browser that bypasses the proxy over plain HTTP would drop a secure cookie.
+		Secure: r.TLS != nil || r.console.external.Scheme == "https" && !strings.HasPrefix(r.Header.Get("Origin"), "http:"),
 	})
 	return nil
 }

@@ -25,10 +25,7 @@ type signInPage struct {
 // showSignIn shows the sign-in form, or follows a sign-in link.
 func showSignIn(r *request) {
 	page := signInPage{Next: r.FormValue("next"), Code: r.FormValue("code")}
-	// Another site could sign the user in with a token of its choice, and a preview of the link would use it up. So the
-	// link is followed at once only if it was opened from outside the browser, and otherwise needs a click.
-	site := r.Header.Get("Sec-Fetch-Site") // Browsers leave it out over plain HTTP, except to loopback addresses.
-	if page.Code != "" && r.Method == http.MethodGet && (site == "none" || site == "" && r.Referer() == "") && r.Header.Get("Sec-Purpose") == "" {
+	if page.Code != "" && r.openedByUser() {
 		signIn(r)
 		return
 	}
@@ -40,6 +37,13 @@ func showSignIn(r *request) {
 	}
 	r.frame = frame{Title: "Sign in"}
 	render(r, http.StatusOK, "sign_in", page)
+}
+
+// openedByUser reports whether a link was opened from outside the browser. Any other sign-in link needs a click, because another
+// site could sign the user in with a token of its choice, and a preview of the link would use it up. Browsers don't say where
+// a request comes from over plain HTTP, except to loopback addresses.
+func (r *request) openedByUser() bool {
+	return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Site") == "none" && r.Header.Get("Sec-Purpose") == ""
 }
 
 // signIn begins a session with a token, or with the code of a sign-in link.

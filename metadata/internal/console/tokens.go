@@ -21,19 +21,13 @@ type tokensPage struct {
 }
 
 func listTokens(r *request) error {
-	tokens, err := r.api.Tokens(r.Context(), r.Name)
+	list, err := r.api.TokenPage(r.Context(), r.Name, r.FormValue("after"), tokensPerPage)
 	if err != nil {
 		return err
 	}
-	page := tokensPage{Now: r.console.config.Now()}
-	for _, t := range tokens {
-		if len(page.Tokens) == tokensPerPage {
-			page.Next = r.here("after", page.Tokens[tokensPerPage-1].ID)
-			break
-		}
-		if t.ID > r.FormValue("after") {
-			page.Tokens = append(page.Tokens, t)
-		}
+	page := tokensPage{Tokens: list.Tokens, Now: r.console.config.Now()}
+	if list.Next != "" {
+		page.Next = r.here("after", list.Next)
 	}
 	r.Title, r.Live = "Tokens", true
 	render(r, http.StatusOK, "tokens", page)

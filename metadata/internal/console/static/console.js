@@ -4,6 +4,8 @@
 
 const REFRESH_MS = 5000;
 const REQUEST_MS = 20000;
+const STEP_MS = 150; // Between the steps of a scan, which keeps it within a tenant's rate of API requests.
+const RETRY_MS = 1000;
 const byId = id => document.getElementById(id);
 const say = text => { if (byId("connection").textContent !== text) byId("connection").textContent = text; };
 
@@ -41,8 +43,9 @@ if (byId("main").hasAttribute("data-refresh")) {
     const stale = byId("failure") ? "" : ` This page shows the state at ${loadedAt.toLocaleTimeString()}.`;
     try {
       const page = await load(location.href), selection = getSelection();
-      if (failureOf(page)) return say(stale && failureOf(page) + stale);
-      if (byId("failure")) return location.reload();
+      // An error page is loaded again as a whole, once the page works or its error has changed.
+      if (byId("failure")) return failureOf(page) === failureOf(document) ? say("") : location.reload();
+      if (failureOf(page)) return say(failureOf(page) + stale);
       for (const old of document.querySelectorAll("[data-live]")) {
         const fresh = page.getElementById(old.id);
         if (fresh && (selection.isCollapsed || !selection.containsNode(old, true))) replace(old, fresh);
@@ -105,6 +108,8 @@ document.addEventListener("pointerout", readChart);
   for (let form; (form = document.querySelector("form[data-continue]"));) {
     const button = form.querySelector("button"), fields = new URLSearchParams(new FormData(form));
     button.disabled = true;
+    await new Promise(resolve => setTimeout(resolve, form.dataset.continue === "later" ? RETRY_MS : STEP_MS));
+    if (stopped) return location.assign(byId("stop").href);
     try {
       const page = await (form.method === "post" ? load(form.action, { method: "POST", body: fields }) : load(`${form.action}?${fields}`));
       if (stopped) return location.assign(byId("stop").href);
