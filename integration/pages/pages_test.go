@@ -79,6 +79,7 @@ func masked(s string) string {
 	for _, m := range []struct{ pattern, with string }{
 		{`atoll_[0-9A-Za-z]{40}`, "SECRET"},
 		{`tok_[0-9a-z]{26}`, "TOKEN"},
+		{`code=[0-9A-Z]{26}`, "code=CODE"},
 		{`node-[0-9a-z]{10}`, "NODE"},
 		{`atollj_[0-9A-Za-z_-]+`, "INVITATION"},
 		{`\b(?:[0-9a-f]{16}){1,4}\b`, "ID"},
