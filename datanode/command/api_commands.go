@@ -38,8 +38,8 @@ func (c *command) allowedInAPI() bool {
 // displayName returns a command's name as it is typed, such as CLIENT LIST.
 func (c *command) displayName() string { return strings.ToUpper(strings.ReplaceAll(c.full, "|", " ")) }
 
-// lookUp returns the command or subcommand that args name, or nil.
-func (a *apiSession) lookUp(args [][]byte) *command {
+// commandOf returns the command or subcommand that args name, or nil.
+func (a *apiSession) commandOf(args [][]byte) *command {
 	c := candidate{ex: a.ex, session: a.s, args: args}
 	checkKnown(&c)
 	return c.cmd
@@ -61,7 +61,7 @@ func (a *apiSession) runLine(split func([]byte) ([]string, bool)) ([]byte, *apiP
 	for i := range parts {
 		args[i] = []byte(parts[i])
 	}
-	cmd := a.lookUp(args)
+	cmd := a.commandOf(args)
 	switch {
 	case a.r.GetOp() == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND && cmd == nil:
 		return encodeResult(adminapi.CommandHelp{}), nil

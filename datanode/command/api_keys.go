@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// mustCall is like call, but returns an error reply as a problem.
-func (a *apiSession) mustCall(args [][]byte) ([]byte, *apiProblem) {
+// callOrProblem is like call, but returns an error reply as a problem.
+func (a *apiSession) callOrProblem(args [][]byte) ([]byte, *apiProblem) {
 	out, p := a.call(args)
 	if p != nil || out[0] != '-' {
 		return out, p
@@ -42,7 +42,7 @@ func (a *apiSession) browse(args [][]byte, read func(*Ctx, *browse.Reader) ([]by
 		c.Out.Bulk(result)
 	})
 	a.s.fixedCommand = &cmd
-	_, p = a.mustCall(args)
+	_, p = a.callOrProblem(args)
 	a.s.fixedCommand = nil
 	switch {
 	case p != nil:
@@ -102,7 +102,7 @@ func (a *apiSession) deleteKeys() ([]byte, *apiProblem) {
 	// never complete a step.
 	a.s.prepaid = true
 	a.ex.chargeScriptCost(a.s, ScriptCost{Commands: 1, InBytes: uint64(argumentsSize(names, 0))})
-	out, p := a.mustCall(words("UNLINK", names...))
+	out, p := a.callOrProblem(words("UNLINK", names...))
 	if p != nil {
 		return nil, p
 	}

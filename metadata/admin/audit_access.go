@@ -34,8 +34,8 @@ func (a *api) recordAccess(ctx context.Context, n *atollpb.Namespace, what strin
 	key := accessKey{c.tokenID, n.Id, what}
 	record, first := a.audited.join(key, a.Now())
 	if first {
-		// Other requests may be waiting for this record, so it must not fail because this client has gone. Propose has
-		// its own timeout.
+		// Concurrent requests share this proposal, so a disconnect of this client must not cancel it. Propose has its own
+		// timeout.
 		_, err := a.Consensus.Propose(context.WithoutCancel(ctx), &raftfsm.RecordAccess{NamespaceID: n.Id, What: what}, a.options(ctx, ChangeParams{}))
 		a.audited.finish(key, record, err)
 	}

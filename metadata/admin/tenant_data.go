@@ -100,15 +100,19 @@ type runCommandInput struct {
 }
 
 // runCommand first asks the data node for the command's name, because the audit record must precede the command and
-// must not contain text that the caller has chosen.
+// must not contain text that the caller has chosen. A tenant's commands are not audited, so they skip that step.
 func (a *api) runCommand(ctx context.Context, in *runCommandInput) (*reply[adminapi.Reply], error) {
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_NAME_COMMAND, Db: in.Body.DB, Subject: []byte(in.Body.Command)}
-	named, err := access[adminapi.CommandHelp](ctx, a, in.Name, "", r)
-	if err != nil {
-		return nil, err
+	var name string
+	if !callerOf(ctx).isTenant() {
+		named, err := access[adminapi.CommandHelp](ctx, a, in.Name, "", r)
+		if err != nil {
+			return nil, err
+		}
+		name = named.Body.Name
 	}
 	r.Op, r.MayWrite = atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, mayWrite(ctx)
-	return access[adminapi.Reply](ctx, a, in.Name, "run "+cmp.Or(named.Body.Name, "unknown command"), r)
+	return access[adminapi.Reply](ctx, a, in.Name, "run "+cmp.Or(name, "unknown command"), r)
 }
 
 func (a *api) listCommands(ctx context.Context, in *NamespaceInput) (*reply[adminapi.CommandList], error) {
