@@ -15,7 +15,8 @@ const introduction = "The admin API manages an Atoll cluster: its namespaces (te
 	"Each metadata node accepts 50 requests a second from a tenant, in bursts of up to 200, and 16 at once.\n\n" +
 	"**Consistency.** A successful reply to a change means that a majority of the metadata nodes has it, and that later reads see it. " +
 	"With `wait=applied` the reply also waits for the live data nodes, and names those that lag.\n\n" +
-	"**Retries.** A request that is repeated with the same `Idempotency-Key` takes effect once.\n\n" +
+	"**Retries.** A request that is repeated with the same `Idempotency-Key` takes effect once. " +
+	"The operations `run-command` and `delete-keys` refuse that header, because a retry runs them again.\n\n" +
 	"**Errors** are problem details (RFC 9457) whose `type` ends in a stable code. " +
 	"Only the code `indeterminate` leaves open whether the change was made.\n\n" +
 	"**Lists** come in pages: pass a page's `next` as `after` to get the following page."

@@ -29,7 +29,19 @@ func (a *api) registerTenantData(h huma.API) {
 func registerAccess[I, O any](h huma.API, method, path, id, summary string, f func(context.Context, *I) (*O, error)) {
 	op := operation(method, "/v1/namespaces/{name}"+path, id, summary)
 	op.Errors = append(op.Errors, http.StatusConflict, http.StatusTooManyRequests)
+	if method != http.MethodGet {
+		op.Middlewares = append(op.Middlewares, refuseIdempotencyKey)
+	}
 	huma.Register(h, op, f)
+}
+
+// refuseIdempotencyKey rejects the header, because data nodes don't remember requests: a retry would run again.
+func refuseIdempotencyKey(ctx huma.Context, next func(huma.Context)) {
+	if ctx.Header(adminapi.IdempotencyKey) != "" {
+		refuse(ctx, refuseAt("header."+adminapi.IdempotencyKey, "this operation takes none, because a retry runs it again"))
+		return
+	}
+	next(ctx)
 }
 
 // auditReadKeys is the audit log's description of every request that shows keys or values.

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -120,5 +122,19 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 	}
 	if admitted[8] != 8 || admitted[2] != 96 || admitted[0] != 96 {
 		t.Errorf("admitted %v", admitted)
+	}
+}
+
+func TestDataChangesRefuseIdempotencyKey(t *testing.T) {
+	w := newWorld(t)
+	for path, body := range map[string]string{"commands": `{"command":"INCR n"}`, "keys/delete": `{"prefix":"a"}`} {
+		r, out := httptest.NewRequest(http.MethodPost, "http://localhost/v1/namespaces/default/"+path, strings.NewReader(body)), httptest.NewRecorder()
+		r.Header.Set("Authorization", "Bearer "+adminSecret)
+		r.Header.Set("Content-Type", "application/json")
+		r.Header.Set(adminapi.IdempotencyKey, strings.Repeat("k", 20))
+		w.handlerWith(w, nil).ServeHTTP(out, r)
+		if out.Code/100 != 4 || !strings.Contains(out.Body.String(), "a retry runs it again") {
+			t.Errorf("%s: %d %s", path, out.Code, out.Body)
+		}
 	}
 }

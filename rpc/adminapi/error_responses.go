@@ -37,7 +37,7 @@ const (
 	CodeTooLarge       = "too_large"   // Nothing was changed.
 	CodeUnavailable    = "unavailable" // Nothing was changed.
 	// CodeIndeterminate means that the change may or may not have been applied. A retry with the same Idempotency-Key
-	// is safe.
+	// is safe. RunCommand and DeleteKeys take no key: check their outcome before a retry.
 	CodeIndeterminate = "indeterminate"
 )
 
@@ -77,7 +77,7 @@ func (p *Problem) Error() string {
 }
 
 // ErrMaybe matches the errors after which it is unknown whether the change was applied. A retry with the same
-// Idempotency-Key is safe.
+// Idempotency-Key is safe. RunCommand and DeleteKeys take no key: check their outcome before a retry.
 var ErrMaybe = errors.New("the change may or may not have been made")
 
 // Is supports errors.Is. A problem matches any *Problem of the same type, and matches ErrMaybe if its code is
