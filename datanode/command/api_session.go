@@ -21,9 +21,9 @@ import (
 // which differs from the other internal sessions in these ways:
 //
 //   - Its grant is read-only or read-write in the namespace, whichever namespace the caller's token belongs to. The
-//     grant names that token only for the audit of flushes. It must never be renewed by the token or sent to another
-//     node, because an admin's token would yield an admin's grant. So the session only runs on the owner's primary, and
-//     admitAPI checks it before each batch.
+//     grant names that token only to check that it is still valid, and for the audit of flushes. It must never be
+//     renewed by the token or sent to another node, because an admin's token would yield an admin's grant. So the
+//     session only runs on the owner's primary, and admitAPI checks it before each batch.
 //   - It counts towards the namespace's usage and rates like a client, though not as a connection.
 //   - It waits at most apiWait for the view, a pause, a move or a change of the primary.
 
@@ -161,6 +161,9 @@ func (e *Executor) admitAPI(s *Session, handle StoreHandle, err error) StoreHand
 	}
 	if s.apiRefusal = e.checkAPI(handle, id); s.apiRefusal == nil && handle.View().Namespace(id).Suspended {
 		s.apiRefusal = &apiProblem{adminapi.CodePrecondition, "the namespace is suspended: resume it first"}
+	}
+	if _, valid := handle.View().TokenGrant(s.auth.grant.TokenID, e.env.Clock().UnixMilli()); s.apiRefusal == nil && !valid { // P3
+		s.apiRefusal = &apiProblem{adminapi.CodeUnauthorized, "the token is revoked or expired"}
 	}
 	if s.apiRefusal != nil {
 		handle.Release()

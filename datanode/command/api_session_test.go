@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"encoding/base64"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -112,7 +113,7 @@ func TestBrowsingIsNoAccessForEviction(t *testing.T) {
 	b.Do(t, s, "SET", "k", "v")
 	before := b.Do(t, s, "OBJECT", "FREQ", "k")
 	for range 200 {
-		b.Executor.Access(t.Context(), &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, Subject: []byte("k")}, nil)
+		b.Executor.Access(t.Context(), &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("k")}, nil)
 	}
 	browsed := b.Do(t, s, "OBJECT", "FREQ", "k")
 	for range 200 {
@@ -140,7 +141,7 @@ func FuzzBrowseCursor(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, tag byte, position string) {
 		r := &atollpb.AccessRequest{
-			Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, Subject: []byte(strconv.Itoa(int(tag % 128 % 9))),
+			Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte(strconv.Itoa(int(tag % 128 % 9))),
 			After: base64.RawURLEncoding.EncodeToString(append([]byte{tag}, position...)),
 		}
 		if r.Subject[0] == '0' {
@@ -150,4 +151,12 @@ func FuzzBrowseCursor(f *testing.F) {
 			t.Error(got)
 		}
 	})
+}
+
+func TestP3APIRequestStopsAtARevocation(t *testing.T) {
+	b, f := commandtest.New(t), commandtest.FullView(1000)
+	f.Tokens = slices.DeleteFunc(f.Tokens, func(token *atollpb.Token) bool { return token.Id == "t-admin" })
+	if got := runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() { b.Install(t, f) }); got != adminapi.CodeUnauthorized {
+		t.Error(got)
+	}
 }
