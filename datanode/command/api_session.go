@@ -127,6 +127,11 @@ func (a *apiSession) open() *apiProblem {
 			}
 			a.ex.applyGrant(a.s, handle.View(), g)
 			a.s.Out.ChargeTo(a.s.Memory())
+			if a.s.ns.ignoreSelect {
+				a.s.DB = 0
+			} else if a.s.DB != 0 && a.s.apiInClusterMode() {
+				return &apiProblem{adminapi.CodeInvalid, "db: a namespace in cluster mode has only database 0"}
+			}
 			return nil
 		}
 		handle.Release()
@@ -136,6 +141,21 @@ func (a *apiSession) open() *apiProblem {
 			return unavailable("the data node lags behind the metadata service")
 		}
 	}
+}
+
+// apiInClusterMode reports whether the session serves the admin API in a namespace that is in cluster mode. Such a
+// session is never redirected, but has only database 0.
+func (s *Session) apiInClusterMode() bool {
+	return s.isAPI && s.auth.view.Namespace(s.auth.grant.NamespaceID).ClusterMode
+}
+
+// shownAddr returns the client's address for the slow log and MONITOR. Tenants read both, and must not learn the
+// address of an admin who uses the API.
+func (s *Session) shownAddr() string {
+	if s.isAPI {
+		return "api:0"
+	}
+	return s.Peer.Remote
 }
 
 // checkAPI returns a problem unless this node is the primary of the group that owns the namespace.

@@ -160,3 +160,31 @@ func TestP3APIRequestStopsAtARevocation(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestAPIUsesOnlyReachableDatabases(t *testing.T) {
+	for _, clusterMode := range []bool{false, true} {
+		b, f := commandtest.New(t), commandtest.FullView(1000)
+		f.Namespaces[1].ClusterMode, f.Namespaces[1].IgnoreSelect = clusterMode, !clusterMode
+		b.Install(t, f)
+		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Db: 3}
+		set := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"SET", "k", "v"}, true })
+		got := runForAPI(t.Context(), b, commandtest.AID, true, "GET k", func() {})
+		if (set.ProblemCode == adminapi.CodeInvalid) != clusterMode || strings.Contains(got, `"v"`) == clusterMode {
+			t.Errorf("cluster mode %t: SET in database 3 gives %v, and GET in database 0 gives %s", clusterMode, set, got)
+		}
+		for _, line := range []string{"MOVE k 1", "SWAPDB 0 1", "COPY k k DB 1"} {
+			if got := runForAPI(t.Context(), b, commandtest.AID, true, line, func() {}); !strings.Contains(got, `"error"`) {
+				t.Errorf("cluster mode %t: %s gives %s", clusterMode, line, got)
+			}
+		}
+	}
+}
+
+func TestSlowLogHidesAPICallers(t *testing.T) {
+	b := commandtest.New(t)
+	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "slowlog-log-slower-than", "0")
+	runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() {})
+	if got := b.Do(t, b.Session(t, commandtest.AWriteSecret), "SLOWLOG", "GET"); strings.Contains(got, "192.0.2.9") || !strings.Contains(got, "api:0") {
+		t.Error(got)
+	}
+}

@@ -205,7 +205,7 @@ func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 // monitorLine formats a command for a MONITOR client with the permissions g. For admins, the namespace's name precedes
 // the client's address.
 func monitorLine(s *Session, g *tenant.Grant, cmd *monitored) []byte {
-	addr := s.Peer.Remote
+	addr := s.shownAddr()
 	switch {
 	case cmd.scripted:
 		addr = "lua"

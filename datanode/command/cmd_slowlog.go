@@ -185,7 +185,7 @@ func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time
 	}
 	now := e.env.Clock()
 	if us, keep := e.tunables.slowMicros.Load(), e.tunables.slowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
-		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, cmd: cmd, addr: s.Peer.Remote, name: s.Name()}
+		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, cmd: cmd, addr: s.shownAddr(), name: s.Name()}
 		for a := range slowShown.of(cmd, args) {
 			entry.args = append(entry.args, string(a))
 		}
