@@ -23,10 +23,10 @@ func (a *apiSession) callOrProblem(args [][]byte) ([]byte, *apiProblem) {
 		return nil, &apiProblem{adminapi.CodeForbidden, text}
 	case "LIMIT":
 		return nil, &apiProblem{adminapi.CodeTooMuch, "a limit was reached: " + text}
-	case "NSREADONLY":
-		return nil, &apiProblem{adminapi.CodePrecondition, text}
+	case "TRYAGAIN", "LOADING", "BUSY", "NOREPLICAS", "READONLY":
+		return nil, &apiProblem{adminapi.CodeUnavailable, text}
 	}
-	return nil, &apiProblem{adminapi.CodeUnavailable, text}
+	return nil, &apiProblem{adminapi.CodePrecondition, text} // A retry won't help, for example with damaged data.
 }
 
 // browse calls read in place of the function of a read command. That command determines the locks, and is what the

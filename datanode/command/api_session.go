@@ -215,13 +215,16 @@ func (a *apiSession) call(args [][]byte) ([]byte, *apiProblem) {
 	case out[0] != '-':
 		return out, nil
 	}
-	switch text := Error(refusalText(out)); text {
-	case errLimitCalls, errLimitIn, errLimitOut:
+	switch text, cmd := Error(refusalText(out)), a.commandOf(args); {
+	case text == errMaybe:
+		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have happened: check before you repeat it"}
+	case text == errReplyLost:
+		return nil, &apiProblem{adminapi.CodeIndeterminate, "the reply is too large to return, and the command may have been executed: check before you repeat it"}
+	case cmd != nil && cmd.Flags&family.FlagScript != 0: // A script can write and then return any error text (P8).
+	case text == errLimitCalls, text == errLimitIn, text == errLimitOut:
 		rate, _, _ := strings.Cut(strings.TrimPrefix(string(text), "LIMIT "), ":")
 		return nil, &apiProblem{adminapi.CodeTooMuch, "the namespace has reached its limit of " + rate + ": nothing has happened; try again"}
-	case errMaybe, errReplyLost:
-		return nil, &apiProblem{adminapi.CodeIndeterminate, "the change may or may not have happened: check before you repeat it"}
-	case errReplyLarge:
+	case text == errReplyLarge:
 		return fmt.Appendf(nil, "-LIMIT reply: it is larger than %d MiB, nothing was written; ask for a part\r\n", apiReplyBytesMax>>20), nil
 	}
 	return out, nil

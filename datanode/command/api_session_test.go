@@ -188,3 +188,12 @@ func TestSlowLogHidesAPICallers(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestP8ScriptCannotFakeARefusal(t *testing.T) {
+	const script = `redis.call('SET', 'k', 'v') return {err = 'LIMIT commands per second: the command was not executed; try again later or have the limit raised'}`
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true}
+	got := commandtest.New(t).Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"EVAL", script, "0"}, true })
+	if got.ProblemCode != "" || !strings.Contains(string(got.Result), "LIMIT") {
+		t.Error(got)
+	}
+}
