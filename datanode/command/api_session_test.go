@@ -6,7 +6,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -194,6 +196,19 @@ func TestP8ScriptCannotFakeARefusal(t *testing.T) {
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true}
 	got := commandtest.New(t).Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"EVAL", script, "0"}, true })
 	if got.ProblemCode != "" || !strings.Contains(string(got.Result), "LIMIT") {
+		t.Error(got)
+	}
+}
+
+func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
+	var passed atomic.Int64
+	start := time.Now()
+	b := commandtest.NewClocked(t, func() time.Time { return start.Add(time.Duration(passed.Load())) })
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "EVAL", "for i = 1, 1100 do redis.call('SET', 'k' .. i, 'v', 'EX', 100) end", "0")
+	passed.Store(int64(time.Hour))
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
+	if got := b.Executor.Access(t.Context(), r, nil); !strings.HasPrefix(string(got.Result), `{"count":0,"next":`) {
 		t.Error(got)
 	}
 }

@@ -37,7 +37,12 @@ type KeyBounds struct {
 	// Loose lets the scan skip key ranges that are known to hold only tombstones. The scan still returns every key that
 	// exists for its whole duration, but may miss a key that is created concurrently.
 	Loose bool
+	// Expired includes the keys that have expired but are not yet deleted, so that the caller can bound its work.
+	Expired bool
 }
+
+// Expired reports whether a row has expired at the transaction's time.
+func (tx *Tx) Expired(r *Row) bool { return r.expired(tx.now) }
 
 // Keys yields the unexpired keys of a database in order, with their rows. Unless the transaction is exclusive, other
 // transactions may write concurrently. All scans of the transaction then see the store as it was at its first scan.
@@ -61,7 +66,7 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		for k, v := range rows {
 			var r Row
 			r.mustDecode(v)
-			if !r.expired(tx.now) && !yield(k[n:], r) {
+			if (b.Expired || !r.expired(tx.now)) && !yield(k[n:], r) {
 				break
 			}
 		}

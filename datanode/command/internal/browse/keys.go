@@ -59,16 +59,16 @@ func (r *Reader) describe(key []byte, row *store.Row) adminapi.Key {
 	return k
 }
 
-// scan visits keys in order until visit returns false, or it has visited keysMax keys or bytesMax bytes. It returns
-// the first key that it has not visited, or nil at the end.
+// scan visits keys in order until visit returns false, or it has examined keysMax keys or bytesMax bytes. Expired
+// keys are examined but not visited. It returns the first key that it has not visited, or nil at the end.
 func (r *Reader) scan(from, prefix []byte, keysMax, bytesMax int, visit func(key []byte, row *store.Row) bool) (next []byte) {
 	more := true
-	for key, row := range r.Space.Tx.Keys(r.Space.DB, store.KeyBounds{From: from, Prefix: prefix, Loose: true}) {
+	for key, row := range r.Space.Tx.Keys(r.Space.DB, store.KeyBounds{From: from, Prefix: prefix, Loose: true, Expired: true}) {
 		if !more {
 			return bytes.Clone(key)
 		}
 		keysMax, bytesMax = keysMax-1, bytesMax-len(key)-len(row.Data)
-		more = visit(key, &row) && keysMax > 0 && bytesMax > 0
+		more = (r.Space.Tx.Expired(&row) || visit(key, &row)) && keysMax > 0 && bytesMax > 0
 	}
 	return nil
 }
