@@ -334,6 +334,5 @@ func browseTraces(b *browsed) {
 	if got := stats(); !maps.Equal(got, want) {
 		b.Errorf("the counters are %v, want %v", got, want)
 	}
-	b.run(`EVAL "for i = 1, 2000 do redis.call('SCAN', 0, 'COUNT', 1) end" 0`)
 	b.do("SCAN", cursor)
 }

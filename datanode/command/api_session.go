@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -34,12 +33,6 @@ const (
 	// metadata node, which has a limit of its own.
 	apiRequestsMax = 16
 )
-
-// apiState is what the requests of the admin API share.
-type apiState struct {
-	cursors     cursorTables // Of the commands that callers run.
-	longCursors browse.Cursors
-}
 
 // apiProblem is the failure of a request, with an error code of the admin API.
 type apiProblem struct{ code, text string }

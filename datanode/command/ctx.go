@@ -92,14 +92,8 @@ func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 // Gone reports whether the connection has ended.
 func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
 
-// Cursors returns the scan cursors of the session's namespace. Those of the admin API are separate, so that they never
-// evict a client's.
-func (c *Ctx) Cursors() *family.Cursors {
-	if c.Session.isAPI {
-		return c.ex.api.cursors.of(c.Session.auth.grant.NamespaceID)
-	}
-	return c.ex.cursors.of(c.Session.auth.grant.NamespaceID)
-}
+// Cursors returns the scan cursors of the session's namespace.
+func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.auth.grant.NamespaceID) }
 
 // ReplyBytes returns the client-memory setting, which is the upper bound for the size of a reply.
 func (c *Ctx) ReplyBytes() int64 { return c.ex.Edge().MemoryBytes.Load() }

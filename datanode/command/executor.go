@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/browse"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/script"
@@ -40,7 +41,7 @@ type Executor struct {
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables
-	api               apiState
+	longCursors       browse.Cursors
 	eviction          evictionState
 	blocked           atomic.Int64  // The number of sessions that are blocked on keys.
 	firstRevision     atomic.Uint64 // The revision of the first view that FollowMoves has seen.

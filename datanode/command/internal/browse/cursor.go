@@ -42,10 +42,23 @@ func (c *Cursors) add(namespace uint64, position []byte) []byte {
 	defer c.mu.Unlock()
 	c.list, c.bytes = append(c.list, storedPosition{namespace, hash, position}), c.bytes+len(position)
 	for c.bytes > storedBytesMax && len(c.list) > 1 {
-		c.bytes -= len(c.list[0].position)
-		c.list[0], c.list = storedPosition{}, c.list[1:]
+		c.evict()
 	}
 	return hash[:]
+}
+
+// evict drops the oldest position of the namespace that stores the most bytes, so that a tenant with many cursors
+// evicts its own.
+func (c *Cursors) evict() {
+	sizes, largest := map[uint64]int{}, c.list[0].namespace
+	for _, p := range c.list {
+		if sizes[p.namespace] += len(p.position); sizes[p.namespace] > sizes[largest] {
+			largest = p.namespace
+		}
+	}
+	i := slices.IndexFunc(c.list, func(p storedPosition) bool { return p.namespace == largest })
+	c.bytes -= len(c.list[i].position)
+	c.list = slices.Delete(c.list, i, i+1)
 }
 
 func (c *Cursors) find(namespace uint64, hash []byte) ([]byte, error) {
