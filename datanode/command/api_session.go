@@ -1,6 +1,7 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -29,8 +30,8 @@ import (
 const (
 	apiWait          = 3 * time.Second
 	apiReplyBytesMax = 32 << 20 // The size of a command's reply before it is cut.
-	// apiRequestsMax limits a namespace's concurrent requests on this node. A script can outlast the request of the
-	// metadata node, which has a limit of its own.
+	// apiRequestsMax limits a namespace's concurrent requests on this node, separately for its tenant and for other
+	// callers. A script can outlast the request of the metadata node, which has a limit of its own.
 	apiRequestsMax = 16
 )
 
@@ -68,9 +69,12 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	if p := a.open(); p != nil {
 		return nil, p
 	}
-	requests := &a.s.ns.state.apiRequests
+	requests := &a.s.ns.state.apiRequests[0]
+	if g, _ := a.s.auth.view.TokenGrant(a.r.GetTokenId(), 0); g.Admin() || g.NamespaceID != a.r.GetNamespaceId() {
+		requests = &a.s.ns.state.apiRequests[1]
+	}
 	defer requests.Add(-1)
-	if requests.Add(1) > apiRequestsMax {
+	if requests.Add(1) > apiRequestsMax && !a.exempt() {
 		return nil, &apiProblem{adminapi.CodeTooMuch, fmt.Sprintf("the namespace already has %d requests in progress: nothing has happened", apiRequestsMax)}
 	}
 	switch op := a.r.GetOp(); op {
@@ -86,6 +90,16 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 		return encodeResult(a.slowLog(op == atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS)), nil
 	}
 	return nil, &apiProblem{adminapi.CodeUpgradePending, "the data node doesn't support this request: upgrade it first"}
+}
+
+// exempt reports whether the request is needed to find and stop slow scripts, and may therefore exceed apiRequestsMax.
+// None of these requests waits for a script.
+func (a *apiSession) exempt() bool {
+	if op := a.r.GetOp(); op != atollpb.AccessOp_ACCESS_OP_RUN_COMMAND {
+		return op == atollpb.AccessOp_ACCESS_OP_NAME_COMMAND || op == atollpb.AccessOp_ACCESS_OP_SLOWLOG || op == atollpb.AccessOp_ACCESS_OP_SLOWLOG_ARGUMENTS
+	}
+	line := bytes.TrimSpace(a.r.GetSubject())
+	return is(line, "script kill") || is(line, "function kill")
 }
 
 // encodeResult encodes a record of package adminapi.

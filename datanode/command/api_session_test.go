@@ -212,3 +212,24 @@ func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestBusyTenantLeavesRoomInTheAPI(t *testing.T) {
+	b := commandtest.New(t)
+	var nest func(depth int, token, line string)
+	nest = func(depth int, token, line string) {
+		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: token, MayWrite: true, Subject: []byte(line)}
+		got := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+			if depth < 16 {
+				nest(depth+1, token, line)
+			} else if depth == 16 {
+				nest(17, token, "SCRIPT KILL")
+				nest(17, "t-admin", "PING")
+			}
+			return strings.Fields(line), true
+		})
+		if got.ProblemCode != "" {
+			t.Errorf("%s of %s: %v", line, token, got)
+		}
+	}
+	nest(1, "t-a-rw", "PING")
+}

@@ -25,9 +25,9 @@ type namespaceState struct {
 	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
 
 	blocked     blockedClients
-	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
-	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
-	apiRequests atomic.Int64 // The number of requests of the admin API that are in progress.
+	delayed     atomic.Int64    // The number of sessions that wait for anything other than keys.
+	proxies     atomic.Int64    // The number of connections that this node hands off, or has handed off, to the owner.
+	apiRequests [2]atomic.Int64 // The requests of the admin API that are in progress: of the tenant, and of other callers.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
 	long        longScripts

@@ -30,31 +30,42 @@ const (
 
 // accessSlots counts the requests for namespaces' data that are in progress.
 type accessSlots struct {
-	mu          sync.Mutex
-	total       int
-	byNamespace map[uint64]int
+	mu      sync.Mutex
+	total   int
+	byOwner map[slotOwner]int
 }
 
-func (s *accessSlots) acquire(namespace uint64) bool {
+// slotOwner separates a tenant's requests from those of admins, so that the tenant can't lock them out.
+type slotOwner struct {
+	namespace uint64
+	isTenant  bool
+}
+
+// hasSlot reports whether one more request may start, given the requests in progress in total and of the same owner.
+func hasSlot(total, own, ownMax int) bool {
+	return total < dataRequestsMax && own < ownMax && (total < dataRequestsBusy || own < busyRequestsMax)
+}
+
+func (s *accessSlots) acquire(owner slotOwner) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n := s.byNamespace[namespace]; s.total == dataRequestsMax || n == namespaceRequestsMax || s.total >= dataRequestsBusy && n >= busyRequestsMax {
+	if !hasSlot(s.total, s.byOwner[owner], namespaceRequestsMax) {
 		return false
 	}
-	if s.byNamespace == nil {
-		s.byNamespace = map[uint64]int{}
+	if s.byOwner == nil {
+		s.byOwner = map[slotOwner]int{}
 	}
 	s.total++
-	s.byNamespace[namespace]++
+	s.byOwner[owner]++
 	return true
 }
 
-func (s *accessSlots) release(namespace uint64) {
+func (s *accessSlots) release(owner slotOwner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.total--
-	if s.byNamespace[namespace]--; s.byNamespace[namespace] == 0 {
-		delete(s.byNamespace, namespace)
+	if s.byOwner[owner]--; s.byOwner[owner] == 0 {
+		delete(s.byOwner, owner)
 	}
 }
 
@@ -69,11 +80,12 @@ func access[T any](ctx context.Context, a *api, name, audit string, r *atollpb.A
 	if state.Format() < 3 {
 		return nil, newProblem(adminapi.CodeUpgradePending, "keys, commands and the slow log are available once every node is upgraded")
 	}
-	if !a.access.acquire(n.Id) {
+	owner := slotOwner{n.Id, callerOf(ctx).isTenant()}
+	if !a.access.acquire(owner) {
 		return nil, newProblem(adminapi.CodeTooMuch, "too many requests for data are in progress (at most %d for a namespace, and %d in total): nothing has happened",
 			namespaceRequestsMax, dataRequestsMax)
 	}
-	defer a.access.release(n.Id)
+	defer a.access.release(owner)
 	if audit != "" {
 		if err := a.recordAccess(ctx, n, audit); err != nil {
 			return nil, err

@@ -115,7 +115,7 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 	admitted := map[int]int{} // The number of namespaces by their number of requests.
 	for namespace := range uint64(200) {
 		n := 0
-		for slots.acquire(namespace) {
+		for slots.acquire(slotOwner{namespace: namespace}) {
 			n++
 		}
 		admitted[n]++

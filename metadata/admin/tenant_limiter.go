@@ -15,9 +15,9 @@ import (
 const (
 	tenantRequestsPerSecond = 50
 	tenantBurst             = 200
-	tenantInFlightMax       = 16     // requests of one tenant
-	tenantsInFlightMax      = 256    // requests of all tenants; each may hold a request body and a reply in memory
-	tenantsTrackedMax       = 10_000 // tenants that have a request in flight or a bucket that is not full
+	tenantInFlightMax       = 16              // requests of one tenant
+	tenantsInFlightMax      = dataRequestsMax // requests of all tenants; each may hold a request body and a reply in memory
+	tenantsTrackedMax       = 10_000          // tenants that have a request in flight or a bucket that is not full
 	tenantSweepEvery        = time.Second
 )
 
@@ -55,6 +55,9 @@ func (l *tenantLimiter) admit(token *atollpb.Token, now time.Time) (*tenantLoad,
 	}
 	if load.inFlight >= tenantInFlightMax {
 		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may have %d API requests in progress at once: nothing has happened; retry in a second", tenantInFlightMax)
+	}
+	if !hasSlot(l.inFlight, load.inFlight, tenantInFlightMax) {
+		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
 	}
 	if !load.bucket.AllowN(now, 1) {
 		return nil, newProblem(adminapi.CodeTooMuch, "a namespace may make %d API requests a second, in bursts of up to %d: nothing has happened; retry in a second",

@@ -159,3 +159,15 @@ func TestP9ManyTenants(t *testing.T) {
 		t.Errorf("a viewer: %v", err)
 	}
 }
+
+func TestP9SlowTenantsLeaveSlots(t *testing.T) {
+	var l tenantLimiter
+	now := time.Now()
+	for id := range uint64(50) {
+		for i := range tenantInFlightMax {
+			if _, err := l.admit(&atollpb.Token{NamespaceId: id, Role: atollpb.Role_ROLE_READ_ONLY}, now); err != nil && i == 0 {
+				t.Fatalf("tenant %d gets no slot: %v", id, err)
+			}
+		}
+	}
+}
