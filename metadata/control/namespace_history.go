@@ -27,6 +27,7 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 	defer c.mu.Unlock()
 	return c.history.Points(time.Now(), history.Query{
 		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.sizeOf(n, g.GetPrimary()),
+		Moved: n.Placement.GetPlacedBy() != 0,
 	})
 }
 

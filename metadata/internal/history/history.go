@@ -187,6 +187,7 @@ type Query struct {
 	Created time.Time
 	Primary string   // The primary of the group that owns the namespace.
 	Members []string // The group's other nodes.
+	Moved   bool     // Another group has owned the namespace before, so the reports of any node count.
 	Size    *Size    // The current size; nil if it is unknown.
 }
 
@@ -200,6 +201,9 @@ func (h *Store) Points(now time.Time, q Query) (out []*atollpb.UsagePoint) {
 		s.before = *q.Size
 	} else {
 		return nil
+	}
+	if q.Moved {
+		q.Members = slices.Collect(maps.Keys(h.nodes))
 	}
 	size, points := s.before, s.points
 	for step := max(s.from, h.step-steps+1); step <= h.step; step++ {

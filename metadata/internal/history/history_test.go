@@ -65,6 +65,21 @@ func TestPoints(t *testing.T) {
 	}
 }
 
+// A namespace keeps its history when it moves to a group whose nodes have only just begun to report.
+func TestMoveToANewGroup(t *testing.T) {
+	h := New(BytesMax)
+	h.Cover(at(0), "former", 30_000)
+	h.Add(at(0), 1, commands(10, 5))
+	h.Cover(at(1), "former", 30_000)
+	h.Cover(at(1), "primary", 1000)
+	h.Add(at(1), 1, commands(10, 5))
+	h.Cover(at(2), "former", 2000)
+	h.Cover(at(2), "primary", 1000)
+	if got, want := show(h, 2, Query{ID: 1, Moved: true}), "0:10/30000:5 1:10/30000:5 2:0/1000:5"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestLeastRecentlyActiveIsDropped(t *testing.T) {
 	h := New(3*seriesBytes - 1)
 	for step, id := range []uint64{1, 2, 1, 3} {
