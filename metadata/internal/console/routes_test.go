@@ -186,7 +186,7 @@ func (c *comparison) compare(u user) (changes []func()) {
 	}
 	refusals := map[string]string{} // The pages of each namespace, with a placeholder for its name.
 	for _, namespace := range namespaces {
-		path := strings.NewReplacer("{name}", namespace, "{id}", c.id, "{$}", "").Replace(c.route.Path) + "?counted=1&key=k&prefix=k"
+		path := strings.NewReplacer("{name}", namespace, "{id}", c.id, "{$}", "").Replace(c.route.Path) + "?key=k&prefix=k"
 		status := c.apiStatus(u, namespace)
 		pages := []*webtest.Page{c.visit(u, status, path, nil)}
 		if c.route.Posts {
