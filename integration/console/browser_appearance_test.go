@@ -56,7 +56,7 @@ func (b *browser) unnamedControls() (faults []string) {
 // checkAppearance checks the present page at desktop and phone width, in both colour schemes.
 func (b *browser) checkAppearance(name string) {
 	b.Helper()
-	for _, width := range []int64{1280, 390} {
+	for _, width := range []int64{390, 1280} {
 		b.do(chromedp.EmulateViewport(width, 800))
 		faults := b.unnamedControls()
 		for _, scheme := range []string{"light", "dark"} {

@@ -22,11 +22,10 @@ import (
 
 const browserProgram = "chromium-headless-shell"
 
-// browserFind is a script function that returns the visible control with a label or a text, or throws. It prefers the
-// page's content to the navigation.
-const browserFind = `(name => {
-	const visible = [...document.querySelectorAll("main :is(a, button, input, select, textarea)"), ...document.querySelectorAll("a, button")]
-		.filter(e => e.checkVisibility());
+// browserFind is a script function that returns the visible control of some kinds that has a label or a text, or throws.
+// It prefers the page's content to the navigation.
+const browserFind = `((kinds, name) => {
+	const visible = [...document.querySelectorAll("main :is(" + kinds + ")"), ...document.querySelectorAll(kinds)].filter(e => e.checkVisibility());
 	const found = visible.find(e => (e.ariaLabel ?? e.labels?.[0]?.textContent ?? e.textContent).trim() === name);
 	if (!found) throw new Error("no control is named " + name);
 	return found;
@@ -127,7 +126,15 @@ func browserQuote(s string) string {
 	return string(quoted)
 }
 
-func browserControl(name string) string { return browserFind + "(" + browserQuote(name) + ")" }
+// browserButton returns a script expression for a link or a button.
+func browserButton(name string) string {
+	return browserFind + `("a, button", ` + browserQuote(name) + ")"
+}
+
+// browserField returns a script expression for a field of a form.
+func browserField(label string) string {
+	return browserFind + `("input, select, textarea", ` + browserQuote(label) + ")"
+}
 
 func (b *browser) pageText() string {
 	text, _ := chromedp.Run(b.ctx, chromedp.Evaluate[string](`location.href + "\n" + document.body.innerText.slice(0, 3000)`)) // Only for messages.
@@ -157,7 +164,7 @@ func (b *browser) open(path string) {
 func (b *browser) follow(names ...string) {
 	b.Helper()
 	for _, name := range names {
-		browserEval[bool](b, browserControl(name)+".click(), window.left = true")
+		browserEval[bool](b, browserButton(name)+".click(), window.left = true")
 		b.await("!window.left")
 	}
 }
@@ -166,13 +173,14 @@ func (b *browser) follow(names ...string) {
 func (b *browser) fill(pairs ...string) {
 	b.Helper()
 	for pair := range slices.Chunk(pairs, 2) {
-		browserEval[string](b, browserControl(pair[0])+".value = "+browserQuote(pair[1]))
+		browserEval[string](b, browserField(pair[0])+".value = "+browserQuote(pair[1]))
 	}
 }
 
-// confirm types a name into the confirmation field of a destructive form, and submits the form.
+// confirm checks the appearance of a destructive form, types a name into its confirmation field, and submits it.
 func (b *browser) confirm(name, button string) {
 	b.Helper()
+	b.checkAppearance(strings.ToLower(strings.ReplaceAll(button, " ", "-")))
 	b.fill("Type "+name+" to confirm", name)
 	b.follow(button)
 }
