@@ -97,7 +97,7 @@ func browserMarkup(b *browserTenant) {
 		check(name)
 	}
 	home := "/namespaces/" + url.PathEscape(name)
-	for _, page := range strings.Fields("/settings /edit /keys /keys/largest /keys/value?key=hash /keys/value?key=stream /keys/value?key=json") {
+	for page := range strings.FieldsSeq("/settings /edit /keys /keys/largest /keys/value?key=hash /keys/value?key=stream /keys/value?key=json") {
 		b.open(home + page)
 		check("<script>alert(1)")
 	}
