@@ -37,7 +37,7 @@ func TestImportCarriesEviction(t *testing.T) {
 		{"an own limit", lru, "ADDR --into NAME --finish", "keys=10", "own limit, with the policy noeviction. To set them: atoll ns update NAME --eviction allkeys-lru --limit bytes=64MiB", notSet},
 		{"a namespace in use", lru, "ADDR --into NAME --finish --replace", "", "not carried over: with --replace", notSet},
 		{"some databases", lru, "ADDR --map 0=NAME --finish", "", "not carried over: they apply to all of its databases", notSet},
-		{"a tenant's token", lru, "ADDR --into NAME --finish --token TOKEN", "", "not carried over: read the namespace's settings", notSet},
+		{"a tenant's token", lru, "ADDR --into NAME --finish --token TOKEN", "", "not carried over: change the namespace's settings: the token's role, read-write", notSet},
 		{"a file", lru, "FILE --into NAME", "", "not carried over: files don't contain them", notSet},
 		{"noeviction", "CONFIG SET maxmemory-policy noeviction", "ADDR --into NAME --finish", "", "not carried over: that limit only protects", notSet},
 		{"more data than the limit", "CONFIG SET maxmemory 12mb maxmemory-policy allkeys-lru", "ADDR --into NAME --finish", "", "would be evicted at once", notSet},

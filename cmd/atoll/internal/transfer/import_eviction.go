@@ -97,7 +97,10 @@ func (m memorySettings) apply(ctx context.Context, f *importFlags, to []*destina
 	}
 	update := adminapi.UpdateNamespace{Eviction: m.policy.Name(), Limits: map[string]*adminapi.SetLimit{"bytes": {Hard: uint64(m.bytes)}}}
 	_, err = d.admin.UpdateNamespace(ctx, d.namespace, update, cli.WithNewKey(), adminapi.WithIfMatch(n.ModifiedRevision), adminapi.WaitApplied(cli.TemporaryWait))
-	return err
+	if err != nil {
+		return fmt.Errorf("change the namespace's settings: %w", err)
+	}
+	return nil
 }
 
 // usedBytes asks a data node for the namespace's size. The admin API's figure can be a few seconds old.
