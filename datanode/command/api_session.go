@@ -69,9 +69,10 @@ func (a *apiSession) serve(split func([]byte) ([]string, bool)) ([]byte, *apiPro
 	if p := a.open(); p != nil {
 		return nil, p
 	}
-	requests := &a.s.ns.state.apiRequests[0]
+	requests := &a.s.ns.state.apiOwnRequests
+	// The time 0 ignores the token's expiry, which admitAPI checks.
 	if g, _ := a.s.auth.view.TokenGrant(a.r.GetTokenId(), 0); g.Admin() || g.NamespaceID != a.r.GetNamespaceId() {
-		requests = &a.s.ns.state.apiRequests[1]
+		requests = &a.s.ns.state.apiOtherRequests
 	}
 	defer requests.Add(-1)
 	if requests.Add(1) > apiRequestsMax && !a.exempt() {
@@ -134,10 +135,8 @@ func (a *apiSession) open() *apiProblem {
 			}
 			a.ex.applyGrant(a.s, handle.View(), g)
 			a.s.Out.ChargeTo(a.s.Memory())
-			if a.s.ns.ignoreSelect {
-				a.s.DB = 0
-			} else if a.s.DB != 0 && a.s.apiInClusterMode() {
-				return &apiProblem{adminapi.CodeInvalid, "db: a namespace in cluster mode has only database 0"}
+			if a.s.DB != 0 && (a.s.ns.ignoreSelect || a.s.apiInClusterMode()) {
+				return &apiProblem{adminapi.CodeInvalid, "db: only database 0 is available while the namespace is in cluster mode or ignores SELECT"}
 			}
 			return nil
 		}

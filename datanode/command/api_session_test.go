@@ -3,6 +3,7 @@ package command_test
 import (
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -171,8 +173,16 @@ func TestAPIUsesOnlyReachableDatabases(t *testing.T) {
 		r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Db: 3}
 		set := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) { return []string{"SET", "k", "v"}, true })
 		got := runForAPI(t.Context(), b, commandtest.AID, true, "GET k", func() {})
-		if (set.ProblemCode == adminapi.CodeInvalid) != clusterMode || strings.Contains(got, `"v"`) == clusterMode {
+		if set.ProblemCode != adminapi.CodeInvalid || strings.Contains(got, `"v"`) {
 			t.Errorf("cluster mode %t: SET in database 3 gives %v, and GET in database 0 gives %s", clusterMode, set, got)
+		}
+		r.Db = 0
+		b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+			return []string{"EVAL", "redis.call('SELECT', 3) redis.call('SET', 'k', 'v')", "0"}, true
+		})
+		r.Op = atollpb.AccessOp_ACCESS_OP_LIST_KEYS
+		if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != "" || strings.Contains(string(got.Result), `"db":3`) {
+			t.Errorf("cluster mode %t: after a script's SELECT: %v", clusterMode, got)
 		}
 		for _, line := range []string{"MOVE k 1", "SWAPDB 0 1", "COPY k k DB 1"} {
 			if got := runForAPI(t.Context(), b, commandtest.AID, true, line, func() {}); !strings.Contains(got, `"error"`) {
@@ -182,11 +192,42 @@ func TestAPIUsesOnlyReachableDatabases(t *testing.T) {
 	}
 }
 
-func TestSlowLogHidesAPICallers(t *testing.T) {
+func TestTenantsDoNotSeeAPICallers(t *testing.T) {
 	b := commandtest.New(t)
+	monitor := b.Session(t, commandtest.AReadSecret)
+	b.Do(t, monitor, "MONITOR")
 	b.Do(t, b.Session(t, commandtest.AdminSecret), "CONFIG", "SET", "slowlog-log-slower-than", "0")
 	runForAPI(t.Context(), b, commandtest.AID, true, "SET k v", func() {})
-	if got := b.Do(t, b.Session(t, commandtest.AWriteSecret), "SLOWLOG", "GET"); strings.Contains(got, "192.0.2.9") || !strings.Contains(got, "api:0") {
+	for _, got := range []string{pushed(monitor), b.Do(t, b.Session(t, commandtest.AWriteSecret), "SLOWLOG", "GET")} {
+		if strings.Contains(got, "192.0.2.9") || !strings.Contains(got, "api:0") {
+			t.Error(got)
+		}
+	}
+}
+
+func TestP8OversizedAPIReplyWritesNothing(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "SETRANGE", "k", "33554432", "v")
+	if got := runForAPI(t.Context(), b, commandtest.AID, true, "GETDEL k", func() {}); !strings.Contains(got, "nothing was written") || b.Do(t, s, "EXISTS", "k") != ":1\r\n" {
+		t.Errorf("a command: %.200s", got)
+	}
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_RUN_COMMAND, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true}
+	got := b.Executor.Access(t.Context(), r, func([]byte) ([]string, bool) {
+		return []string{"EVAL", "redis.call('SET', 'other', 'v') return string.rep('x', 33554433)", "0"}, true
+	})
+	if !strings.Contains(string(got.Result), "LIMIT reply") || b.Do(t, s, "EXISTS", "other") != ":0\r\n" {
+		t.Errorf("a script: %.200s", got)
+	}
+}
+
+// The API's clients retry after the code unavailable, which would never end.
+func TestDamageIsNoTemporaryAPIFailure(t *testing.T) {
+	b := commandtest.New(t)
+	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", "v")
+	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
+	if got := b.Executor.Access(t.Context(), r, nil); got.ProblemCode != adminapi.CodePrecondition || !strings.Contains(got.Problem, "damaged") {
 		t.Error(got)
 	}
 }
@@ -210,6 +251,28 @@ func TestAPIStepIsBoundedOverExpiredKeys(t *testing.T) {
 	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_DELETE_KEYS, NamespaceId: commandtest.AID, TokenId: "t-admin", MayWrite: true, Subject: []byte("k")}
 	if got := b.Executor.Access(t.Context(), r, nil); !strings.HasPrefix(string(got.Result), `{"count":0,"next":`) {
 		t.Error(got)
+	}
+}
+
+func TestAPIPageIsBoundedOverExpiredFields(t *testing.T) {
+	var passed atomic.Int64
+	start := time.Now()
+	b := commandtest.NewClocked(t, func() time.Time { return start.Add(time.Duration(passed.Load())) })
+	s := b.Session(t, commandtest.AWriteSecret)
+	expiring := []string{"HSETEX", "h", "EX", "100", "FIELDS", "11000"}
+	for i := range 11_000 {
+		expiring = append(expiring, strconv.Itoa(i), "v")
+	}
+	b.Pipeline(t, s, expiring, []string{"HSET", "h", "last", "v"})
+	passed.Store(int64(time.Hour))
+	r := &atollpb.AccessRequest{Op: atollpb.AccessOp_ACCESS_OP_GET_KEY, NamespaceId: commandtest.AID, TokenId: "t-admin", Subject: []byte("h")}
+	var first, second adminapi.KeyValue
+	if err := json.Unmarshal(b.Executor.Access(t.Context(), r, nil).Result, &first); err != nil || len(first.Entries) != 0 || first.Next == "" {
+		t.Fatalf("the first page is %+v: %v", first, err)
+	}
+	r.After = first.Next
+	if err := json.Unmarshal(b.Executor.Access(t.Context(), r, nil).Result, &second); err != nil || len(second.Entries) != 1 || second.Next != "" {
+		t.Errorf("the second page is %+v: %v", second, err)
 	}
 }
 

@@ -238,7 +238,7 @@ func (s *Session) selected(arg []byte) (db int, refusal Error) {
 		return 0, ""
 	}
 	db, refusal = family.ParseDB(arg)
-	if s.ns.clusterMode && (db != 0 || refusal == family.ErrDBIndex) {
+	if (s.ns.clusterMode || s.apiInClusterMode()) && (db != 0 || refusal == family.ErrDBIndex) {
 		return 0, "ERR SELECT is not allowed in cluster mode"
 	}
 	return db, refusal

@@ -284,9 +284,17 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 	check(w.err)
 }
 
-// eachTimed calls fn for the unexpired fields after last, with their expiries. It merges the field rows with the expiry
-// rows, which are in the same order.
+// eachTimed calls fn for the unexpired fields after last, with their expiries.
 func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) bool) {
+	h.EachStored(last, func(field, value []byte, ms int64) bool {
+		return ms != 0 && ms <= h.Tx.Now() || fn(field, value, ms)
+	})
+}
+
+// EachStored is like EachBehind, but also passes each field's expiry in Unix milliseconds, or 0, and includes the fields
+// that have expired, so that the caller can bound its work. It merges the field rows with the expiry rows, which are in
+// the same order.
+func (h *Hash) EachStored(last []byte, fn func(field, value []byte, ms int64) bool) {
 	from := h.rowsAfter(last)
 	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
@@ -298,9 +306,7 @@ func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) boo
 		}
 		var ms int64
 		if more && bytes.Equal(of[1:], name) {
-			if ms = h.readTime(at); ms <= h.Tx.Now() {
-				continue
-			}
+			ms = h.readTime(at)
 		}
 		if !fn(h.member(name), value, ms) {
 			return

@@ -509,3 +509,19 @@ func TestRandomKey(t *testing.T) {
 		}
 	})
 }
+
+func TestRandomPositionDoesNotSkipExpiredKeys(t *testing.T) {
+	b, clock := newTimedBench(t, datatype.DefaultLimits)
+	b.write(t, func(s datatype.Space) {
+		s.SetString([]byte("expires"), []byte("v"), clock.Load()+1)
+		s.SetString([]byte("stays"), []byte("v"), 0)
+	})
+	clock.Add(2)
+	b.write(t, func(s datatype.Space) {
+		first := func(int64) int64 { return 0 }
+		key, _ := s.RandomKey(first)
+		if position := s.RandomPosition(first); string(key) != "stays" || string(position) != "expires" {
+			t.Errorf("the random key is %q, and the random position is %q", key, position)
+		}
+	})
+}

@@ -14,11 +14,22 @@ const randomSeeksMax = 1024
 // likely. Every key can be returned, as long as keys differ within their first few hundred bytes. random(n) must return
 // a number in [0, n).
 func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
+	return s.randomKey(random, false)
+}
+
+// RandomPosition is like RandomKey, but may return a key that has expired. It doesn't have to skip such keys, so its
+// work is bounded however many there are.
+func (s Space) RandomPosition(random func(int64) int64) []byte {
+	key, _ := s.randomKey(random, true)
+	return key
+}
+
+func (s Space) randomKey(random func(int64) int64, expired bool) ([]byte, bool) {
 	prefix := []byte{}
 	for seeks := 0; ; {
 		var branches [][]byte
 		for from := prefix; from != nil && seeks < randomSeeksMax; seeks++ {
-			key, alone := s.firstKey(from, prefix)
+			key, alone := s.firstKey(store.KeyBounds{From: from, Prefix: prefix, Loose: true, Expired: expired})
 			if key == nil {
 				break
 			}
@@ -39,10 +50,9 @@ func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	}
 }
 
-// firstKey returns a copy of the first key at or after from that starts with prefix, and whether no further key has
-// that prefix.
-func (s Space) firstKey(from, prefix []byte) (key []byte, alone bool) {
-	for k := range s.Tx.Keys(s.DB, store.KeyBounds{From: from, Prefix: prefix, Loose: true}) {
+// firstKey returns a copy of the first key within the bounds, and whether it is the only one.
+func (s Space) firstKey(b store.KeyBounds) (key []byte, alone bool) {
+	for k := range s.Tx.Keys(s.DB, b) {
 		if key != nil {
 			return key, false
 		}

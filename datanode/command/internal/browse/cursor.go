@@ -40,25 +40,30 @@ func (c *Cursors) add(namespace uint64, position []byte) []byte {
 	hash := sha256.Sum256(position)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.list, c.bytes = append(c.list, storedPosition{namespace, hash, position}), c.bytes+len(position)
-	for c.bytes > storedBytesMax && len(c.list) > 1 {
-		c.evict()
+	for c.bytes+len(position) > storedBytesMax && len(c.list) > 0 {
+		c.evict(c.bytes + len(position) - storedBytesMax)
 	}
+	c.list, c.bytes = append(c.list, storedPosition{namespace, hash, position}), c.bytes+len(position)
 	return hash[:]
 }
 
-// evict drops the oldest position of the namespace that stores the most bytes, so that a tenant with many cursors
-// evicts its own.
-func (c *Cursors) evict() {
+// evict frees up to the given number of bytes. It drops the oldest positions of the namespace that stores the most bytes,
+// so that a tenant with many cursors evicts its own.
+func (c *Cursors) evict(bytes int) {
 	sizes, largest := map[uint64]int{}, c.list[0].namespace
 	for _, p := range c.list {
 		if sizes[p.namespace] += len(p.position); sizes[p.namespace] > sizes[largest] {
 			largest = p.namespace
 		}
 	}
-	i := slices.IndexFunc(c.list, func(p storedPosition) bool { return p.namespace == largest })
-	c.bytes -= len(c.list[i].position)
-	c.list = slices.Delete(c.list, i, i+1)
+	target := c.bytes - bytes
+	c.list = slices.DeleteFunc(c.list, func(p storedPosition) bool {
+		drop := p.namespace == largest && c.bytes > target
+		if drop {
+			c.bytes -= len(p.position)
+		}
+		return drop
+	})
 }
 
 func (c *Cursors) find(namespace uint64, hash []byte) ([]byte, error) {

@@ -14,6 +14,7 @@ import (
 const (
 	pageItems    = 100      // The items in a page of a collection.
 	pageBytesMax = 64 << 10 // A page ends once its text has this size.
+	expiredMax   = 10_000   // A page of a hash ends once it has skipped this many expired fields.
 	fieldsMax    = 32       // The fields that are shown of a stream entry.
 )
 
@@ -97,7 +98,16 @@ func (p *page) hash() error {
 	case p.whole:
 		h.Each(add)
 	default:
-		h.EachBehind(p.at, add)
+		expired := 0
+		h.EachStored(p.at, func(field, v []byte, expireMS int64) bool {
+			if expireMS == 0 || expireMS > p.Tx.Now() {
+				return add(field, v)
+			}
+			if expired, p.read = expired+1, p.read+len(field)+len(v); expired == expiredMax || p.read >= readBytesMax {
+				p.next = append([]byte{}, field...)
+			}
+			return p.next == nil
+		})
 	}
 	return err
 }
