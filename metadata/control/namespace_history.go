@@ -23,11 +23,15 @@ func (c *Controller) localHistory(id uint64) []*atollpb.UsagePoint {
 		return nil
 	}
 	g := state.GroupWith(n)
+	var moved time.Time
+	if past := n.Placement.GetPast(); len(past) > 0 {
+		moved = time.UnixMilli(past[len(past)-1].UntilMs)
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.history.Points(time.Now(), history.Query{
 		ID: id, Created: time.UnixMilli(n.CreatedMs), Primary: g.GetPrimary(), Members: g.GetReplicas(), Size: c.sizeOf(n, g.GetPrimary()),
-		Moved: n.Placement.GetPlacedBy() != 0,
+		Moved: moved,
 	})
 }
 

@@ -185,10 +185,10 @@ func add(a uint32, b uint64) uint32 {
 type Query struct {
 	ID      uint64
 	Created time.Time
-	Primary string   // The primary of the group that owns the namespace.
-	Members []string // The group's other nodes.
-	Moved   bool     // Another group has owned the namespace before, so the reports of any node count.
-	Size    *Size    // The current size; nil if it is unknown.
+	Primary string    // The primary of the group that owns the namespace.
+	Members []string  // The group's other nodes.
+	Moved   time.Time // When the namespace last moved, or zero. Until then, the reports of any node count.
+	Size    *Size     // The current size; nil if it is unknown.
 }
 
 // Points returns a namespace's history, oldest first. A step has no point if nothing is known about it.
@@ -202,8 +202,9 @@ func (h *Store) Points(now time.Time, q Query) (out []*atollpb.UsagePoint) {
 	} else {
 		return nil
 	}
-	if q.Moved {
-		q.Members = slices.Collect(maps.Keys(h.nodes))
+	var anyNode []string
+	if !q.Moved.IsZero() && stepOf(q.Moved) > h.step-steps {
+		anyNode = slices.Collect(maps.Keys(h.nodes))
 	}
 	size, points := s.before, s.points
 	for step := max(s.from, h.step-steps+1); step <= h.step; step++ {
@@ -217,7 +218,11 @@ func (h *Store) Points(now time.Time, q Query) (out []*atollpb.UsagePoint) {
 		// Most commands run on the primary, so the step in progress is measured by its reports alone.
 		ms := h.nodes[q.Primary].of(step)
 		if step < h.step {
-			for _, node := range q.Members {
+			members := q.Members
+			if anyNode != nil && step <= stepOf(q.Moved) {
+				members = anyNode
+			}
+			for _, node := range members {
 				ms = max(ms, h.nodes[node].of(step))
 			}
 		}

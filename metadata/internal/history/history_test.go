@@ -75,7 +75,13 @@ func TestMoveToANewGroup(t *testing.T) {
 	h.Add(at(1), 1, commands(10, 5))
 	h.Cover(at(2), "former", 2000)
 	h.Cover(at(2), "primary", 1000)
-	if got, want := show(h, 2, Query{ID: 1, Moved: true}), "0:10/30000:5 1:10/30000:5 2:0/1000:5"; got != want {
+	if got, want := show(h, 2, Query{ID: 1, Moved: at(1)}), "0:10/30000:5 1:10/30000:5 2:0/1000:5"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	// After the move, the former group's reports don't hide an outage of the new group.
+	h.Cover(at(3), "former", 30_000)
+	h.Cover(at(4), "primary", 1000)
+	if got, want := show(h, 4, Query{ID: 1, Moved: at(1)}), "0:10/30000:5 1:10/30000:5 2:0/1000:5 4:0/1000:5"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
