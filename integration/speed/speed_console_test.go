@@ -21,7 +21,12 @@ import (
 // testSpeedConsole compares how long the console's pages take with 100 namespaces and with many. Both servers run at
 // the same time, and are asked in turn.
 func testSpeedConsole(t *testing.T) {
-	few, many := startConsole(t, 100), startConsole(t, *speedNamespaces)
+	start := func(namespaces int) func(page string) float64 {
+		server := cluster.StartServer(t)
+		fillConsole(t, server, namespaces)
+		return signIn(t, server)
+	}
+	few, many := start(100), start(*speedNamespaces)
 	w := table(t, fmt.Sprintf("console page\tms with 100\tms with %d\tratio of medians, at most 3\tms of the first view with %[1]d", *speedNamespaces))
 	for _, page := range []string{
 		"/", "/namespaces", "/namespaces?q=zzz", "/namespaces?q=env%3Dnone", "/namespaces?q=t-000042", "/namespaces?q=env%3Drare",
@@ -36,11 +41,41 @@ func testSpeedConsole(t *testing.T) {
 	}
 }
 
-// startConsole starts a server whose namespaces all have limits, labels and reported usage, and signs in. It returns a
-// function that fetches a page and returns the milliseconds that this took.
-func startConsole(t *testing.T, namespaces int) func(page string) float64 {
+// testSpeedBrowse compares how long the pages about keys take in a large namespace, and in one of a tenth of its size.
+// Both exceed every bound on a request's work, so a page that scanned everything would take ten times as long.
+func testSpeedBrowse(t *testing.T) {
 	server := cluster.StartServer(t)
-	fillConsole(t, server, namespaces)
+	for name, members := range map[string]int{"small": *speedBenchKeys / 10, "large": *speedBenchKeys} {
+		conn, err := cluster.DialRaw(server.RESPAddr)
+		cluster.Must(t, err)
+		expectReply(t, conn, "AUTH", server.CreateNamespace(name))
+		keys := collection{name: "namespace", create: []string{"MSET"}, add: func(a []string, i int) []string {
+			return append(a, fmt.Sprintf("key:%09d", i), "value")
+		}}
+		keys.fill(t, conn, 10*members)
+		for _, c := range collections() {
+			c.fill(t, conn, members)
+			expectReply(t, conn, "RENAME", "c", c.name)
+		}
+		conn.Close()
+	}
+	fetch := signIn(t, server)
+	w := table(t, fmt.Sprintf("page\tms with %d keys\tms with %d keys\tratio of medians", *speedBenchKeys, 10**speedBenchKeys))
+	pages := []string{"", "?prefix=key:0000777", "?prefix=key:&type=hash", "/count?prefix=key:", "/largest"}
+	for _, c := range collections() {
+		pages = append(pages, "/value?key="+url.QueryEscape(c.name))
+	}
+	for _, page := range pages {
+		var a, b []float64
+		for range 4 * *speedRounds {
+			a, b = append(a, fetch("/namespaces/small/keys"+page)), append(b, fetch("/namespaces/large/keys"+page))
+		}
+		fmt.Fprintf(w, "keys%s\t%.1f\t%.1f\t%.2f\n", page, median(a), median(b), median(b)/median(a))
+	}
+}
+
+// signIn signs in as an admin. It returns a function that fetches a page and returns the milliseconds that this took.
+func signIn(t *testing.T, server *cluster.Process) func(page string) float64 {
 	jar, err := cookiejar.New(nil)
 	cluster.Must(t, err)
 	client, base := &http.Client{Jar: jar}, "http://"+server.HTTPAddr
@@ -61,7 +96,7 @@ func startConsole(t *testing.T, namespaces int) func(page string) float64 {
 	}
 }
 
-// fillConsole creates the namespaces with one key each, and waits until the metadata leader has their usage.
+// fillConsole creates namespaces with limits, labels and one key each, and waits until the metadata leader has their usage.
 func fillConsole(t *testing.T, server *cluster.Process, namespaces int) {
 	const callers, batch = 50, 50
 	admin := server.Admin()

@@ -59,6 +59,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("full sync", testSpeedSync)
 	t.Run("namespaces", testSpeedNamespaces)
 	t.Run("console", testSpeedConsole)
+	t.Run("browse", testSpeedBrowse)
 	t.Run("fair", testSpeedFair)
 	t.Run("heavy", testSpeedHeavy)
 	t.Run("group", testSpeedGroup)
