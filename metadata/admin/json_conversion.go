@@ -144,8 +144,8 @@ func reportJSON(r control.Report) *adminapi.NodeReport {
 			FreeBytes: d.FreeBytes, CapacityBytes: d.CapacityBytes,
 		}
 	}
-	if b := r.Backup; b.GetTends() && b.LastMs != 0 {
-		out.LastBackupAt = new(timeOf(b.LastMs))
+	if ms := r.Backup.GetLastMs(); ms != 0 {
+		out.LastBackupAt = new(timeOf(ms))
 	}
 	if r.RestoreWindowMs != 0 {
 		out.RestoreWindowStart = new(timeOf(r.RestoreWindowMs))

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -122,6 +123,27 @@ func TestConcurrentAccessIsBounded(t *testing.T) {
 	}
 	if admitted[8] != 8 || admitted[2] != 96 || admitted[0] != 96 {
 		t.Errorf("admitted %v", admitted)
+	}
+}
+
+func TestBusyTenantLeavesSlotsForAdmins(t *testing.T) {
+	w := newWorld(t)
+	tenant := w.clientFor(w.addToken("acme", atollpb.Role_ROLE_READ_ONLY))
+	var running atomic.Int32
+	w.lost.access = func(*atollpb.AccessRequest) (_ bool, err error) { // Each request starts the next one before it ends.
+		switch n := running.Add(1); {
+		case n < namespaceRequestsMax:
+			_, err = tenant.SlowLog(t.Context(), "acme")
+		case n == namespaceRequestsMax:
+			if _, err := tenant.SlowLog(t.Context(), "acme"); codeOf(err) != adminapi.CodeTooMuch {
+				t.Errorf("one request too many: %v", err)
+			}
+			_, err = w.client.SlowLog(t.Context(), "acme")
+		}
+		return true, err
+	}
+	if _, err := tenant.SlowLog(t.Context(), "acme"); err != nil {
+		t.Error(err)
 	}
 }
 

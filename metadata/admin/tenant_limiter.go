@@ -15,9 +15,8 @@ import (
 const (
 	tenantRequestsPerSecond = 50
 	tenantBurst             = 200
-	tenantInFlightMax       = 16              // requests of one tenant
-	tenantsInFlightMax      = dataRequestsMax // requests of all tenants; each may hold a request body and a reply in memory
-	tenantsTrackedMax       = 10_000          // tenants that have a request in flight or a bucket that is not full
+	tenantInFlightMax       = 16     // requests of one tenant; hasSlot also limits those of all tenants
+	tenantsTrackedMax       = 10_000 // tenants that have a request in flight or a bucket that is not full
 	tenantSweepEvery        = time.Second
 )
 
@@ -46,7 +45,7 @@ func (l *tenantLimiter) admit(token *atollpb.Token, now time.Time) (*tenantLoad,
 	defer l.mu.Unlock()
 	l.sweep(now)
 	load := l.loads[token.NamespaceId]
-	if l.inFlight >= tenantsInFlightMax || load == nil && len(l.loads) >= tenantsTrackedMax {
+	if load == nil && len(l.loads) >= tenantsTrackedMax {
 		return nil, newProblem(adminapi.CodeTooMuch, "the server is busy: nothing has happened; retry in a second")
 	}
 	if load == nil {

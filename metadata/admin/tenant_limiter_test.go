@@ -152,7 +152,7 @@ func TestP9ManyTenants(t *testing.T) {
 	if n := admitted(0, true); n != tenantsTrackedMax {
 		t.Errorf("%d requests passed in one instant", n)
 	}
-	if n := admitted(time.Millisecond, false); n != tenantsInFlightMax {
+	if n := admitted(time.Millisecond, false); n != dataRequestsMax {
 		t.Errorf("%d requests are in flight", n)
 	}
 	if _, err := l.admit(&atollpb.Token{Role: atollpb.Role_ROLE_VIEWER}, now); err != nil {

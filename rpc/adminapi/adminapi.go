@@ -79,7 +79,7 @@ type NodeReport struct {
 	LostKeys     uint64   `json:"lost_keys,omitempty" doc:"number of keys whose writes were lost in a failover and are preserved on the node"`
 
 	RestoreWindowStart  *time.Time `json:"restore_window_start,omitempty" doc:"the earliest point in time that the node's scheduled saves can restore; absent if there is none"`
-	LastBackupAt        *time.Time `json:"last_backup_at,omitempty" doc:"when the newest backup of the group was made; only from the node that makes the backups"`
+	LastBackupAt        *time.Time `json:"last_backup_at,omitempty" doc:"when the group's newest backup that this node knows of was made; absent if it knows of none"`
 	ImportingNamespaces int        `json:"importing_namespaces,omitempty" doc:"number of namespaces locked by an import"`
 	Disk                *DiskUse   `json:"disk,omitempty" doc:"disk usage; absent if it has not been measured yet, or the node runs an earlier release"`
 }

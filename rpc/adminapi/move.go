@@ -108,7 +108,7 @@ func (c *Client) Moves(ctx context.Context, opts ...Option) ([]Move, error) {
 	})
 }
 
-// MovePage returns the first of those moves, at most limit.
+// MovePage is like Moves, but returns only the first page, of at most limit moves.
 func (c *Client) MovePage(ctx context.Context, limit int) (MoveList, error) {
 	return call[MoveList](ctx, c, http.MethodGet, at("/v1/moves?limit="+numeral(uint64(limit))), nil)
 }

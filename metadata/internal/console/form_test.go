@@ -267,3 +267,11 @@ func TestFormOutlivesItsSession(t *testing.T) {
 		t.Errorf("the label is %q", got)
 	}
 }
+
+func TestRestoreSaysWhyItNeedsTheTargetsName(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.createNamespace("acme")
+	n.signIn(n.adminToken).Get("/namespaces/acme/restore").Submit("at", "1 minute ago", "only", "user:*", "into", "target", "confirm", "acme").
+		Want(http.StatusUnprocessableEntity, "Type target to confirm", "will be overwritten")
+}

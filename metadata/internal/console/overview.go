@@ -31,7 +31,7 @@ type overviewPage struct {
 type groupsSummary struct {
 	Nodes, LiveNodes int
 	Keys, Bytes      uint64    // On the primaries that are live.
-	Partial          bool      // Some primary is not.
+	Partial          bool      // Some primary is not live, so the totals are incomplete.
 	LastBackup       time.Time // The oldest of the groups' newest backups. It is zero if some group has reported none.
 	Page             []groupRow
 	Next             string // The URL of the next page.

@@ -38,6 +38,7 @@ type frame struct {
 	Namespace *adminapi.Namespace // That namespace, or nil if it could not be read.
 	Notice    *notice             // The outcome of the change that led to this page.
 	Live      bool                // The script reloads the elements with the attribute data-live.
+	Slowly    bool                // It does so only once a minute, because the page is costly.
 }
 
 // May reports whether the API allows the user an operation, on the page's namespace if it has one.

@@ -76,8 +76,9 @@ func setCookie[T session | notice](r *request, name string, value T, life time.D
 	http.SetCookie(r.w, &http.Cookie{
 		Name: c.namePrefix + name, Value: base64.RawURLEncoding.EncodeToString(c.aead.Seal(nil, nil, plain, []byte(name))),
 		Path: path.Clean(r.console.url()), MaxAge: int(life.Seconds()), HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		// A browser that bypasses the proxy over plain HTTP would drop a secure cookie.
-		Secure: r.TLS != nil || r.console.external.Scheme == "https" && !strings.HasPrefix(r.Header.Get("Origin"), "http:"),
+		// A browser that bypasses the proxy over plain HTTP would ignore a secure cookie. A deletion needn't be secure, and
+		// may answer a GET, which has no Origin.
+		Secure: r.TLS != nil || life > 0 && r.console.external.Scheme == "https" && !strings.HasPrefix(r.Header.Get("Origin"), "http:"),
 	})
 	return nil
 }

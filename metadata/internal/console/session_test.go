@@ -115,6 +115,14 @@ func TestSecureCookie(t *testing.T) {
 			t.Errorf("with the origin %q, Secure is %v", origin, got)
 		}
 	}
+	direct := webtest.NewClient(t, behindProxy)
+	direct.Post("/sign-in", form, "Origin", behindProxy)
+	n.createNamespace("acme")
+	action, values := direct.Get("/namespaces/acme/suspend").Form("confirm", "acme")
+	deletions := direct.Post(action, values, "Origin", behindProxy).Follow().Header.Values("Set-Cookie")
+	if len(deletions) != 1 || strings.Contains(deletions[0], "Secure") {
+		t.Errorf("over plain HTTP, the notice's cookie is deleted with %q", deletions)
+	}
 	c := n.console("")
 	overTLS := n.serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.TLS = &tls.ConnectionState{}

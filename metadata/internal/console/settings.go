@@ -56,7 +56,7 @@ func (f *form) updateNamespace(r *request, in adminapi.UpdateNamespace, done str
 	updated, err := r.api.UpdateNamespace(r.Context(), r.Name, in, f.options(adminapi.WithIfMatch(revision))...)
 	if statusOf(err) == http.StatusPreconditionFailed {
 		*f.field("revision") = *revisionField(r)
-		return problem(http.StatusConflict, "The namespace was changed after you opened this page, so nothing was saved. Submit the form again to overwrite that change, or cancel to see it.")
+		return problem(http.StatusConflict, "The namespace was changed after you opened this page, so nothing was saved. Submit the form again to overwrite that change, or go back to see it.")
 	}
 	if err != nil {
 		return err
@@ -191,7 +191,7 @@ func moveNamespace(r *request) *form {
 func cancelMove(r *request) *form {
 	f := &form{
 		Title: "Cancel the move", Button: "Cancel the move", Cancel: r.namespaceURL("settings"),
-		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped."},
+		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped. A failed move is no longer reported as a problem."},
 	}
 	f.submit = func() error {
 		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.options()...)

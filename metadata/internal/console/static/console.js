@@ -3,6 +3,7 @@
 "use strict";
 
 const REFRESH_MS = 5000;
+const SLOW_REFRESH_MS = 60000;
 const REQUEST_MS = 20000;
 const STEP_MS = 150; // Between the steps of a scan, which keeps it within a tenant's rate of API requests.
 const RETRY_MS = 1000;
@@ -36,7 +37,7 @@ function replace(old, fresh) {
 // Refreshing. A hidden tab makes no requests, and text that the user has selected stays in place.
 if (byId("main").hasAttribute("data-refresh")) {
   const toggle = byId("live");
-  let loadedAt = new Date(), busy = false;
+  let loadedAt = new Date(), busy = false, slowly = false;
   const refresh = async () => {
     if (busy || document.hidden || toggle?.ariaPressed === "false") return;
     busy = true;
@@ -51,6 +52,7 @@ if (byId("main").hasAttribute("data-refresh")) {
         if (fresh && (selection.isCollapsed || !selection.containsNode(old, true))) replace(old, fresh);
       }
       loadedAt = new Date();
+      slowly = page.getElementById("main").dataset.refresh === "slowly";
       say("");
     } catch {
       say(`The connection to the server is lost.${stale} Trying again…`);
@@ -58,7 +60,7 @@ if (byId("main").hasAttribute("data-refresh")) {
       busy = false;
     }
   };
-  setInterval(refresh, REFRESH_MS);
+  setInterval(() => { if (!slowly || Date.now() - loadedAt >= SLOW_REFRESH_MS) refresh(); }, REFRESH_MS);
   document.addEventListener("visibilitychange", refresh);
   if (toggle) {
     toggle.hidden = false;
