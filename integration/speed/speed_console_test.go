@@ -30,7 +30,9 @@ func testSpeedConsole(t *testing.T) {
 	w := table(t, fmt.Sprintf("console page\tms with 100\tms with %d\tratio of medians, at most 3\tms of the first view with %[1]d", *speedNamespaces))
 	for _, page := range []string{
 		"/", "/namespaces", "/namespaces?q=zzz", "/namespaces?q=env%3Dnone", "/namespaces?q=t-000042", "/namespaces?q=env%3Drare",
-		"/namespaces?q=env%3Dprod", "/namespaces?sort=name", "/namespaces/tenant-000042", "/audit",
+		"/namespaces?q=env%3Dprod", "/namespaces?sort=name", "/namespaces/tenant-000042", "/namespaces/tenant-000042/keys",
+		"/namespaces/tenant-000042/slowlog", "/namespaces/tenant-000042/tokens", "/namespaces/tenant-000042/recovery",
+		"/namespaces/tenant-000042/settings", "/backups", "/audit", "/audit?namespace=tenant-000042",
 	} {
 		first := many(page)
 		var a, b []float64
@@ -112,7 +114,7 @@ func fillConsole(t *testing.T, server *cluster.Process, namespaces int) {
 				}
 				if _, err := admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{
 					Name: name(i), Token: &adminapi.CreateToken{Secret: secret(i)}, Labels: map[string]string{"env": env, "customer": fmt.Sprint(i)},
-					Limits: map[string]adminapi.SetLimit{"keys": {Hard: uint64(2 + i%50)}, "bytes": {Hard: 1 << 30}, "commands_per_second": {Hard: 100}},
+					Limits: map[string]adminapi.SetLimit{"keys": {Hard: uint64(2 + i%50)}, "bytes": {Hard: 1 << 30}, "commands_per_second": {Hard: 10_000}},
 				}); err != nil {
 					t.Error(err)
 				}
