@@ -114,6 +114,13 @@ func TestAuditIsBounded(t *testing.T) {
 	if n := len(records(other.State())); n != AuditMax {
 		t.Errorf("%d records after a restore", n)
 	}
+	// The index by namespace has lost the evicted record, and has the restored ones.
+	for i, want := range []int{0, 1} {
+		id := other.State().NamespaceByName(fmt.Sprint("n", 50+i)).Id
+		if got := other.State().NamespaceAudit(id); len(got) != want {
+			t.Errorf("namespace n%d has %d records, want %d", 50+i, len(got), want)
+		}
+	}
 }
 
 // If a command makes more changes than one audit record can list, the record says how many were omitted.

@@ -33,6 +33,7 @@ const (
 	indexHash      = "hash"      // of tokens
 	indexNamespace = "namespace" // of tokens
 	indexRevision  = "revision"  // of requests
+	indexSubject   = "subject"   // Audit records, by each namespace and token that they change.
 )
 
 // RequestsMax is the number of request ids that are remembered. Beyond it, the oldest is dropped.
@@ -101,6 +102,10 @@ func table[T any](name string, indexes map[string]func(T) ([]byte, bool)) *memdb
 func newDB() (*memdb.MemDB, error) {
 	type ns = *atollpb.Namespace
 	type token = *atollpb.Token
+	auditTable := table(tableAudit, map[string]func(*audit.Record) ([]byte, bool){
+		indexID: func(r *audit.Record) ([]byte, bool) { return idKey(r.Revision), true },
+	})
+	auditTable.Indexes[indexSubject] = &memdb.IndexSchema{Name: indexSubject, AllowMissing: true, Indexer: subjectIndex{}}
 	return memdb.NewMemDB(&memdb.DBSchema{Tables: map[string]*memdb.TableSchema{
 		tableCluster: table(tableCluster, map[string]func(*atollpb.ClusterInfo) ([]byte, bool){
 			indexID: func(*atollpb.ClusterInfo) ([]byte, bool) { return []byte{0}, true },
@@ -130,9 +135,7 @@ func newDB() (*memdb.MemDB, error) {
 			indexID:       func(r *request) ([]byte, bool) { return []byte(r.id), true },
 			indexRevision: func(r *request) ([]byte, bool) { return idKey(r.result.Revision), true },
 		}),
-		tableAudit: table(tableAudit, map[string]func(*audit.Record) ([]byte, bool){
-			indexID: func(r *audit.Record) ([]byte, bool) { return idKey(r.Revision), true },
-		}),
+		tableAudit: auditTable,
 		tableAuthority: table(tableAuthority, map[string]func(*atollpb.CertificateAuthority) ([]byte, bool){
 			indexID: func(*atollpb.CertificateAuthority) ([]byte, bool) { return []byte{0}, true },
 		}),

@@ -3,8 +3,11 @@ package admin
 import (
 	"cmp"
 	"context"
+	"iter"
 	"maps"
 	"net/http"
+	"slices"
+	"sort"
 	"strconv"
 	"strings"
 
@@ -31,14 +34,18 @@ type listAuditInput struct {
 
 func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminapi.AuditList], error) {
 	state := callerOf(ctx).state
-	labels := &tokenLabels{state: state}
-	filter, err := auditFilter(state, in, labels)
+	log, err := auditLogOf(state, in.Namespace)
 	if err != nil {
 		return nil, err
 	}
+	labels := &tokenLabels{state: state}
+	filter := func(r *audit.Record) bool {
+		token, _, _ := strings.Cut(r.Actor, "@")
+		return (in.Action == "" || r.Action == in.Action) && (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.of(token) == in.Actor)
+	}
 	after, before := in.After, cmp.Or(in.Before, state.Revision()+1)
 	if left := in.Last; left > 0 {
-		for r := range state.AuditBefore(before) {
+		for r := range log.AuditBefore(before) {
 			if left == 0 || r.Revision <= after {
 				after = max(after, r.Revision)
 				break
@@ -49,7 +56,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 		}
 	}
 	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}, TokenLabels: map[string]string{}, NamespaceNames: map[string]string{}}
-	for r := range state.Audit(after) {
+	for r := range log.Audit(after) {
 		if r.Revision >= before {
 			break
 		}
@@ -77,28 +84,41 @@ func addNamespaceNames(names map[string]string, state *raftfsm.State, r *audit.R
 	}
 }
 
-// auditFilter returns a predicate that selects the audit records matching the request's parameters.
-func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) (func(*audit.Record) bool, error) {
-	id := ""
-	if in.Namespace != "" {
-		id = in.Namespace
-		if n := lookUp(state, in.Namespace); n != nil {
-			id = strconv.FormatUint(n.Id, 10)
-		} else if _, err := strconv.ParseUint(in.Namespace, 10, 64); err != nil {
-			return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: give the id of a deleted one", in.Namespace)
+// auditLog is the whole audit log or a part of it. The methods are those of raftfsm.State.
+type auditLog interface {
+	Audit(after uint64) iter.Seq[*audit.Record]
+	AuditBefore(before uint64) iter.Seq[*audit.Record]
+}
+
+// auditLogOf returns the audit records of the namespace with this name or id, or all records if namespace is empty.
+func auditLogOf(state *raftfsm.State, namespace string) (auditLog, error) {
+	if namespace == "" {
+		return state, nil
+	}
+	id, err := strconv.ParseUint(namespace, 10, 64)
+	if n := lookUp(state, namespace); n != nil {
+		id = n.Id
+	} else if err != nil {
+		return nil, newProblem(adminapi.CodeNotFound, "namespace %q was not found: give the id of a deleted one", namespace)
+	}
+	return auditRecords(state.NamespaceAudit(id)), nil
+}
+
+// auditRecords is an auditLog in a slice, oldest first.
+type auditRecords []*audit.Record
+
+func (s auditRecords) Audit(after uint64) iter.Seq[*audit.Record] {
+	return slices.Values(s[sort.Search(len(s), func(i int) bool { return s[i].Revision > after }):])
+}
+
+func (s auditRecords) AuditBefore(before uint64) iter.Seq[*audit.Record] {
+	return func(yield func(*audit.Record) bool) {
+		for _, r := range slices.Backward(s) {
+			if r.Revision < before && !yield(r) {
+				return
+			}
 		}
 	}
-	tokens := map[string]bool{}
-	if id != "" {
-		tokens = tokensOf(state, id)
-	}
-	return func(r *audit.Record) bool {
-		if in.Action != "" && r.Action != in.Action {
-			return false
-		}
-		token, _, _ := strings.Cut(r.Actor, "@")
-		return (in.Actor == "" || actorIs(r.Actor, in.Actor) || labels.of(token) == in.Actor) && (id == "" || concerns(r, id, tokens))
-	}, nil
 }
 
 // tokenLabels looks up the labels of tokens. A revoked token's label is taken from the audit log.
@@ -132,34 +152,4 @@ func (l *tokenLabels) of(id string) string {
 func actorIs(actor, id string) bool {
 	token, node, forwarded := strings.Cut(actor, "@")
 	return actor == id || forwarded && (token == id || node == id)
-}
-
-// tokensOf returns the ids of a namespace's current tokens, and of the former ones that the audit log still shows. The
-// filter needs them because the audit record of a token update doesn't name the namespace.
-func tokensOf(state *raftfsm.State, namespaceID string) map[string]bool {
-	tokens := map[string]bool{}
-	if id, err := strconv.ParseUint(namespaceID, 10, 64); err == nil {
-		for t := range state.Tokens(id) {
-			tokens[t.Id] = true
-		}
-	}
-	for r := range state.Audit(0) {
-		for i := range r.Changes {
-			if c := &r.Changes[i]; c.Field == "namespace_id" && (c.Before == namespaceID || c.After == namespaceID) {
-				tokens[c.ID] = true
-			}
-		}
-	}
-	return tokens
-}
-
-// concerns reports whether an audit record describes a change to the namespace or to one of its tokens.
-func concerns(r *audit.Record, namespaceID string, tokens map[string]bool) bool {
-	for i := range r.Changes {
-		c := &r.Changes[i]
-		if (c.Record == "namespace" || c.Record == "restore") && c.ID == namespaceID || c.Record == "token" && tokens[c.ID] {
-			return true
-		}
-	}
-	return false
 }

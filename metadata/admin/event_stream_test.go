@@ -325,7 +325,12 @@ func TestAuditOfANamespace(t *testing.T) {
 		actions = append(actions, r.Action)
 	}
 	if want := "create-namespace create-token update-token create-token update-token revoke-token"; strings.Join(actions, " ") != want {
-		t.Errorf("%q, want %q", actions, want)
+		t.Fatalf("%q, want %q", actions, want)
+	}
+	for _, f := range []adminapi.AuditFilter{{Namespace: "a", After: list[1].Revision, Before: list[4].Revision}, {Namespace: "a", Before: list[4].Revision, Last: 2}} {
+		if got, err := w.client.Audit(ctx, f); err != nil || len(got) != 2 || got[0].Revision != list[2].Revision || got[1].Revision != list[3].Revision {
+			t.Errorf("%+v: %v, %v", f, got, err)
+		}
 	}
 }
 

@@ -1,0 +1,65 @@
+package raftfsm
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/atolldb/atoll/rpc/audit"
+)
+
+// subjectIndex is the memdb index of audit records by the namespaces and tokens that they change.
+type subjectIndex struct{ keyIndex[*audit.Record] }
+
+// FromObject implements memdb.MultiIndexer.
+func (subjectIndex) FromObject(obj any) (bool, [][]byte, error) {
+	r, ok := obj.(*audit.Record)
+	if !ok {
+		return false, nil, fmt.Errorf("record of type %T", obj)
+	}
+	var keys [][]byte
+	add := func(record, id string) {
+		if key := subjectKey(record, id); !slices.ContainsFunc(keys, func(k []byte) bool { return bytes.Equal(k, key) }) {
+			keys = append(keys, key)
+		}
+	}
+	for _, c := range r.Changes {
+		switch c.Record {
+		case "namespace", "restore":
+			add("namespace", c.ID)
+		case "token":
+			if add("token", c.ID); c.Field == "namespace_id" {
+				add("namespace", cmp.Or(c.After, c.Before))
+			}
+		}
+	}
+	return len(keys) > 0, keys, nil
+}
+
+// subjectKey ends in a zero byte, so that no key is a prefix of another.
+func subjectKey(record, id string) []byte { return []byte(record + " " + id + "\x00") }
+
+// NamespaceAudit returns the audit records that change a namespace or one of its tokens, oldest first.
+func (r reader) NamespaceAudit(id uint64) []*audit.Record {
+	text := strconv.FormatUint(id, 10)
+	records := slices.Collect(all[*audit.Record](r, tableAudit, indexSubject, subjectKey("namespace", text)))
+	// Only the creation and the revocation of a token name its namespace, so its other changes are found by its id.
+	tokens := map[string]bool{}
+	for t := range r.Tokens(id) {
+		tokens[t.Id] = true
+	}
+	for _, record := range records {
+		for _, c := range record.Changes {
+			if c.Record == "token" && c.Field == "namespace_id" && cmp.Or(c.After, c.Before) == text {
+				tokens[c.ID] = true
+			}
+		}
+	}
+	for token := range tokens {
+		records = slices.AppendSeq(records, all[*audit.Record](r, tableAudit, indexSubject, subjectKey("token", token)))
+	}
+	slices.SortFunc(records, func(a, b *audit.Record) int { return cmp.Compare(a.Revision, b.Revision) })
+	return slices.Compact(records)
+}
