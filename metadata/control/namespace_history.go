@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/internal/history"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -51,17 +52,22 @@ func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size 
 	return &history.Size{Keys: use.GetKeys(), Bytes: use.GetBytes()}
 }
 
-// addToHistory records what a report says about one namespace. The caller must hold mu, and must not have stored the
-// use yet.
-func (c *Controller) addToHistory(state *raftfsm.State, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
-	n := state.Namespace(use.NamespaceId)
-	if n == nil {
-		return
-	}
-	primary := state.GroupWith(n).GetPrimary()
-	c.history.Add(now, n.Id, history.Sample{
-		Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}, Before: c.sizeOf(n, primary),
+// addToHistory records what a report says about one namespace. group is the reporting node's group. The caller must hold
+// mu, and must not have stored the use yet.
+func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
+	sample := history.Sample{Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}}
+	// Lookups in the state cost more than all the rest, and a replica's sample needs none if there is a history.
+	if isNew, isPrimary := !c.history.Has(now, use.NamespaceId), r.NodeId == group.GetPrimary(); isNew || isPrimary {
+		n := state.Namespace(use.NamespaceId)
+		if n == nil {
+			return
+		}
+		if isNew {
+			sample.Before = c.sizeOf(n, state.GroupWith(n).GetPrimary())
+		}
 		// The target of a move reports the size as zero until its view shows that it is the owner.
-		Owner: r.NodeId == primary && (use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision),
-	})
+		sample.Owner = isPrimary && placement.Owner(n.Placement) == group.Id &&
+			(use.Keys > 0 || n.Placement.GetPlacedBy() == 0 || r.ViewRevision >= n.ModifiedRevision)
+	}
+	c.history.Add(now, use.NamespaceId, sample)
 }

@@ -54,6 +54,10 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 			u.tokens[use.TokenId] = use
 		}
 	}
+	var group *atollpb.Group
+	if len(r.NamespaceUses) > 0 {
+		group = state.GroupOf(r.NodeId)
+	}
 	for _, use := range r.NamespaceUses {
 		old := u.namespaces[use.NamespaceId]
 		if old == nil && state.Namespace(use.NamespaceId) == nil {
@@ -61,7 +65,7 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 		}
 		changed := old == nil || !sameUse(old, use)
 		if counts && (changed || use.Activity != nil) {
-			c.addToHistory(state, r, use, now)
+			c.addToHistory(state, group, r, use, now)
 		}
 		if changed && c.rescore != nil {
 			c.rescore[use.NamespaceId] = struct{}{}

@@ -126,6 +126,12 @@ func (h *Store) Cover(now time.Time, node string, ms uint32) {
 	slot.step, slot.ms = h.step, add(c.of(h.step), uint64(ms))
 }
 
+// Has reports whether a namespace has a history. If it has, Add ignores a sample's Before.
+func (h *Store) Has(now time.Time, id uint64) bool {
+	h.advance(now)
+	return h.byID[id] != nil
+}
+
 // Add records a sample. If that exceeds the Store's memory, the least recently active namespaces lose their history.
 func (h *Store) Add(now time.Time, id uint64, in Sample) {
 	h.advance(now)
