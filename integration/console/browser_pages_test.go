@@ -83,6 +83,8 @@ func browserTokens(b *browserTenant) {
 	b.fill("Label", "web", "Role", "read-only")
 	b.follow("Create token")
 	first := b.text("#secret")
+	browserEval[bool](b.browser, browserButton("Copy the token")+".click(), true")
+	browserWant(b.browser, "the selection", browserEval[string](b.browser, "getSelection().toString()"), first)
 	cluster.WaitFor(b.T, func() bool { return b.works(first) })
 	b.follow("Tokens")
 	b.see("web", "read-only")
@@ -99,6 +101,9 @@ func browserTokens(b *browserTenant) {
 	b.follow("Filter")
 	b.see("revoke-token")
 	b.seeNo("create-token")
+	b.fill("Actor", "nobody")
+	b.follow("Filter")
+	browserWant(b.browser, "records of another actor", browserEval[int](b.browser, `document.querySelectorAll("tbody tr").length`), 0)
 }
 
 func browserSettings(b *browserTenant) {
@@ -216,6 +221,15 @@ func browserCharts(b *browserTenant) {
 	b.redis("MSET", "a", 1, "b", 2, "c", 3)
 	b.await(`document.querySelector('svg[aria-label^="Keys in"][aria-label$="now 3"] .line')?.getAttribute("d")`)
 	b.checkAppearance("charts")
+	readout := browserEval[string](b.browser, `(() => {
+		const svg = document.querySelector('svg[aria-label^="Keys in"]'), chart = svg.closest(".chart"), box = svg.getBoundingClientRect();
+		const values = chart.dataset.values.split("|"), share = values.findLastIndex(v => v) / (values.length - 1);
+		svg.dispatchEvent(new PointerEvent("pointermove", { bubbles: true, clientX: box.left + share * box.width }));
+		return chart.querySelector("strong").textContent + ", " + chart.querySelector(".when").textContent;
+	})()`)
+	if !strings.HasPrefix(readout, "3, ") || !strings.HasSuffix(readout, " min ago") {
+		b.Errorf("the chart's readout is %q", readout)
+	}
 }
 
 func TestBrowserMove(t *testing.T) {
@@ -260,6 +274,9 @@ func browserTypes(b *browserTenant) {
 		b.follow("Keys", args[1].(string))
 		b.see("in-" + args[1].(string))
 	}
+	b.redis("BF.RESERVE", "bloom", 0.01, 4321)
+	b.follow("Keys", "bloom")
+	b.see("capacity", "4321")
 	b.follow("Keys")
 	b.fill("Type", "hash")
 	b.follow("Search")
@@ -280,8 +297,8 @@ func browserTypes(b *browserTenant) {
 
 func browserPrefix(b *browserTenant) {
 	args := []any{"MSET", "other", "v"}
-	for i := range 300 {
-		args = append(args, fmt.Sprintf("user:%03d", i), "v")
+	for i := range 12_000 { // Deleting them takes three requests.
+		args = append(args, fmt.Sprintf("user:%05d", i), "v")
 	}
 	b.redis(args...)
 	b.follow("Keys")
@@ -289,13 +306,13 @@ func browserPrefix(b *browserTenant) {
 	b.follow("Search")
 	shown := browserEval[int](b.browser, `document.querySelectorAll("tbody tr").length`)
 	b.follow("Next page")
-	browserWant(b.browser, "the next key", b.text("tbody a"), fmt.Sprintf("user:%03d", shown))
+	browserWant(b.browser, "the next key", b.text("tbody a"), fmt.Sprintf("user:%05d", shown))
 	b.follow("Count or delete this prefix")
-	b.see("300 keys", "Delete these keys…")
+	b.see("12,000 keys", "Delete these keys…")
 	b.follow("Delete these keys…")
-	b.see("300 keys")
+	b.see("12,000 keys")
 	b.confirm(b.name, "Delete keys")
-	b.see("Deleted 300 keys")
+	b.see("Deleted 12,000 keys")
 	browserWant(b.browser, "the remaining keys", b.redis("KEYS", "*"), "[other]")
 }
 
