@@ -161,6 +161,9 @@ func (b *Scheduler) State() *atollpb.BackupState {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := proto.CloneOf(b.state)
+	if schedule := b.schedule(); schedule != nil && schedule.Place != b.destination { // These times are of a former destination.
+		s.LastMs, s.LogMs = 0, 0
+	}
 	b.verification.addTo(s)
 	if s.Tends = time.Now().Before(b.assignedUntil); b.progress != nil {
 		s.Running, s.Files, s.FilesDone, s.Bytes = true, uint64(b.progress.Files.Load()), uint64(b.progress.FilesDone.Load()), uint64(b.progress.Bytes.Load())

@@ -178,6 +178,24 @@ func TestRescheduleAtSameDestination(t *testing.T) {
 	}
 }
 
+// A node that no longer makes the backups never opens the new destination.
+func TestFormerDestinationIsNotReported(t *testing.T) {
+	b := newScheduler(t)
+	s := &atollpb.BackupSchedule{Place: t.TempDir()}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
+	if _, err := b.open(s); err != nil {
+		t.Fatal(err)
+	}
+	b.update(func(s *atollpb.BackupState) { s.LastMs, s.LogMs = 1, 1 })
+	if got := b.State(); got.GetLastMs() != 1 {
+		t.Errorf("at the same destination the state is %v", got)
+	}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = &atollpb.BackupSchedule{Place: t.TempDir()} })
+	if got := b.State(); got.GetLastMs() != 0 || got.GetLogMs() != 0 {
+		t.Errorf("at another destination the state is %v", got)
+	}
+}
+
 // A node claims an unclaimed destination itself only if the schedule is recent and the cluster's format version is below 3.
 func TestLateClaim(t *testing.T) {
 	b := newScheduler(t)
