@@ -50,7 +50,7 @@ const auditReadKeys = "read keys"
 // DatabaseInput selects a database of a namespace.
 type DatabaseInput struct {
 	NamespaceInput
-	DB uint32 `query:"db" maximum:"15" doc:"the database's number"`
+	DB uint32 `query:"db" maximum:"15" doc:"the database's number; must be 0 if the namespace is in cluster mode or ignores SELECT"`
 }
 
 // PrefixInput selects a step of a scan of a database.

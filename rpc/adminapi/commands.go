@@ -8,7 +8,7 @@ import (
 
 // RunCommand is a request to execute one Redis command in a namespace.
 type RunCommand struct {
-	DB      uint32 `json:"db,omitempty" maximum:"15" doc:"the database's number"`
+	DB      uint32 `json:"db,omitempty" maximum:"15" doc:"the database's number; must be 0 if the namespace is in cluster mode or ignores SELECT"`
 	Command string `json:"command" minLength:"1" doc:"the command and its arguments, quoted as in redis-cli" example:"GET greeting"`
 }
 

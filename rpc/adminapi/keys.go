@@ -80,7 +80,7 @@ type KeyCount struct {
 
 // DeleteKeys is a request for one bounded step of deleting the keys with a prefix.
 type DeleteKeys struct {
-	DB     uint32 `json:"db,omitempty" maximum:"15" doc:"the database's number"`
+	DB     uint32 `json:"db,omitempty" maximum:"15" doc:"the database's number; must be 0 if the namespace is in cluster mode or ignores SELECT"`
 	Prefix string `json:"prefix" minLength:"1" doc:"delete the keys that begin with this text, in which \\xHH stands for one byte" example:"session:"`
 	After  string `json:"after,omitempty" doc:"the next value of the previous step; omit it to start from the beginning"`
 }

@@ -36,7 +36,7 @@ func listBackups(r *request) error {
 	}
 	r.Title, r.Live = "Backups", true
 	// Each view lists the destination, which S3 providers charge for.
-	r.Slowly = !slices.ContainsFunc(page.States, func(s adminapi.BackupState) bool { return s.Running || s.Verifying != "" })
+	r.RefreshSlowly = page.Err == nil && !slices.ContainsFunc(page.States, func(s adminapi.BackupState) bool { return s.Running || s.Verifying != "" })
 	render(r, statusOf(page.Err), "backups", page)
 	return nil
 }

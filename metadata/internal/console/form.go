@@ -29,8 +29,6 @@ type form struct {
 	Confirm string // For a destructive change, the name that the user has to type.
 	Cancel  string // The page to return to without the change.
 
-	// confirmReason, if not empty, explains a Confirm that depends on the submitted values.
-	confirmReason string
 	// load, if not nil, fills in the fields' present values and whatever else needs the API.
 	load func() error
 	// submit makes the change and writes the response, unless it fails.
@@ -162,7 +160,7 @@ func (f *form) post(r *request, failure error) error {
 		return err
 	}
 	if f.Confirm != "" && !r.confirmedBy(f.Confirm) {
-		return invalid("confirm", errors.New(cmp.Or(f.confirmReason, "this is not the name "+f.Confirm+", so nothing was changed")))
+		return invalid("confirm", fmt.Errorf("this is not the name %s, so nothing was changed", f.Confirm))
 	}
 	return f.submit()
 }

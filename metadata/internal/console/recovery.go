@@ -63,7 +63,7 @@ func restoreNamespace(r *request) *form {
 	}
 	// With a pattern, the target needn't be empty. The name to type is that of the namespace whose keys are overwritten.
 	if into := strings.TrimSpace(r.PostFormValue("into")); into != "" && strings.TrimSpace(r.PostFormValue("only")) != "" {
-		f.Confirm, f.confirmReason = into, "matching keys in "+into+" will be overwritten"
+		f.Confirm, f.Effects = into, append(f.Effects, "Matching keys in "+adminapi.Escape(into)+" will be overwritten, so type that name to confirm.")
 	}
 	f.submit = func() error {
 		at, err := units.ParseTime(f.value("at"), f.submittedAt(r).UTC())

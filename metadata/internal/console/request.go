@@ -31,14 +31,14 @@ type request struct {
 
 // frame holds what the layout shows around the content of every page.
 type frame struct {
-	Title     string
-	Tab       string              // The navigation item to highlight.
-	Caller    *adminapi.Caller    // Nil if the user is not known.
-	Name      string              // The name of the namespace that the page is about, if any.
-	Namespace *adminapi.Namespace // That namespace, or nil if it could not be read.
-	Notice    *notice             // The outcome of the change that led to this page.
-	Live      bool                // The script reloads the elements with the attribute data-live.
-	Slowly    bool                // It does so only once a minute, because the page is costly.
+	Title         string
+	Tab           string              // The navigation item to highlight.
+	Caller        *adminapi.Caller    // Nil if the user is not known.
+	Name          string              // The name of the namespace that the page is about, if any.
+	Namespace     *adminapi.Namespace // That namespace, or nil if it could not be read.
+	Notice        *notice             // The outcome of the change that led to this page.
+	Live          bool                // The script reloads the elements with the attribute data-live.
+	RefreshSlowly bool                // The script reloads the page only once a minute, because it is costly.
 }
 
 // May reports whether the API allows the user an operation, on the page's namespace if it has one.

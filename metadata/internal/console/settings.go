@@ -191,7 +191,7 @@ func moveNamespace(r *request) *form {
 func cancelMove(r *request) *form {
 	f := &form{
 		Title: "Cancel the move", Button: "Cancel the move", Cancel: r.namespaceURL("settings"),
-		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped. A failed move is no longer reported as a problem."},
+		Effects: []string{"The namespace stays in its present group, and what was copied to the other group is dropped. Cancelling a move that has failed dismisses it, so that it is no longer reported as a problem."},
 	}
 	f.submit = func() error {
 		cancelled, err := r.api.CancelMove(r.Context(), r.Name, f.options()...)

@@ -18,8 +18,8 @@ const (
 	LimitedWindow = 5 * time.Minute
 	// A namespace above a soft limit is ranked as if it used at least overSoftPercent of a hard limit.
 	overSoftPercent = 80
-	// From fullPercent of a hard limit on, a namespace is a candidate for the diagnosis. The diagnosis reports 99%,
-	// and 98 allows for rounding.
+	// From fullPercent of a hard limit on, a namespace is a candidate for the diagnosis. The diagnosis reports
+	// a namespace at 99% of a limit. This value is one lower to allow for rounding.
 	fullPercent = 98
 )
 
