@@ -127,6 +127,15 @@ func (b *Scheduler) update(f func(s *atollpb.BackupState)) {
 	f(b.state)
 }
 
+// updateFor is like update, but does nothing if another destination has been opened since repo.
+func (b *Scheduler) updateFor(repo *backup.Repo, f func(s *atollpb.BackupState)) {
+	b.update(func(s *atollpb.BackupState) {
+		if b.repo == repo {
+			f(s)
+		}
+	})
+}
+
 // failed logs an error. It also records the error in the reported state, unless the backup destination has changed in
 // the meantime.
 func (b *Scheduler) failed(destination, what string, err error) {
@@ -231,7 +240,7 @@ func (b *Scheduler) newest(ctx context.Context, repo *backup.Repo, s *atollpb.Ba
 	if err != nil {
 		return last, err
 	}
-	b.update(func(state *atollpb.BackupState) {
+	b.updateFor(repo, func(state *atollpb.BackupState) {
 		if state.LastMs = 0; ok {
 			state.LastMs = last.Made.UnixMilli()
 		}
@@ -268,7 +277,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if last, err = b.backup(ctx, repo, p); err != nil {
 		return made, err
 	}
-	b.update(func(state *atollpb.BackupState) {
+	b.updateFor(repo, func(state *atollpb.BackupState) {
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
 	})
 	repo.Incarnations = nil
@@ -283,7 +292,7 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 	if err != nil && ctx.Err() == nil {
 		pruneError = backupErrorText(err)
 	}
-	b.update(func(state *atollpb.BackupState) { state.PruneError = pruneError })
+	b.updateFor(repo, func(state *atollpb.BackupState) { state.PruneError = pruneError })
 	if pruneError != "" {
 		b.failed(s.Place, "can't prune old backups", err)
 	}

@@ -196,6 +196,30 @@ func TestFormerDestinationIsNotReported(t *testing.T) {
 	}
 }
 
+// The log upload opens a new destination while a backup to the former one is still running.
+func TestDestinationChangesDuringBackup(t *testing.T) {
+	b := newScheduler(t)
+	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
+	repo, err := b.open(s)
+	if err == nil {
+		err = repo.Claim(t.Context(), repo.Cluster)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	repo.Storage = watchedStorage{repo.Storage, sync.OnceFunc(func() {
+		next := &atollpb.BackupSchedule{Place: t.TempDir()}
+		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = next })
+		if _, err := b.open(next); err != nil {
+			t.Error(err)
+		}
+	})}
+	if _, err := b.backupIfDue(t.Context(), s, true); err != nil || b.State().GetLastMs() != 0 {
+		t.Errorf("the state is %v: %v", b.State(), err)
+	}
+}
+
 // A node claims an unclaimed destination itself only if the schedule is recent and the cluster's format version is below 3.
 func TestLateClaim(t *testing.T) {
 	b := newScheduler(t)
