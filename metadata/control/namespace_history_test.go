@@ -26,3 +26,23 @@ func TestSizeIsUnknownAfterARestart(t *testing.T) {
 		t.Errorf("after a restart, a namespace of 7 keys has the size %v", size)
 	}
 }
+
+// Commands count on every node, but only the primary of the owning group knows the size.
+func TestHistoryTakesTheSizeFromTheOwner(t *testing.T) {
+	l := newUsageLeader(t)
+	l.register("replica", 1)
+	l.do(&raftfsm.CreateGroup{ID: 2})
+	l.register("other-primary", 2)
+	id := l.do(&raftfsm.CreateNamespace{Name: "a", Group: 1})
+	for i, node := range []string{"n1", "n1", "replica", "other-primary"} {
+		l.report(node, false, &atollpb.NamespaceUse{NamespaceId: id, Keys: uint64(1 + i), Activity: &atollpb.NamespaceActivity{Commands: 10}})
+	}
+	l.report("n1", false) // A new step may have begun, which has no point until the primary reports.
+	var commands, keys uint64
+	for _, p := range l.localHistory(id) {
+		commands, keys = commands+p.Activity.Commands, p.Keys
+	}
+	if commands != 40 || keys != 2 {
+		t.Errorf("%d commands and %d keys, want 40 and 2", commands, keys)
+	}
+}
