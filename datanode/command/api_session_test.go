@@ -221,8 +221,8 @@ func TestP8OversizedAPIReplyWritesNothing(t *testing.T) {
 	}
 }
 
-// The API's clients retry after the code unavailable, which would never end.
-func TestDamageIsNoTemporaryAPIFailure(t *testing.T) {
+// Clients retry after the code unavailable, and a retry can't help with damaged data.
+func TestAPIReportsDamageAsPermanent(t *testing.T) {
 	b := commandtest.New(t)
 	b.Do(t, b.Session(t, commandtest.AWriteSecret), "SET", "k", "v")
 	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})

@@ -24,18 +24,20 @@ type namespaceState struct {
 	waitingKeys, waitingBytes   atomic.Int64          // The part of the reserved quota that belongs to waiting writers.
 	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
 
-	blocked                          blockedClients
-	delayed                          atomic.Int64 // The number of sessions that wait for anything other than keys.
-	proxies                          atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
-	apiOwnRequests, apiOtherRequests atomic.Int64 // The requests of the admin API that are in progress: of the tenant, and of other callers.
-	scripts                          script.Cache
-	libraries                        script.Cache // The compiled function libraries.
-	long                             longScripts
-	scriptTurns                      script.Turns
-	hub                              hub
-	masterNames                      requestedNames
-	tracking                         tracking
-	placedBy                         atomic.Uint64 // The last move that followMove has seen.
+	blocked     blockedClients
+	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
+	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
+	scripts     script.Cache
+	libraries   script.Cache // The compiled function libraries.
+	long        longScripts
+	scriptTurns script.Turns
+	hub         hub
+	masterNames requestedNames
+	tracking    tracking
+	placedBy    atomic.Uint64 // The last move that followMove has seen.
+
+	apiOwnRequests   atomic.Int64 // The tenant's own requests of the admin API that are in progress.
+	apiOtherRequests atomic.Int64 // Such requests of other callers.
 
 	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
 	marked     atomic.Bool // The namespace is already scheduled for the next usage report.

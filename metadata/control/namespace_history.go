@@ -56,7 +56,7 @@ func (c *Controller) sizeOf(n *atollpb.Namespace, primary string) *history.Size 
 // mu, and must not have stored the use yet.
 func (c *Controller) addToHistory(state *raftfsm.State, group *atollpb.Group, r *atollpb.NodeReport, use *atollpb.NamespaceUse, now time.Time) {
 	sample := history.Sample{Activity: use.Activity, Size: history.Size{Keys: use.Keys, Bytes: use.Bytes}}
-	// Lookups in the state cost more than all the rest, and a replica's sample needs none if there is a history.
+	// Looking up the namespace is the main cost of a report. A replica's sample needs it only to start a history.
 	if isNew, isPrimary := !c.history.Has(now, use.NamespaceId), r.NodeId == group.GetPrimary(); isNew || isPrimary {
 		n := state.Namespace(use.NamespaceId)
 		if n == nil {

@@ -35,7 +35,7 @@ func listBackups(r *request) error {
 		page.Page, page.Next = page.Page[:backupsPerPage], r.here("skip", strconv.FormatUint(skip+backupsPerPage, 10))
 	}
 	r.Title, r.Live = "Backups", true
-	// Each view lists the destination, which S3 providers charge for.
+	// Each request for this page lists the destination, which S3 providers charge for.
 	r.RefreshSlowly = page.Err == nil && !slices.ContainsFunc(page.States, func(s adminapi.BackupState) bool { return s.Running || s.Verifying != "" })
 	render(r, statusOf(page.Err), "backups", page)
 	return nil

@@ -193,7 +193,7 @@ type Query struct {
 	Created time.Time
 	Primary string    // The primary of the group that owns the namespace.
 	Members []string  // The group's other nodes.
-	Moved   time.Time // When the namespace last moved, or zero. Until then, the reports of any node count.
+	Moved   time.Time // When the namespace last moved, or zero. For the time before that, the reports of any node count.
 	Size    *Size     // The current size; nil if it is unknown.
 }
 

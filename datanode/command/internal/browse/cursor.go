@@ -47,8 +47,8 @@ func (c *Cursors) add(namespace uint64, position []byte) []byte {
 	return hash[:]
 }
 
-// evict frees up to the given number of bytes. It drops the oldest positions of the namespace that stores the most bytes,
-// so that a tenant with many cursors evicts its own.
+// evict drops the oldest positions of the namespace that stores the most bytes, until it has freed the given number of
+// bytes or that namespace has none left. So a tenant with many cursors evicts its own.
 func (c *Cursors) evict(bytes int) {
 	sizes, largest := map[uint64]int{}, c.list[0].namespace
 	for _, p := range c.list {
