@@ -8,16 +8,17 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/atoll ./cmd/atoll \
- && mkdir -p /out/data /out/tmp
+ && mkdir -p /out/data /out/tmp /out/backups
 
 FROM scratch
 COPY --from=build /out/atoll /atoll
 COPY --from=build --chown=65532:65532 /out/data /data
 COPY --from=build --chown=65532:65532 /out/tmp /tmp
+COPY --from=build --chown=65532:65532 /out/backups /var/backups
 USER 65532:65532
 ENV ATOLL_DATA_DIR=/data ATOLL_CONTAINER=true
 VOLUME /data
-# Redis clients, the admin API, other nodes. The first two can be published as they are: ATOLL_CONTAINER has them listen, and ask for a token.
-EXPOSE 6379 8379 7379
+# Redis clients, the admin API, other nodes, HTTP probes. The first two can be published as they are: ATOLL_CONTAINER has them listen, and ask for a token.
+EXPOSE 6379 8379 7379 9380
 ENTRYPOINT ["/atoll"]
 CMD ["server"]
