@@ -28,7 +28,7 @@ type Key struct {
 	Default  string
 	Min, max string // Bounds of a number, size or duration. Empty means unbounded.
 	Choices  []string
-	optional bool // The address may be empty, which disables the listener.
+	optional bool // The address or the list of names may be empty.
 	secret   bool // The value is never printed.
 	Help     string
 }
@@ -52,6 +52,7 @@ var table = []Key{
 	{Name: "sentinel-addr", Kind: kindAddr, optional: true, Help: "address to listen on for Redis Sentinel clients, with TLS if resp-addr is empty; the other Redis ports also answer SENTINEL, which is enough for most clients; empty disables it"},
 	{Name: "sentinel-names", Kind: kindNames, Default: "mymaster", Help: "master names that SENTINEL MASTERS lists, for clients that search that list; SENTINEL commands that take a master name accept any name"},
 	{Name: "sentinel-token", Kind: kindBool, Default: "false", Help: "require a token for SENTINEL; otherwise any client that can reach a port can query the addresses of the group's nodes"},
+	{Name: "trusted-proxies", Kind: kindNames, optional: true, Help: "IP addresses, CIDR ranges or host names of load balancers that may send a PROXY protocol header on the Redis ports; their connections never count as local"},
 	{Name: "http-addr", Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API"},
 	{Name: "http-tls-cert", Kind: kindText, Help: "PEM certificate chain for http-addr, which then accepts only TLS; the certificate and key files are reloaded when they change"},
 	{Name: "http-tls-key", Kind: kindText, Help: "PEM private key of the certificate"},
@@ -147,7 +148,7 @@ func MetaKeys() []string {
 func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
-		"sentinel-addr", "sentinel-names", "sentinel-token",
+		"sentinel-addr", "sentinel-names", "sentinel-token", "trusted-proxies",
 		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
 		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
 		"packed-hash-members", "packed-hash-size", "packed-list-members", "packed-list-size", "packed-set-members", "packed-set-size",

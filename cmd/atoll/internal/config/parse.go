@@ -25,7 +25,7 @@ func (k Key) Parse(raw any) (any, error) {
 		return parseList(raw, checkAddr)
 	case kindNames:
 		list, err := parseList(raw, checkName)
-		if err == nil && len(list) == 0 {
+		if err == nil && len(list) == 0 && !k.optional {
 			err = errors.New("it is empty")
 		}
 		return list, err

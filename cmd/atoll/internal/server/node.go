@@ -154,7 +154,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 		RESPAddr: n.lis.advertised.resp, ClusterAddr: n.lis.advertised.cluster,
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
-		HandoffListener: n.mux.Handoff(),
+		HandoffListener: n.mux.Handoff(), TrustedProxies: c.List("trusted-proxies"),
 		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
 		EvictionBytes: int(config.EvictionMemory(c)),
 		SegmentBytes:  c.Int("log-segment"), RetainBytes: c.Int("log-retain"), RetainAge: c.Duration("log-retain-age"),
