@@ -26,9 +26,6 @@ import (
 // scrapesMax limits concurrent scrapes. Any more get a 503.
 const scrapesMax = 4
 
-// scrapeDrain is how long shutdown waits for running scrapes.
-const scrapeDrain = 2 * time.Second
-
 // newRegistry returns a registry with the metrics of the process, its certificates and its nodes. meta and data may be
 // nil.
 func newRegistry(certs func() certificates, meta *metadata.Node, data *datanode.Node, namespaces int) (*prometheus.Registry, error) {
@@ -84,28 +81,7 @@ func (n *node) serveMetrics(ctx context.Context) error {
 	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{
 		ErrorLog: errorLog, ErrorHandling: promhttp.HTTPErrorOnError, MaxRequestsInFlight: scrapesMax,
 	}))
-	s := &http.Server{
-		Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 16 << 10,
-		BaseContext: func(net.Listener) context.Context { return ctx },
-		ErrorLog:    slog.NewLogLogger(n.log.Handler(), slog.LevelDebug),
-	}
-	stopped := make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(stopped)
-		// Wait for running scrapes, since they read from nodes that are about to be closed. A client that is still
-		// reading its response after the timeout is disconnected.
-		wait, done := context.WithTimeout(context.WithoutCancel(ctx), scrapeDrain)
-		defer done()
-		if s.Shutdown(wait) != nil {
-			_ = s.Close() // Errors from closing client connections don't matter.
-		}
-	})
-	if err := s.Serve(n.lis.metrics); !errors.Is(err, http.ErrServerClosed) {
-		stop()
-		return err
-	}
-	<-stopped
-	return nil
+	return n.serveHTTP(ctx, n.lis.metrics, &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute})
 }
 
 // certificates are a process's certificates by metric label: one for each TLS port, and the cluster's CA.

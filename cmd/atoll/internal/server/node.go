@@ -5,7 +5,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -14,8 +13,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -136,89 +133,6 @@ func (n *node) openMeta(ctx context.Context) error {
 	return nil
 }
 
-func (n *node) openData(ctx context.Context, meta bool) error {
-	c := n.config
-	if err := n.dir.UndoProbe(); err != nil {
-		return err
-	}
-	dir, err := n.dir.Sub("data")
-	if err != nil {
-		return err
-	}
-	join := c.List("join")
-	if meta { // Try the process's own metadata node first.
-		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
-	}
-	conf := datanode.Config{
-		Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
-		RESPAddr: n.lis.advertised.resp, ClusterAddr: n.lis.advertised.cluster,
-		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
-		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
-		HandoffListener: n.mux.Handoff(), TrustedProxies: c.List("trusted-proxies"),
-		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
-		EvictionBytes: int(config.EvictionMemory(c)),
-		SegmentBytes:  c.Int("log-segment"), RetainBytes: c.Int("log-retain"), RetainAge: c.Duration("log-retain-age"),
-		ReserveBytes: uint64(c.Int("disk-reserve")), SyncRateBytes: c.Int("sync-rate"), CompareRateBytes: c.Int("compare-rate"), SavesKept: int(c.Int("saves-kept")),
-		FlushGrace: c.Duration("flush-grace"), AutoSavesEvery: c.Duration("auto-saves-every"), AutoSavesKept: int(c.Int("auto-saves-kept")),
-		Log:   n.log.With("part", "data"),
-		Fatal: n.fatal, Shutdown: func() { n.stop() },
-	}
-	packed := func(kind string) (members, bytes int) {
-		return int(c.Int("packed-" + kind + "-members")), int(c.Int("packed-" + kind + "-size"))
-	}
-	conf.Packed.Hash.Members, conf.Packed.Hash.Bytes = packed("hash")
-	conf.Packed.List.Members, conf.Packed.List.Bytes = packed("list")
-	conf.Packed.Set.Members, conf.Packed.Set.Bytes = packed("set")
-	conf.Packed.ZSet.Members, conf.Packed.ZSet.Bytes = packed("zset")
-	conf.Edge.MaxClients, conf.Edge.OutputBytes = int(c.Int("max-clients")), int(c.Int("output-max"))
-	conf.Edge.Threads, conf.Edge.MemoryBytes = int(c.Int("io-threads")), int(c.Int("client-memory"))
-	conf.Edge.Reader.BulkBytes = int(c.Int("bulk-max"))
-	conf.Edge.IdleTimeout, conf.Edge.AuthTimeout = c.Duration("idle-timeout"), c.Duration("auth-timeout")
-	conf.Edge.DrainTimeout = c.Duration("drain-wait")
-	conf.Run.ForwardWrites, conf.Run.ViewStaleMax = c.Text("replica-writes") == "forward", c.Duration("view-stale-max")
-	conf.Run.ScriptTime, conf.Run.ScriptBytes = c.Duration("script-time"), int(c.Int("client-memory")/4)
-	conf.Run.SecretBytesMin = int(c.Int("secret-bytes-min"))
-	conf.Run.SentinelNames, conf.Run.SentinelToken = c.List("sentinel-names"), c.Bool("sentinel-token")
-	if conf.Backup, err = backupConfig(c); err != nil {
-		return err
-	}
-	conf.Backup.LogEvery = c.Duration("backup-log-every")
-	if err := n.tlsFiles(&conf); err != nil {
-		return err
-	}
-	n.data, err = datanode.Open(ctx, conf)
-	if datanode.Damaged(err) {
-		return fmt.Errorf("%w: if another node has a copy, run atoll node replace-data to sync from it", err)
-	}
-	if err != nil {
-		return err
-	}
-	n.data.Register(n.grpc)
-	return nil
-}
-
-// tlsFiles copies the resp-tls-* settings into a data node's configuration.
-func (n *node) tlsFiles(conf *datanode.Config) error {
-	if n.lis.respTLS == nil {
-		return nil
-	}
-	c, files := n.config, &conf.RESPTLS
-	files.Cert, files.Key, files.ClientCA = c.Text("resp-tls-cert"), c.Text("resp-tls-key"), c.Text("resp-tls-client-ca")
-	if files.Cert == "" || files.Key == "" {
-		return errors.New("--resp-tls-addr needs --resp-tls-cert and --resp-tls-key")
-	}
-	switch c.Text("resp-tls-clients") {
-	case "optional":
-		files.Clients = tls.VerifyClientCertIfGiven
-	case "required":
-		files.Clients = tls.RequireAndVerifyClientCert
-	}
-	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
-		return errors.New("--resp-tls-client-ca must be set if --resp-tls-clients is optional or required, and only then")
-	}
-	return nil
-}
-
 // fatal exits without closing or flushing anything. It is called when continuing could lose or corrupt data.
 func (n *node) fatal(err error) {
 	n.log.Error("exiting, because the state of the disk is unknown", "err", err)
@@ -240,7 +154,7 @@ func (n *node) run(ctx context.Context) error {
 
 	profiled := closed()
 	if n.lis.profiles != nil {
-		profiled = n.start(cancel, "serve profiles", func() error { return serveProfiles(metaCtx, n.lis.profiles) })
+		profiled = n.start(cancel, "serve profiles", func() error { return n.serveProfiles(metaCtx) })
 	}
 	scraped := closed()
 	if n.lis.metrics != nil {
@@ -407,29 +321,6 @@ func (n *node) close() error {
 		errs = append(errs, n.dir.Close())
 	}
 	return errors.Join(errs...)
-}
-
-// backupConfig returns the backup credentials, encryption key and rate limit. Secrets are read from their files unless
-// they are set directly.
-func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
-	b = datanode.BackupConfig{AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
-	for _, k := range [...]struct {
-		name string
-		to   *string
-	}{{"backup-secret-key", &b.SecretKey}, {"backup-key", &b.Key}} {
-		file := c.Text(k.name + "-file")
-		if *k.to = c.Text(k.name); *k.to != "" || file == "" {
-			continue
-		}
-		data, err := config.ReadText(file)
-		if err != nil {
-			return b, config.KeyError(k.name+"-file", err)
-		}
-		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // An empty key file must not silently disable encryption.
-			return b, config.KeyError(k.name+"-file", fmt.Errorf("%s is empty", file))
-		}
-	}
-	return b, nil
 }
 
 // logContainerHint logs how to get a token for clients outside the container.

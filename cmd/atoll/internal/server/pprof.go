@@ -26,18 +26,12 @@ func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
 }
 
 // serveProfiles serves the pprof endpoints until the context ends.
-func serveProfiles(ctx context.Context, l net.Listener) error {
+func (n *node) serveProfiles(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
 	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	s := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
-	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
-	defer stop()
-	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-		return err
-	}
-	return nil
+	return n.serveHTTP(ctx, n.lis.profiles, &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -19,7 +20,9 @@ func TestProfiles(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
-	go func() { done <- serveProfiles(ctx, l) }()
+	go func() {
+		done <- (&node{log: slog.New(slog.DiscardHandler), lis: listeners{profiles: l}}).serveProfiles(ctx)
+	}()
 	client := &http.Client{Transport: new(http.Transport)}
 	r, err := client.Get("http://" + l.Addr().String() + "/debug/pprof/heap?debug=1")
 	if err != nil {
