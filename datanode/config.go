@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
@@ -129,5 +130,12 @@ func (c *Config) complete() error {
 	case c.SegmentBytes < 1<<20:
 		return fmt.Errorf("data node: log segment size of %d bytes is under 1 MiB", c.SegmentBytes)
 	}
-	return nil
+	return CheckTrustedProxies(c.TrustedProxies)
+}
+
+// CheckTrustedProxies returns an error that names the first invalid entry for Config.TrustedProxies. It resolves no
+// names.
+func CheckTrustedProxies(entries []string) error {
+	_, err := proxyproto.NewTrust(entries, nil)
+	return err
 }

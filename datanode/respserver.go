@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
@@ -24,6 +25,10 @@ const reservedFiles = 4096 + 512
 // buildServer builds the command executor, the pub/sub relay and the RESP server.
 func (n *Node) buildServer() error {
 	listeners, err := n.respListeners()
+	if err != nil {
+		return err
+	}
+	proxies, err := proxyproto.NewTrust(n.cfg.TrustedProxies, net.DefaultResolver.LookupNetIP)
 	if err != nil {
 		return err
 	}
@@ -60,6 +65,7 @@ func (n *Node) buildServer() error {
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.server = resp.NewServer(resp.Config{
 		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
+		TrustedProxies: proxies,
 		Handoffs: handoff.New(handoff.Config{
 			NodeID: n.cfg.NodeID, Views: n.views, Identity: n.cfg.Identity, Enrolled: n.Enrolled, HoldTimeout: ex.HoldTimeout(), TimeoutScale: n.cfg.TimeoutScale, Log: n.cfg.Log,
 		}),

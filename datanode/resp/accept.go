@@ -40,15 +40,16 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 		backoff.Reset()
 		if l.Handoffs {
 			s.Handoffs.Serve(nc, func(in handoff.Inbound) { s.acceptStream(ctx, in) })
+		} else if proxied := s.fromTrustedProxy(nc); proxied != nil {
+			s.startProxied(ctx, l, proxied)
 		} else {
-			s.start(l, nc)
+			s.start(l, nc, command.NewPeer(nc, l.Addr()))
 		}
 	}
 }
 
 // start serves a new connection, or rejects it if there are too many clients.
-func (s *Server) start(l Listener, nc net.Conn) {
-	peer := command.NewPeer(nc, l.Addr())
+func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
 	if peer.Sentinel = l.Sentinel; peer.Sentinel {
 		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
@@ -101,7 +102,9 @@ func (s *Server) admit(socket net.Conn, peer command.Peer, id int64, setUp func(
 		}
 		delete(s.conns, displaced)
 	}
-	return s.newConn(socket, peer, id, setUp), displaced
+	c = s.newConn(socket, peer, id, setUp)
+	s.limitHeaderWaits()
+	return c, displaced
 }
 
 // newConn creates a connection, and adds it to the server's lists. s.mu must be held.

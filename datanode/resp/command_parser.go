@@ -414,6 +414,9 @@ func (r *Reader) inline(trusted bool) (whole bool, err error) {
 	}
 	r.pos = end + 1
 	line := bytes.TrimSuffix(b[:end], []byte{'\r'})
+	if isProxyHeader(line) {
+		return false, errProxyHeader
+	}
 	var ok bool
 	if r.marks, ok = splitInline(line, r.marks[:0]); !ok {
 		return false, errQuotes

@@ -67,6 +67,8 @@ func TestReader(t *testing.T) {
 		{"no dollar", "*1\r\n:1\r\n", nil, "ERR Protocol error: expected '$', got ':'"},
 		{"post", "POST / HTTP/1.1\r\nHost: x\r\n", nil, ErrCrossProtocol.Error()},
 		{"host", "PING\r\nHost: localhost\r\n", []string{`["PING"]`}, ErrCrossProtocol.Error()},
+		{"PROXY version 1", "PROXY UNKNOWN\r\nPING\r\n", nil, errProxyHeader.Error()},
+		{"PROXY version 2", "\r\n\r\n\x00\r\nQUIT\n\x20\x00\x00\x00PING\r\n", nil, errProxyHeader.Error()},
 		{"inline", strings.Repeat("a", 70<<10) + "\n", []string{`["` + strings.Repeat("a", 70<<10) + `"]`}, "EOF"},
 		{"inline too long", strings.Repeat("a", 130<<10), nil, "ERR Protocol error: too big inline request"},
 		{"inline line too long", strings.Repeat("a", 130<<10) + "\n", nil, "ERR Protocol error: too big inline request"},

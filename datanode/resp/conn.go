@@ -97,6 +97,7 @@ func (c *conn) claim() bool {
 func (c *conn) begin() {
 	if err := c.handshake(); err != nil {
 		c.server.Log.Debug("no TLS handshake", "remote_addr", c.session.Peer.Remote, "err", err)
+		c.logRefusedHeader(err)
 		_ = c.nc.Close()
 		c.finish()
 		return
@@ -315,6 +316,7 @@ func (c *conn) refuse(err error) {
 	var p ProtocolError
 	switch {
 	case errors.As(err, &p):
+		c.logRefusedHeader(err)
 		if !c.session.Silenced() {
 			c.session.Out.Error(p.Error())
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/internal/handoff"
+	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
@@ -74,6 +75,8 @@ type Config struct {
 	Log       *slog.Logger
 	// OpenHere treats clients on the same host as loopback clients, on listeners without TLS.
 	OpenHere bool
+	// TrustedProxies are the peers that may send a PROXY header. Their connections are never local. It may be nil.
+	TrustedProxies *proxyproto.Trust
 	// Handoffs passes sessions to the group that owns their namespace. If it is nil, their commands are refused.
 	Handoffs *handoff.Service
 }
@@ -88,6 +91,7 @@ type Server struct {
 	// anonymous lists the connections that may still have to authenticate, oldest first. At MaxClients, the oldest is
 	// closed to make room.
 	anonymous    list.List
+	headerWaits  list.List               // The sockets of trusted proxies whose PROXY header hasn't been read yet, oldest first.
 	wg           sync.WaitGroup          // Counts the open connections.
 	loops        atomic.Pointer[[]*loop] // The event loops. Nil until the first connection moves to a loop.
 	raised       atomic.Bool             // GOMAXPROCS was raised for the loops.
@@ -99,7 +103,7 @@ type Server struct {
 	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited for a pending SUBSCRIBE.
 	commands     context.Context // The context of all commands. It ends up to DrainTimeout after the context of Run.
 
-	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog, handoffLog logLimiter
+	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog, handoffLog, badHeaderLog, refusedHeaderLog logLimiter
 }
 
 // WithDefaults returns l with the defaults in place of zero fields.
@@ -138,6 +142,9 @@ func (s *Server) Run(ctx context.Context) error {
 	own.Go(func() { s.followProcessors(ctx) })
 	if s.Handoffs != nil {
 		own.Go(func() { s.Handoffs.Run(ctx) })
+	}
+	if s.TrustedProxies != nil {
+		own.Go(func() { s.TrustedProxies.Run(ctx, s.Log) })
 	}
 	errs := make([]error, len(s.Listeners))
 	for i, l := range s.Listeners {

@@ -56,8 +56,15 @@ func serve(t testing.TB, l Limits, listeners ...Listener) *rig {
 
 func serveOn(t testing.TB, b *commandtest.Bench, l Limits, listeners ...Listener) *rig {
 	t.Helper()
+	return serveConfig(t, b, Config{Listeners: listeners, Limits: l, Log: slog.New(slog.DiscardHandler)})
+}
+
+// serveConfig completes c with the parts of the node b, and runs a server.
+func serveConfig(t testing.TB, b *commandtest.Bench, c Config) *rig {
+	t.Helper()
 	r := &rig{Bench: b}
-	s := NewServer(Config{Listeners: listeners, Executor: r.Executor, Sessions: r.Registry, Views: r.Node.Views, Limits: l, Log: slog.New(slog.DiscardHandler)})
+	c.Executor, c.Sessions, c.Views = r.Executor, r.Registry, r.Node.Views
+	s := NewServer(c)
 	r.server = s
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)

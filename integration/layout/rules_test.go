@@ -95,9 +95,11 @@ var layers = []layer{
 	}},
 	{"datanode/internal/forward", []string{"rpc/...", "datanode/internal/recipient", "datanode/command", "datanode/tenant"}},
 	{"datanode/internal/multiplex", nil},
+	{"datanode/internal/proxyproto", nil},
 	{"datanode/internal/handoff", []string{"rpc/...", "datanode/internal/multiplex", "datanode/internal/recipient", "datanode/command", "datanode/tenant"}},
 	{"datanode/resp", []string{
-		"rpc/...", "datanode/internal/handoff", "datanode/internal/multiplex", "datanode/command/...", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
+		"rpc/...", "datanode/internal/handoff", "datanode/internal/multiplex", "datanode/internal/proxyproto", "datanode/command/...", "datanode/tenant", "datanode/datatype",
+		"datanode/store", "datanode/replog",
 	}},
 	{"datanode/internal/move", []string{"rpc/...", "datanode/internal/recipient", "datanode/tenant", "datanode/store", "datanode/replog"}},
 	{"datanode/restore", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
