@@ -1,0 +1,71 @@
+{{/* A node's environment. Takes the same map as atoll.statefulset. */}}
+{{- define "atoll.nodeEnv" -}}
+{{- $values := .root.Values }}
+{{- $domain := include "atoll.domain" .root -}}
+- name: ATOLL_NODE_ID
+  valueFrom: {fieldRef: {fieldPath: metadata.name}}
+- name: ATOLL_ADVERTISE_HOST
+  value: $(ATOLL_NODE_ID).{{ $domain }}
+- {name: ATOLL_CONFIG, value: /etc/atoll/config/atoll.yaml}
+- {name: ATOLL_DATA_DIR, value: /data}
+- {name: ATOLL_CLUSTER_ADDR, value: ":7379"}
+- {name: ATOLL_PROBE_ADDR, value: ":9380"}
+- {name: ATOLL_SHUTDOWN_DELAY, value: {{ int $values.shutdown.delaySeconds }}s}
+{{- $metrics := or $values.metrics.enabled $values.metrics.serviceMonitor }}
+{{- $plaintext := or $metrics (and (ne .role "meta") (not $values.clients.tlsSecret)) (and (ne .role "data") (not $values.api.tlsSecret)) }}
+- {name: ATOLL_ALLOW_PLAINTEXT, value: {{ quote $plaintext }}}
+{{- if $metrics }}
+- {name: ATOLL_METRICS_ADDR, value: ":9379"}
+{{- end }}
+
+{{- if ne .role "server" }}
+{{- $join := list }}
+{{- range until (int $values.meta.replicas) }}
+{{- $join = append $join (printf "%s-meta-%d.%s:7379" (include "atoll.fullname" $.root) . $domain) }}
+{{- end }}
+- {name: ATOLL_JOIN, value: {{ join "," $join | quote }}}
+- {name: ATOLL_BOOTSTRAP_EXPECT, value: {{ len $join | quote }}}
+- {name: ATOLL_CLUSTER_SECRET_FILE, value: /etc/atoll/secret/cluster-secret}
+{{- end }}
+
+{{- if eq .role "data" }}
+- {name: ATOLL_GROUP, value: {{ int .set.id | quote }}}
+{{- else }}
+- {name: ATOLL_HTTP_ADDR, value: ":8379"}
+- {name: ATOLL_ADMIN_TOKEN_FILE, value: /etc/atoll/secret/admin-token}
+{{- with $values.api.consoleURL }}
+- {name: ATOLL_CONSOLE_URL, value: {{ replace "$" "$$" . | quote }}}
+{{- end }}
+{{- if $values.api.tlsSecret }}
+- {name: ATOLL_HTTP_TLS_CERT, value: /etc/atoll/api-tls/tls.crt}
+- {name: ATOLL_HTTP_TLS_KEY, value: /etc/atoll/api-tls/tls.key}
+{{- /* These two are for commands that are run with kubectl exec. */}}
+- {name: ATOLL_ADMIN_ADDR, value: "https://$(ATOLL_ADVERTISE_HOST):8379"}
+- {name: ATOLL_CA, value: /etc/atoll/api-tls/ca.crt}
+{{- end }}
+{{- end }}
+
+{{- if ne .role "meta" }}
+- name: ATOLL_MEMORY
+  valueFrom: {resourceFieldRef: {resource: limits.memory, divisor: "1"}}
+- {name: ATOLL_DRAIN_WAIT, value: {{ int $values.shutdown.drainSeconds }}s}
+{{- if $values.clients.tlsSecret }}
+- {name: ATOLL_RESP_ADDR, value: ""}
+- {name: ATOLL_RESP_TLS_ADDR, value: ":6379"}
+- {name: ATOLL_RESP_TLS_CERT, value: /etc/atoll/clients-tls/tls.crt}
+- {name: ATOLL_RESP_TLS_KEY, value: /etc/atoll/clients-tls/tls.key}
+{{- else }}
+- {name: ATOLL_RESP_ADDR, value: ":6379"}
+{{- end }}
+{{- with $values.backup.s3Secret }}
+- name: ATOLL_BACKUP_ACCESS_KEY
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: access-key}}
+- name: ATOLL_BACKUP_SECRET_KEY
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secret-key}}
+{{- end }}
+{{- with $values.backup.keySecret }}
+- name: ATOLL_BACKUP_KEY
+  valueFrom: {secretKeyRef: {name: {{ quote . }}, key: backup-key}}
+{{- end }}
+{{- end }}
+{{- end }}

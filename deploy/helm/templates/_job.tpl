@@ -1,0 +1,69 @@
+{{/*
+A hook that runs one command against the admin API. Takes a map of
+  root:   the chart's context
+  name:   the suffix of the Job's name
+  args:   the command
+  env:    further variables
+  config: the name of a ConfigMap to mount at /etc/atoll/config, if any
+*/}}
+{{- define "atoll.job" -}}
+{{- $tls := .root.Values.api.tlsSecret }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "atoll.fullname" .root }}-{{ .name }}
+  namespace: {{ .root.Release.Namespace | quote }}
+  labels: {{- include "atoll.labels" .root | nindent 4 }}
+  annotations:
+    helm.sh/hook: post-install,post-upgrade,post-rollback
+    helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+spec:
+  {{- /* The command fails until the cluster is up. Six retries span ten minutes, and each failed pod keeps its log. */}}
+  backoffLimit: 6
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: atoll-hook
+        app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
+    spec:
+      {{- include "atoll.pod" .root | nindent 6 }}
+      {{- include "atoll.scheduling" (omit (eq .root.Values.mode "single" | ternary .root.Values.data .root.Values.meta) "affinity") | indent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: atoll
+          {{- include "atoll.container" .root | nindent 10 }}
+          {{- /* Kubernetes would expand $(NAME) in an argument. */}}
+          args: {{ toJson .args | replace "$" "$$" }}
+          resources:
+            requests: {cpu: 50m}
+            limits: {memory: 256Mi}
+          env:
+            {{- /* The API accepts a node's own name in the Host header, and not the name of a Service. */}}
+            - name: ATOLL_ADMIN_ADDR
+              value: {{ if $tls }}https{{ else }}http{{ end }}://{{ include "atoll.adminPod" .root }}.{{ include "atoll.domain" .root }}:8379
+            - name: ATOLL_TOKEN
+              valueFrom: {secretKeyRef: {name: {{ include "atoll.secretName" .root | quote }}, key: admin-token}}
+            {{- if $tls }}
+            - {name: ATOLL_CA, value: /etc/atoll/api-tls/ca.crt}
+            {{- end }}
+            {{- range .env }}
+            - {{ toJson . }}
+            {{- end }}
+          volumeMounts:
+            {{- if .config }}
+            - {name: config, mountPath: /etc/atoll/config, readOnly: true}
+            {{- end }}
+            {{- if $tls }}
+            - {name: api-tls, mountPath: /etc/atoll/api-tls, readOnly: true}
+            {{- end }}
+      volumes:
+        {{- with .config }}
+        - name: config
+          configMap: {name: {{ . }}}
+        {{- end }}
+        {{- with $tls }}
+        - name: api-tls
+          secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+        {{- end }}
+{{- end }}

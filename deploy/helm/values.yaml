@@ -1,0 +1,117 @@
+# docs/kubernetes.md is the manual. values.schema.json rejects unknown keys.
+
+# cluster: metadata nodes and groups of data nodes. single: one pod that runs `atoll server` with the settings under
+# `data`, for trials. A release can't change its mode.
+mode: cluster
+
+# No image is published. Build one with deploy/image, and push it to your own registry.
+image:
+  repository: atoll
+  tag: "" # defaults to the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: [] # names of Secrets
+
+fullnameOverride: ""
+clusterDomain: cluster.local
+
+# A Secret with the keys cluster-secret (at least 32 bytes) and admin-token (16 to 512 bytes). If empty, the chart
+# generates one. Set it if the chart is rendered without access to the cluster, as by `helm template` or Argo CD.
+existingSecret: ""
+
+# Keys of cmd/atoll/CONFIG.md for all nodes. meta.config, data.config and a group's config override them.
+config:
+  log-level: info
+
+meta:
+  replicas: 3 # odd, and fixed at installation
+  resources:
+    requests: {cpu: 100m}
+    limits: {memory: 512Mi}
+  storage:
+    size: 2Gi
+    className: "" # empty selects the default StorageClass
+  config: {}
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# The defaults of every group.
+data:
+  replicas: 3
+  resources:
+    requests: {cpu: 500m}
+    limits: {memory: 2Gi} # also the node's `memory` setting, from which it sizes its caches
+  storage:
+    size: 20Gi
+    className: ""
+  config: {}
+  podLabels: {}
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+  affinity: {}
+  priorityClassName: ""
+
+# One StatefulSet each. An entry may override any key of `data`. A new group takes the next id.
+groups:
+  - id: 1
+
+# How strictly the pods of each StatefulSet are spread: DoNotSchedule or ScheduleAnyway.
+spread:
+  hosts: DoNotSchedule
+  zones: ScheduleAnyway # DoNotSchedule needs the zone label on the nodes
+
+# Pod Security "restricted". On OpenShift, set the three ids to null.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# The steps of stopping a pod. The grace period is their sum, plus 30 seconds for the switchover and for closing the store.
+shutdown:
+  safeWaitSeconds: 60 # longest wait until stopping costs neither a quorum nor min-insync
+  delaySeconds: 5 # the node keeps serving while Services stop sending it connections
+  drainSeconds: 10 # longest wait for running commands
+
+# The Service for Redis clients.
+clients:
+  type: ClusterIP
+  port: 6379
+  annotations: {}
+  tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS
+
+# The Service for the admin API and the console.
+api:
+  type: ClusterIP
+  port: 8379
+  annotations: {}
+  tlsSecret: "" # a Secret with tls.crt, tls.key and ca.crt; the certificate must cover the pods' DNS names
+  consoleURL: "" # the address at which an Ingress publishes the console
+
+backup:
+  s3Secret: "" # a Secret with the keys access-key and secret-key
+  keySecret: "" # a Secret with the key backup-key, from `atoll backup key`; turns on encryption
+  existingClaim: "" # a ReadWriteMany claim, which every data node mounts at /var/backups
+  # Flags of `atoll backup schedule`, which a hook runs: to, every, keep, keep-daily, keep-weekly.
+  schedule: {}
+
+metrics:
+  enabled: false # serve /metrics on port 9379, without authentication
+  serviceMonitor: false # implies enabled; needs the Prometheus Operator
+  prometheusRule: false # Atoll's alerts; needs the Prometheus Operator
+  labels: {} # labels by which your Prometheus selects these two objects
+
+# Namespaces in the format of `atoll ns apply`, which a hook runs. Each token names the Secret that holds it.
+tenants: []
+#  - name: shop
+#    durability: replicated
+#    limits: {bytes: 10GiB}
+#    tokens:
+#      - label: web
+#        secretKeyRef: {name: shop-redis, key: password}
