@@ -117,6 +117,9 @@ func (s *metadataService) Join(ctx context.Context, r *atollpb.JoinRequest) (*at
 			return nil, status.Error(codes.Unavailable, "the cluster is not initialised")
 		}
 	}
+	if err := s.node.checkFormed(); err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
 	if err := s.node.admit(ctx); err != nil {
 		s.node.RefusedCall(ctx, mtls.PeerOf(ctx), err)
 		return nil, err

@@ -47,6 +47,12 @@ type Config struct {
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
 
+	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0.
+	Expect int
+	// Enrolled, if set, is closed once the process has got its certificate or has founded the cluster. Until then the
+	// node doesn't ask to become a voter.
+	Enrolled <-chan struct{}
+
 	// Identity is the process's TLS identity, and Roles are its roles. If Identity is nil, the cluster port uses plain
 	// text and invitations are unavailable.
 	Identity *mtls.Identity
@@ -142,6 +148,12 @@ func (n *Node) Run(ctx context.Context) error {
 	errs := make(chan error, 2)
 	wg.Go(func() {
 		defer cancel()
+		if n.config.Enrolled != nil {
+			select {
+			case <-n.config.Enrolled:
+			case <-ctx.Done():
+			}
+		}
 		errs <- n.consensus.Run(ctx)
 	})
 	wg.Go(func() { n.control.Run(ctx) })

@@ -30,16 +30,15 @@ const (
 	PartGRPC Part = iota + 1
 	PartRaft
 	PartHandoff
+	PartBootstrap
 )
 
-// Mux splits the connections of one listener, so that one port carries Raft, gRPC and session handoffs. A connection
-// that doesn't identify its protocol within five seconds is closed.
+// Mux splits the connections of one listener, so that one port carries Raft, gRPC, session handoffs and bootstrap
+// requests. A connection that doesn't identify its protocol within five seconds is closed.
 type Mux struct {
 	which    func(context.Context, net.Conn) (net.Conn, Part, error)
 	listener net.Listener
-	grpc     *muxListener
-	raft     *muxListener
-	handoff  *muxListener
+	parts    map[Part]*muxListener
 	cancel   context.CancelFunc
 	once     sync.Once
 	wg       sync.WaitGroup
@@ -56,20 +55,31 @@ func Split(l net.Listener) *Mux { return SplitBy(l, byFirstByte) }
 // callbacks run at once.
 func SplitBy(l net.Listener, which func(context.Context, net.Conn) (net.Conn, Part, error)) *Mux {
 	ctx, cancel := context.WithCancel(context.Background())
-	m := &Mux{which: which, listener: l, cancel: cancel, pending: make(chan struct{}, muxPendingMax)}
-	m.grpc, m.raft, m.handoff = newMuxListener(l.Addr()), newMuxListener(l.Addr()), newMuxListener(l.Addr())
+	m := &Mux{which: which, listener: l, parts: map[Part]*muxListener{}, cancel: cancel, pending: make(chan struct{}, muxPendingMax)}
+	for _, part := range []Part{PartGRPC, PartRaft, PartHandoff, PartBootstrap} {
+		m.parts[part] = newMuxListener(l.Addr())
+	}
 	m.wg.Go(func() { m.accept(ctx) })
 	return m
 }
 
 // GRPC returns the listener for gRPC connections. Closing it leaves the Raft listener open.
-func (m *Mux) GRPC() net.Listener { return m.grpc }
+func (m *Mux) GRPC() net.Listener { return m.parts[PartGRPC] }
 
 // Raft returns the listener for Raft connections. Closing it leaves the gRPC listener open.
-func (m *Mux) Raft() net.Listener { return m.raft }
+func (m *Mux) Raft() net.Listener { return m.parts[PartRaft] }
 
 // Handoff returns the listener for the sessions that other data nodes hand off. Closing it leaves the others open.
-func (m *Mux) Handoff() net.Listener { return m.handoff }
+func (m *Mux) Handoff() net.Listener { return m.parts[PartHandoff] }
+
+// Bootstrap returns the listener for nodes that have authenticated with the cluster secret.
+func (m *Mux) Bootstrap() net.Listener { return m.parts[PartBootstrap] }
+
+func (m *Mux) closeParts() {
+	for _, l := range m.parts {
+		_ = l.Close() // This never fails.
+	}
+}
 
 // Close closes the underlying listener and the listeners of its parts, and waits for the Mux's goroutines. Connections
 // that were already accepted stay open.
@@ -78,9 +88,7 @@ func (m *Mux) Close() error {
 	m.once.Do(func() {
 		m.cancel()
 		err = m.listener.Close()
-		_ = m.grpc.Close()
-		_ = m.raft.Close()
-		_ = m.handoff.Close()
+		m.closeParts()
 	})
 	m.wg.Wait()
 	return err
@@ -90,9 +98,7 @@ func (m *Mux) accept(ctx context.Context) {
 	for {
 		conn, err := m.listener.Accept()
 		if errors.Is(err, net.ErrClosed) {
-			_ = m.grpc.Close()
-			_ = m.raft.Close()
-			_ = m.handoff.Close()
+			m.closeParts()
 			return
 		}
 		if err != nil { // For example, too many open files: wait for some to close.
@@ -125,14 +131,9 @@ func (m *Mux) route(ctx context.Context, conn net.Conn) {
 	if err == nil {
 		err = conn.SetDeadline(time.Time{})
 	}
-	switch {
-	case err == nil && part == PartRaft:
-		m.raft.give(routed)
-	case err == nil && part == PartHandoff:
-		m.handoff.give(routed)
-	case err == nil && part == PartGRPC:
-		m.grpc.give(routed)
-	default:
+	if l := m.parts[part]; err == nil && l != nil {
+		l.give(routed)
+	} else {
 		_ = conn.Close()
 	}
 }

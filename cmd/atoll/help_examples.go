@@ -94,6 +94,7 @@ func examples() map[string]string {
 		"audit follow": "atoll audit follow --after 42",
 		"audit verify": "atoll audit verify",
 
+		"cluster secret": "atoll cluster secret\natoll cluster secret cluster-secret admin-token",
 		"cluster update": "atoll cluster update --require-token on\natoll cluster update --default-durability local",
 
 		"console": "atoll console\natoll console --token the-secret-of-acme",

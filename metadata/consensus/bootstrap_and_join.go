@@ -102,6 +102,37 @@ func (n *Node) reconcile(ctx context.Context) error {
 	return n.recoverAdmin(ctx, cluster)
 }
 
+// Found makes this node the only voter of a new cluster, although it was opened with Config.Join. The caller must have
+// made sure that no cluster exists, and that no other node founds one. Call it before Run.
+func (n *Node) Found() error {
+	if n.ClusterID() != "" {
+		return fmt.Errorf("found a cluster: metadata directory %s %w", n.config.Dir, ErrForeign)
+	}
+	// After a crash that follows this write, Open bootstraps Raft.
+	if err := n.updateIdentity(func(id *identity) { id.ClusterID, id.Joined = newID(), false }); err != nil {
+		return err
+	}
+	if err := n.raft.BootstrapCluster(n.soleVoter()).Error(); err != nil {
+		return fmt.Errorf("bootstrap raft: %w", err)
+	}
+	return n.electNow()
+}
+
+// soleVoter returns the Raft configuration of a new cluster.
+func (n *Node) soleVoter() raft.Configuration {
+	return raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(n.config.NodeID), Address: n.transport.LocalAddr()}}}
+}
+
+// electNow makes a follower without a leader start an election at once. Raft checks for a leader whenever its heartbeat
+// timeout is lowered.
+func (n *Node) electNow() error {
+	usual := n.raft.ReloadableConfig()
+	longer := usual
+	longer.HeartbeatTimeout++
+	longer.ElectionTimeout++
+	return errors.Join(n.raft.ReloadConfig(longer), n.raft.ReloadConfig(usual))
+}
+
 // learnCluster asks the nodes in Config.Join for their cluster's id, and stores it in the identity file.
 func (n *Node) learnCluster(ctx context.Context) error {
 	response, err := n.askAnyVoter(ctx, n.config.Join)
@@ -240,6 +271,9 @@ func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) er
 	_, leader, hasLeader := n.Leader()
 	if registered && (n.admitted || !hasLeader) {
 		return nil
+	}
+	if servers := n.servers(); !hasLeader && len(servers) == 1 && string(servers[0].ID) == n.config.NodeID {
+		return nil // The only voter is about to elect itself.
 	}
 	addrs := n.config.Join
 	if hasLeader {

@@ -19,33 +19,49 @@ import (
 // a reply may have been queued while this process was paused, and by then another leader may have appointed another
 // primary.
 func (n *Node) Confirm(ctx context.Context, term uint64) error {
+	yes, voters := n.pollVoters(ctx, term, 1)
+	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
+		return fmt.Errorf("%w: %d of %d metadata nodes follow this one", ErrNoLeader, yes, voters)
+	}
+	return nil
+}
+
+// SafeToStop returns nil if the other voters that answer before ctx ends are a majority without this node.
+func (n *Node) SafeToStop(ctx context.Context) error {
+	if n.ClusterID() == "" {
+		return nil
+	}
+	if others, voters := n.pollVoters(ctx, n.raft.CurrentTerm(), 0); others <= voters/2 {
+		return fmt.Errorf("without this node, %d of %d metadata nodes would be left, which is no quorum", others, voters)
+	}
+	return nil
+}
+
+// pollVoters asks the other voters whether they are in a term, and adds their number to yes. It returns as soon as yes
+// is a majority of all voters.
+func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, voters int) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
 	servers := n.servers()
-	voters, yes := 0, 1
+	asked := 0
 	answers := make(chan bool, len(servers))
 	for _, s := range servers {
 		if s.Suffrage != raft.Voter {
 			continue
 		}
 		if voters++; string(s.ID) != n.config.NodeID {
+			asked++
 			wg.Go(func() { answers <- n.askFollows(ctx, string(s.Address), term) })
 		}
 	}
-	for range voters - 1 {
-		if yes > voters/2 {
-			break
-		}
+	for ; asked > 0 && yes <= voters/2; asked-- {
 		if <-answers {
 			yes++
 		}
 	}
-	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
-		return fmt.Errorf("%w: %d of %d metadata nodes follow this one", ErrNoLeader, yes, voters)
-	}
-	return nil
+	return yes, voters
 }
 
 func (n *Node) askFollows(ctx context.Context, addr string, term uint64) bool {

@@ -138,8 +138,7 @@ func (n *Node) start() error {
 		return fmt.Errorf("read raft state: %w", err)
 	}
 	if !existing && !n.identity.Joined {
-		first := raft.Configuration{Servers: []raft.Server{{ID: rc.LocalID, Address: n.transport.LocalAddr()}}}
-		if err := raft.BootstrapCluster(rc, n.logs, stable, snapshots, n.transport, first); err != nil {
+		if err := raft.BootstrapCluster(rc, n.logs, stable, snapshots, n.transport, n.soleVoter()); err != nil {
 			return fmt.Errorf("bootstrap raft: %w", err)
 		}
 	}
@@ -177,18 +176,13 @@ func (n *Node) start() error {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
-	electNow := n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined
-	first := *rc
-	if electNow { // Raft checks for a leader whenever its heartbeat timeout is lowered.
-		first.HeartbeatTimeout++
-		first.ElectionTimeout++
-	}
-	if n.raft, err = raft.NewRaft(&first, n.adaptor, n.logs, stable, snapshots, retryingTransport{n.transport}); err != nil || !electNow {
+	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, retryingTransport{n.transport}); err != nil {
 		return err
 	}
-	usual := n.raft.ReloadableConfig()
-	usual.HeartbeatTimeout, usual.ElectionTimeout = rc.HeartbeatTimeout, rc.ElectionTimeout
-	return n.raft.ReloadConfig(usual)
+	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {
+		return n.electNow()
+	}
+	return nil
 }
 
 // storeTerm rewrites the current term, to find out whether the store is writable. Raft makes the same write when it

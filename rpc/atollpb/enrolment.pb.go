@@ -721,6 +721,192 @@ func (x *RenewResponse) GetTrusted() [][]byte {
 	return nil
 }
 
+// BootstrapRequest is sent to a metadata node over a connection that the cluster secret has authenticated. The
+// connection carries one request and one response, each prefixed with its length. Since format version 3.
+type BootstrapRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Roles         []NodeRole             `protobuf:"varint,2,rep,packed,name=roles,proto3,enum=atoll.v1.NodeRole" json:"roles,omitempty"`
+	GroupId       uint32                 `protobuf:"varint,3,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`      // the group that a data node is set to join; 0: none
+	KeySha256     []byte                 `protobuf:"bytes,4,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // of the caller's public key
+	Authority     []byte                 `protobuf:"bytes,5,opt,name=authority,proto3" json:"authority,omitempty"`                  // the CA that signed the caller's certificate, in DER; empty: it has no certificate
+	Invite        bool                   `protobuf:"varint,6,opt,name=invite,proto3" json:"invite,omitempty"`                       // the caller asks for a join token
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BootstrapRequest) Reset() {
+	*x = BootstrapRequest{}
+	mi := &file_atoll_v1_enrolment_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootstrapRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootstrapRequest) ProtoMessage() {}
+
+func (x *BootstrapRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_enrolment_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootstrapRequest.ProtoReflect.Descriptor instead.
+func (*BootstrapRequest) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_enrolment_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *BootstrapRequest) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *BootstrapRequest) GetRoles() []NodeRole {
+	if x != nil {
+		return x.Roles
+	}
+	return nil
+}
+
+func (x *BootstrapRequest) GetGroupId() uint32 {
+	if x != nil {
+		return x.GroupId
+	}
+	return 0
+}
+
+func (x *BootstrapRequest) GetKeySha256() []byte {
+	if x != nil {
+		return x.KeySha256
+	}
+	return nil
+}
+
+func (x *BootstrapRequest) GetAuthority() []byte {
+	if x != nil {
+		return x.Authority
+	}
+	return nil
+}
+
+func (x *BootstrapRequest) GetInvite() bool {
+	if x != nil {
+		return x.Invite
+	}
+	return false
+}
+
+type BootstrapResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	ProcessId     string                 `protobuf:"bytes,2,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`  // random for each start, so that a node recognises its own response
+	Expect        uint32                 `protobuf:"varint,3,opt,name=expect,proto3" json:"expect,omitempty"`                        // the node's setting bootstrap-expect
+	Peers         []string               `protobuf:"bytes,4,rep,name=peers,proto3" json:"peers,omitempty"`                           // the node's setting join, sorted
+	ClusterId     string                 `protobuf:"bytes,5,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`  // empty: the node belongs to no cluster
+	LockedOut     bool                   `protobuf:"varint,6,opt,name=locked_out,json=lockedOut,proto3" json:"locked_out,omitempty"` // by the node's local state, the cluster doesn't accept the caller's certificate
+	JoinToken     string                 `protobuf:"bytes,7,opt,name=join_token,json=joinToken,proto3" json:"join_token,omitempty"`
+	Error         string                 `protobuf:"bytes,8,opt,name=error,proto3" json:"error,omitempty"` // why the node can't answer or invite now; the caller ignores the other fields
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BootstrapResponse) Reset() {
+	*x = BootstrapResponse{}
+	mi := &file_atoll_v1_enrolment_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootstrapResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootstrapResponse) ProtoMessage() {}
+
+func (x *BootstrapResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_enrolment_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootstrapResponse.ProtoReflect.Descriptor instead.
+func (*BootstrapResponse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_enrolment_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *BootstrapResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *BootstrapResponse) GetProcessId() string {
+	if x != nil {
+		return x.ProcessId
+	}
+	return ""
+}
+
+func (x *BootstrapResponse) GetExpect() uint32 {
+	if x != nil {
+		return x.Expect
+	}
+	return 0
+}
+
+func (x *BootstrapResponse) GetPeers() []string {
+	if x != nil {
+		return x.Peers
+	}
+	return nil
+}
+
+func (x *BootstrapResponse) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *BootstrapResponse) GetLockedOut() bool {
+	if x != nil {
+		return x.LockedOut
+	}
+	return false
+}
+
+func (x *BootstrapResponse) GetJoinToken() string {
+	if x != nil {
+		return x.JoinToken
+	}
+	return ""
+}
+
+func (x *BootstrapResponse) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 var File_atoll_v1_enrolment_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_enrolment_proto_rawDesc = "" +
@@ -784,7 +970,28 @@ const file_atoll_v1_enrolment_proto_rawDesc = "" +
 	"\x04cert\x18\x01 \x01(\fR\x04cert\x12\x0e\n" +
 	"\x02ca\x18\x02 \x01(\fR\x02ca\x12 \n" +
 	"\vendorsement\x18\x03 \x01(\fR\vendorsement\x12\x18\n" +
-	"\atrusted\x18\x04 \x03(\fR\atrusted*M\n" +
+	"\atrusted\x18\x04 \x03(\fR\atrusted\"\xc5\x01\n" +
+	"\x10BootstrapRequest\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12(\n" +
+	"\x05roles\x18\x02 \x03(\x0e2\x12.atoll.v1.NodeRoleR\x05roles\x12\x19\n" +
+	"\bgroup_id\x18\x03 \x01(\rR\agroupId\x12\x1d\n" +
+	"\n" +
+	"key_sha256\x18\x04 \x01(\fR\tkeySha256\x12\x1c\n" +
+	"\tauthority\x18\x05 \x01(\fR\tauthority\x12\x16\n" +
+	"\x06invite\x18\x06 \x01(\bR\x06invite\"\xec\x01\n" +
+	"\x11BootstrapResponse\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
+	"\n" +
+	"process_id\x18\x02 \x01(\tR\tprocessId\x12\x16\n" +
+	"\x06expect\x18\x03 \x01(\rR\x06expect\x12\x14\n" +
+	"\x05peers\x18\x04 \x03(\tR\x05peers\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x05 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"locked_out\x18\x06 \x01(\bR\tlockedOut\x12\x1d\n" +
+	"\n" +
+	"join_token\x18\a \x01(\tR\tjoinToken\x12\x14\n" +
+	"\x05error\x18\b \x01(\tR\x05error*M\n" +
 	"\bNodeRole\x12\x19\n" +
 	"\x15NODE_ROLE_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eNODE_ROLE_META\x10\x01\x12\x12\n" +
@@ -806,7 +1013,7 @@ func file_atoll_v1_enrolment_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_enrolment_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_atoll_v1_enrolment_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_atoll_v1_enrolment_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_atoll_v1_enrolment_proto_goTypes = []any{
 	(NodeRole)(0),                // 0: atoll.v1.NodeRole
 	(*CertificateAuthority)(nil), // 1: atoll.v1.CertificateAuthority
@@ -817,21 +1024,24 @@ var file_atoll_v1_enrolment_proto_goTypes = []any{
 	(*EnrollResponse)(nil),       // 6: atoll.v1.EnrollResponse
 	(*RenewRequest)(nil),         // 7: atoll.v1.RenewRequest
 	(*RenewResponse)(nil),        // 8: atoll.v1.RenewResponse
+	(*BootstrapRequest)(nil),     // 9: atoll.v1.BootstrapRequest
+	(*BootstrapResponse)(nil),    // 10: atoll.v1.BootstrapResponse
 }
 var file_atoll_v1_enrolment_proto_depIdxs = []int32{
 	1, // 0: atoll.v1.CertificateAuthority.next:type_name -> atoll.v1.CertificateAuthority
 	0, // 1: atoll.v1.Invite.roles:type_name -> atoll.v1.NodeRole
 	0, // 2: atoll.v1.NodeKey.roles:type_name -> atoll.v1.NodeRole
 	0, // 3: atoll.v1.EnrollRequest.roles:type_name -> atoll.v1.NodeRole
-	5, // 4: atoll.v1.Enrolment.Enroll:input_type -> atoll.v1.EnrollRequest
-	7, // 5: atoll.v1.Enrolment.Renew:input_type -> atoll.v1.RenewRequest
-	6, // 6: atoll.v1.Enrolment.Enroll:output_type -> atoll.v1.EnrollResponse
-	8, // 7: atoll.v1.Enrolment.Renew:output_type -> atoll.v1.RenewResponse
-	6, // [6:8] is the sub-list for method output_type
-	4, // [4:6] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	0, // 4: atoll.v1.BootstrapRequest.roles:type_name -> atoll.v1.NodeRole
+	5, // 5: atoll.v1.Enrolment.Enroll:input_type -> atoll.v1.EnrollRequest
+	7, // 6: atoll.v1.Enrolment.Renew:input_type -> atoll.v1.RenewRequest
+	6, // 7: atoll.v1.Enrolment.Enroll:output_type -> atoll.v1.EnrollResponse
+	8, // 8: atoll.v1.Enrolment.Renew:output_type -> atoll.v1.RenewResponse
+	7, // [7:9] is the sub-list for method output_type
+	5, // [5:7] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_enrolment_proto_init() }
@@ -845,7 +1055,7 @@ func file_atoll_v1_enrolment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_enrolment_proto_rawDesc), len(file_atoll_v1_enrolment_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   8,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,9 +19,10 @@ import (
 
 // The ALPN protocol names of the cluster port.
 const (
-	protoGRPC    = "h2"
-	protoRaft    = "atoll-raft"
-	protoHandoff = "atoll-handoff"
+	protoGRPC      = "h2"
+	protoRaft      = "atoll-raft"
+	protoHandoff   = "atoll-handoff"
+	protoBootstrap = "atoll-bootstrap"
 
 	// identityWait limits how long a handshake waits for this process to get its first certificate. A new cluster
 	// issues it within a second.
@@ -102,7 +104,18 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 // protocol. Only metadata nodes may use Raft, and only data nodes may hand off sessions. refused is called for each
 // failed connection, unless the cause is that this process has no certificate yet.
 func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
-	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: i.serverConfig}
+	return i.AcceptWithSecret(nil, refused)
+}
+
+// AcceptWithSecret is like Accept, but also accepts bootstrap connections from nodes that have the same cluster secret,
+// even before this process has a certificate. secret may be nil.
+func (i *Identity) AcceptWithSecret(secret *ClusterSecret, refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		if secret != nil && slices.Contains(hello.SupportedProtos, protoBootstrap) {
+			return secret.config, nil
+		}
+		return i.serverConfig(hello)
+	}}
 	return func(ctx context.Context, raw net.Conn) (net.Conn, rpc.Part, error) {
 		conn := tls.Server(raw, config)
 		err := conn.HandshakeContext(ctx) // the caller has set a deadline
@@ -132,6 +145,8 @@ func (i *Identity) part(conn *tls.Conn) (net.Conn, rpc.Part, error) {
 	switch s.NegotiatedProtocol {
 	case protoGRPC:
 		return conn, rpc.PartGRPC, nil
+	case protoBootstrap: // Only the cluster secret's configuration offers this protocol.
+		return conn, rpc.PartBootstrap, nil
 	case protoHandoff:
 		routed, err := i.handoffConn(conn)
 		return routed, rpc.PartHandoff, err

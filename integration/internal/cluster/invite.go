@@ -27,11 +27,11 @@ func (p *Process) Invite(in adminapi.CreateInvite) string {
 	return token
 }
 
-// ensureJoinToken gets a join token if the process joins a cluster and has no certificate yet. If the process has
-// --node-id, the token is for that id, so that the node may come back with an empty disk.
+// ensureJoinToken gets a join token if the process joins a cluster and has neither a certificate nor a cluster secret.
+// If the process has --node-id, the token is for that id, so that the node may come back with an empty disk.
 func (p *Process) ensureJoinToken() {
 	p.T.Helper()
-	if _, err := os.Stat(filepath.Join(p.Dir, "tls", "node.crt")); err == nil || p.JoinToken != "" {
+	if _, err := os.Stat(filepath.Join(p.Dir, "tls", "node.crt")); err == nil || p.JoinToken != "" || FlagValue(p.Args, "--cluster-secret") != "" {
 		return
 	}
 	joins, id := FlagValue(p.Args, "--join"), FlagValue(p.Args, "--node-id")

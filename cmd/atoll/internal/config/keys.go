@@ -63,7 +63,11 @@ var table = []Key{
 	{Name: ContainerKey, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
 	{Name: "advertise-host", Kind: kindText, Help: "host name or IP address that clients and other nodes use to reach this node; required when an address listens on all interfaces"},
 	{Name: "advertise-resp-addr", Kind: kindAddr, optional: true, Help: "host:port that Redis clients use to reach this node, if it differs from the listening port, as with a published container port; defaults to advertise-host and the port of resp-addr, or else of resp-tls-addr"},
-	{Name: "join", Kind: kindAddrs, Help: "cluster-addr of one or more metadata nodes of the cluster to join"},
+	{Name: "join", Kind: kindAddrs, Help: "cluster-addr of one or more metadata nodes of the cluster to join; with bootstrap-expect, of all of them"},
+	{Name: "cluster-secret", Kind: kindText, secret: true, Help: "secret of 32 to 512 bytes that all nodes share, from atoll cluster secret; with it a node joins without a join token, and replaces itself after it has lost its disk; prefer the environment variable or a file"},
+	{Name: "cluster-secret-file", Kind: kindText, Help: "file that contains cluster-secret; used if that is not set"},
+	{Name: "bootstrap-expect", Kind: kindInt, Default: "0", Min: "0", max: "9", Help: "odd number of metadata nodes that found a new cluster, once all of them answer and are empty; needs cluster-secret; 0 means that a node with join never founds one"},
+	{Name: "admin-token-file", Kind: kindText, Help: "file that contains the first admin token of a new cluster, 16 to 512 bytes; a new data directory gets a copy as admin-token; a cluster that exists ignores it"},
 	{Name: "group", Kind: kindInt, Default: "0", Min: "0", max: "1000000", Help: "id of the group that this data node joins; 0 means the group of its data directory or its invitation, or else group 1"},
 	{Name: "discard-data", Kind: kindBool, Default: "false", Help: "discard this node's data if it belongs to a different history than the cluster's"},
 	{Name: "begin-empty", Kind: kindBool, Default: "false", Help: "start a new, empty history if this node is the primary and its disk is empty; the data that it held is lost"},
@@ -75,8 +79,10 @@ var table = []Key{
 	{Name: "delete-grace", Kind: kindDuration, Default: "24h", Min: "0s", max: "8760h", Help: "how long a deleted namespace can be undeleted before its data is purged; 0s purges at once"},
 	{Name: "secret-bytes-min", Kind: kindInt, Default: "16", Min: "1", max: "512", Help: "minimum length in bytes of a token secret that the caller chooses, in the admin API or with NAMESPACE ADD and SET"},
 	{Name: "drain-wait", Kind: kindDuration, Default: "10s", Min: "10ms", max: "10m", Help: "how long shutdown waits for running commands"},
+	{Name: "shutdown-delay", Kind: kindDuration, Default: "0s", Min: "0s", max: "10m", Help: "how long a node keeps serving after SIGTERM while it reports that it is not ready, so that load balancers stop sending it clients first"},
 	{Name: "timeout-scale", Kind: kindInt, Default: "1", Min: "1", max: "10", Help: "multiplies the timeouts after which a node gives up on a slow peer (elections, switchovers, removal from the in-sync set, liveness); raise it on all nodes if their machines stall. It does not change a group's failover-after"},
 	{Name: "pprof-addr", Kind: kindAddr, optional: true, Help: "loopback address that serves Go runtime profiles under /debug/pprof/; empty disables it"},
+	{Name: "probe-addr", Kind: kindAddr, optional: true, Help: "address that serves the HTTP probes /healthz, /readyz, /readyz/primary and /safe-to-stop, in plain text and without authentication; empty disables it"},
 	{Name: "metrics-addr", Kind: kindAddr, optional: true, Help: "address that serves Prometheus metrics at /metrics, without authentication; empty disables it"},
 	{Name: "metrics-namespaces", Kind: kindInt, Default: "1000", Min: "0", max: "100000", Help: "maximum number of namespaces with their own metrics; the busiest are chosen, and the rest are summed as _other"},
 	{Name: "log-level", Kind: kindEnum, Default: "info", Choices: []string{"debug", "info", "warn", "error"}, Help: "minimum severity of logged messages"},
@@ -136,12 +142,15 @@ func Keys() []Key { return slices.Clone(table) }
 
 // NodeKeys returns the keys that every server process takes, followed by more.
 func NodeKeys(more ...string) []string {
-	return append([]string{FileKey, "data-dir", "node-id", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file", "timeout-scale", "pprof-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format"}, more...)
+	return append([]string{
+		FileKey, "data-dir", "node-id", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file",
+		"cluster-secret", "cluster-secret-file", "bootstrap-expect", "shutdown-delay", "timeout-scale", "pprof-addr", "probe-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format",
+	}, more...)
 }
 
 // MetaKeys returns the additional keys of a process with a metadata node.
 func MetaKeys() []string {
-	return []string{"http-addr", "http-tls-cert", "http-tls-key", "console", "console-url", "delete-grace"}
+	return []string{"http-addr", "http-tls-cert", "http-tls-key", "console", "console-url", "delete-grace", "admin-token-file"}
 }
 
 // DataKeys returns NodeKeys and the keys of a data node, followed by more.

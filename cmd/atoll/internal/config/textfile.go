@@ -2,9 +2,11 @@ package config
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
@@ -32,4 +34,31 @@ func StripPath(err error) error {
 		return e.Err
 	}
 	return err
+}
+
+// Secret returns the value of a key, or else the content of the file that the key NAME-file names, without surrounding
+// white space. It returns "" if neither is set. An empty file is an error, so that it can't silently turn a feature
+// off.
+func (c *Config) Secret(name string) (string, error) {
+	if s := c.Text(name); s != "" {
+		return s, nil
+	}
+	return c.SecretFile(name + "-file")
+}
+
+// SecretFile is like Secret for a key that names the file.
+func (c *Config) SecretFile(name string) (string, error) {
+	file := c.Text(name)
+	if file == "" {
+		return "", nil
+	}
+	data, err := ReadText(file)
+	secret := strings.TrimSpace(string(data))
+	if err == nil && secret == "" {
+		err = fmt.Errorf("%s is empty", file)
+	}
+	if err != nil {
+		return "", KeyError(name, err)
+	}
+	return secret, nil
 }

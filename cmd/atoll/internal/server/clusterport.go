@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,8 +20,12 @@ import (
 
 // setUpClusterPort sets up mutual TLS on the cluster port, and the gRPC server with its access control.
 func (n *node) setUpClusterPort(data bool) {
+	secret := n.secret
+	if !slices.Contains(n.roles, mtls.Meta) { // Only metadata nodes answer bootstrap requests.
+		secret = nil
+	}
 	n.rejections = &rejectionLog{log: n.log}
-	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.Accept(n.rejections.connection))
+	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.AcceptWithSecret(secret, n.rejections.connection))
 	if !data {
 		_ = n.mux.Handoff().Close() // This never fails.
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
@@ -102,21 +101,8 @@ func (n *node) tlsFiles(conf *datanode.Config) error {
 // they are set directly.
 func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 	b = datanode.BackupConfig{AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
-	for _, k := range [...]struct {
-		name string
-		to   *string
-	}{{"backup-secret-key", &b.SecretKey}, {"backup-key", &b.Key}} {
-		file := c.Text(k.name + "-file")
-		if *k.to = c.Text(k.name); *k.to != "" || file == "" {
-			continue
-		}
-		data, err := config.ReadText(file)
-		if err != nil {
-			return b, config.KeyError(k.name+"-file", err)
-		}
-		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // An empty key file must not silently disable encryption.
-			return b, config.KeyError(k.name+"-file", fmt.Errorf("%s is empty", file))
-		}
+	if b.SecretKey, err = c.Secret("backup-secret-key"); err == nil {
+		b.Key, err = c.Secret("backup-key")
 	}
-	return b, nil
+	return b, err
 }

@@ -29,7 +29,7 @@ func (n *node) inviteHint() string {
 }
 
 // identify loads the process's cluster certificate. If the process must first obtain a certificate with a join token,
-// identify sets n.invitation. A metadata node that starts a new cluster, or that stores the cluster's CA, signs its own
+// identify sets n.invitation, and with a cluster secret n.needsJoin. A metadata node that starts a new cluster, or that stores the cluster's CA, signs its own
 // certificate.
 func (n *node) identify(meta, data bool) error {
 	dir, err := n.dir.Sub("tls")
@@ -48,6 +48,10 @@ func (n *node) identify(meta, data bool) error {
 	if meta && len(n.config.List("join")) == 0 {
 		return nil
 	}
+	if n.secret != nil {
+		n.needsJoin = n.enrollReason(mtls.JoinToken{}, false) != "" || meta && !n.metaBegun()
+		return nil
+	}
 	token, given, err := n.joinToken()
 	if err != nil {
 		return err
@@ -56,7 +60,7 @@ func (n *node) identify(meta, data bool) error {
 	given = given && !stale // Ignore a token from before the CA was rotated.
 	reason := n.enrollReason(token, given)
 	// A metadata node that lost its directory can rejoin with a new join token.
-	emptied := given && meta && !metadata.Begun(filepath.Join(n.dir.Path, "meta"))
+	emptied := given && meta && !n.metaBegun()
 	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
 		return err
 	}
@@ -77,6 +81,9 @@ func (n *node) identify(meta, data bool) error {
 	}
 	return nil
 }
+
+// metaBegun reports whether the metadata directory has ever been part of a cluster.
+func (n *node) metaBegun() bool { return metadata.Begun(filepath.Join(n.dir.Path, "meta")) }
 
 // joinToken returns the token from join-token or join-token-file, if there is one.
 func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
@@ -132,9 +139,14 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	return ""
 }
 
-// enroll obtains a cluster certificate with the join token in n.invitation. It does nothing if n.invitation is nil, or
-// after an earlier call has succeeded.
+// enroll obtains a cluster certificate with the cluster secret, or with the join token in n.invitation. It does nothing
+// if the node needs none, or after an earlier call has succeeded.
 func (n *node) enroll(ctx context.Context) error {
+	if n.needsJoin {
+		err := n.bootstrap.Join(ctx)
+		n.needsJoin = err != nil
+		return err
+	}
 	if n.invitation == nil {
 		return nil
 	}

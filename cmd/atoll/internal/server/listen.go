@@ -17,8 +17,8 @@ import (
 
 // listeners are a process's listening sockets, and the addresses that it advertises for them.
 type listeners struct {
-	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics net.Listener
-	advertised                                                            struct{ resp, http, cluster string }
+	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics, probes net.Listener
+	advertised                                                                    struct{ resp, http, cluster string }
 }
 
 // listen opens the listeners of the roles that the process has.
@@ -46,6 +46,11 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 	}
 	if l.metrics, err = n.listenMetrics(ctx); err != nil {
 		return l, err
+	}
+	if addr := n.config.Text("probe-addr"); addr != "" {
+		if l.probes, err = listenAddr(ctx, "probe-addr", addr); err != nil {
+			return l, err
+		}
 	}
 	if data {
 		err = n.listenRESP(ctx, &l)
@@ -162,7 +167,7 @@ func (e *addrInUseError) Error() string {
 // findOtherAddrsInUse adds every other configured address that is in use to the error, so that a user who starts a
 // second server learns of all conflicts at once.
 func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, meta, data bool) {
-	keys := []string{"cluster-addr", "pprof-addr", "metrics-addr"}
+	keys := []string{"cluster-addr", "pprof-addr", "metrics-addr", "probe-addr"}
 	if meta {
 		keys = append(keys, "http-addr")
 	}
@@ -218,7 +223,7 @@ func isLoopback(addr net.Addr) bool {
 
 // close closes all listeners. Closing one that its server has already closed is harmless.
 func (l listeners) close() {
-	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.http, l.cluster, l.profiles, l.metrics} {
+	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.http, l.cluster, l.profiles, l.metrics, l.probes} {
 		if listener != nil {
 			_ = listener.Close()
 		}

@@ -14,12 +14,14 @@ import (
 	"os/signal"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/cmd/atoll/internal/bootstrap"
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
@@ -43,6 +45,16 @@ type node struct {
 	data    *datanode.Node
 	stop    context.CancelFunc // Makes run return.
 
+	opened     atomic.Bool    // open has succeeded, so the probes may use the other fields.
+	stopping   atomic.Bool    // The shutdown has begun.
+	background sync.WaitGroup // Servers that run from open to close: for probes and for bootstrap requests.
+	endServers context.CancelFunc
+
+	secret    *mtls.ClusterSecret // nil unless the node joins with a cluster secret
+	bootstrap *bootstrap.Node     // nil if secret is
+	needsJoin bool                // The node must obtain a certificate with the cluster secret.
+	enrolled  chan struct{}       // Closed once enroll has succeeded in run.
+
 	identity   *mtls.Identity
 	roles      []mtls.Role
 	invitation *mtls.Invitation // nil unless the node must obtain a certificate with a join token
@@ -54,6 +66,16 @@ type node struct {
 // open locks the data directory, then opens the listeners, and then the metadata and data nodes.
 func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	c := n.config
+	n.enrolled = make(chan struct{})
+	if n.secret, err = clusterSecret(c); err != nil {
+		return err
+	}
+	adminToken := ""
+	if meta {
+		if adminToken, err = firstAdminToken(c); err != nil {
+			return err
+		}
+	}
 	var source *restoreJob
 	if data {
 		if source, err = n.openSource(ctx, meta); err != nil {
@@ -80,22 +102,42 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		}
 		return err
 	}
+	servers, end := context.WithCancel(context.WithoutCancel(ctx))
+	if n.endServers = end; n.lis.probes != nil {
+		n.background.Go(func() { n.serveProbes(servers) })
+	}
 	n.setUpClusterPort(data)
+	if err := n.startBootstrap(ctx, meta); err != nil {
+		return err
+	}
 	if source != nil {
 		if err := n.restore(ctx, source); err != nil {
 			return config.KeyError("from", err)
 		}
 	}
+	if err := n.storeAdminToken(adminToken); err != nil {
+		return err
+	}
+	return n.openNodes(ctx, meta, data)
+}
+
+// openNodes opens the metadata node and then the data node.
+func (n *node) openNodes(ctx context.Context, meta, data bool) error {
 	if meta {
 		if err := n.openMeta(ctx); err != nil {
 			return err
 		}
 		n.rejections.meta.Store(n.meta)
+		if n.bootstrap != nil {
+			n.bootstrap.SetMetadata(n.meta)
+		}
 	} else if err := n.mux.Raft().Close(); err != nil {
 		return err
 	}
 	if data {
-		if c.Bool("discard-data") { // Discarding data needs a call to the cluster, so obtain the node's certificate first.
+		// Discarding data needs a call to the cluster, so obtain the node's certificate first. A metadata node that
+		// joins with the secret can't wait for that, since the cluster may need it to run first.
+		if n.config.Bool("discard-data") && !(meta && n.needsJoin) {
 			if err := n.enroll(ctx); err != nil {
 				return err
 			}
@@ -110,11 +152,16 @@ func (n *node) openMeta(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var enrolled <-chan struct{}
+	if !n.metaBegun() { // The node would otherwise ask to join before it has its invitation, and be rejected.
+		enrolled = n.enrolled
+	}
 	n.meta, err = metadata.Open(ctx, metadata.Config{
 		Dir: dir, NodeID: n.dir.NodeID,
 		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
 		RaftListener: n.mux.Raft(), HTTPListener: n.lis.http,
-		Join:           n.config.List("join"),
+		Join:   n.config.List("join"),
+		Expect: int(n.config.Int("bootstrap-expect")), Enrolled: enrolled,
 		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
 		Version:        cli.Version,
 		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),
@@ -142,7 +189,9 @@ func (n *node) fatal(err error) {
 // run serves until the context ends or a component fails. The data node is stopped first, since its shutdown still
 // needs the metadata node.
 func (n *node) run(ctx context.Context) error {
+	n.opened.Store(true)
 	n.logStart()
+	signalled := ctx.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	n.stop = cancel
@@ -161,26 +210,12 @@ func (n *node) run(ctx context.Context) error {
 		scraped = n.start(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
 	}
 	served := n.start(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPC()) })
-	invited := make(chan struct{}) // closed once enroll has returned
-	enrolled := n.start(cancel, "join the cluster", func() error {
-		err := n.enroll(ctx)
-		close(invited)
-		if ctx.Err() == nil && err != nil {
-			return err
-		}
-		<-ctx.Done()
-		return nil
-	})
+	enrolled := n.start(cancel, "join the cluster", func() error { return n.join(ctx) })
 	reloaded := n.start(cancel, "reload certificates", func() error { n.reloadCertificates(ctx); return nil })
 	metaDone, dataDone := closed(), closed()
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	if n.meta != nil {
-		// A metadata node that lost its directory still has its certificate. Wait until enroll has used the join token,
-		// or the node would try to join at once and be rejected.
-		if n.emptied {
-			<-invited
-		}
 		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
 		warning.Go(func() { n.warnUnscheduled(ctx) })
 	}
@@ -188,18 +223,43 @@ func (n *node) run(ctx context.Context) error {
 		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
 	}
 	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
-	// reported by atoll health.
+	// reported by atoll health and the probes.
 	notify(n.log, daemon.SdNotifyReady)
 	<-ctx.Done()
 	notify(n.log, daemon.SdNotifyStopping)
 	n.log.Info("stopping")
+	n.stopping.Store(true)
+	delay := time.After(n.config.Duration("shutdown-delay"))
 	n.switchOver(dataCtx, dataDone)
+	select {
+	case <-signalled:
+		<-delay
+	default: // A component has failed, or a client has sent SHUTDOWN.
+	}
 	stopData()
 	err := <-dataDone
+	n.transferLeadership(metaCtx, metaDone)
 	stopMeta()
 	err = errors.Join(<-enrolled, <-reloaded, err, <-metaDone, <-profiled, <-scraped)
 	n.grpc.Stop()
 	return errors.Join(err, <-served)
+}
+
+// join obtains the node's certificate if it needs one, and then waits for the context to end. It fails if the cluster
+// refuses the node, or if the peers turn out to belong to another cluster.
+func (n *node) join(ctx context.Context) error {
+	err := n.enroll(ctx)
+	if err == nil {
+		close(n.enrolled)
+		if n.bootstrap != nil {
+			err = n.bootstrap.Verify(ctx)
+		}
+	}
+	if ctx.Err() == nil && err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return nil
 }
 
 // switchoverWait is how long a primary's shutdown waits for a replica to take over.
@@ -215,6 +275,17 @@ func (n *node) switchOver(ctx context.Context, done <-chan error) {
 	defer cancel()
 	if err := n.data.Leave(ctx); err != nil {
 		n.log.Warn("stopping, although no other node has taken over as the primary yet", "err", err)
+	}
+}
+
+// transferLeadership makes another metadata node the leader before this one stops. It does nothing if the metadata node
+// has already exited.
+func (n *node) transferLeadership(ctx context.Context, done <-chan error) {
+	if n.meta == nil || len(done) > 0 {
+		return
+	}
+	if err := n.meta.Leave(ctx); err != nil {
+		n.log.Warn("stopping, although no other metadata node has taken over as the leader", "err", err)
 	}
 }
 
@@ -304,6 +375,11 @@ func (n *node) logStart() {
 // close releases everything that open acquired, in reverse order. It may be called after open has failed halfway.
 func (n *node) close() error {
 	var errs []error
+	if n.endServers != nil {
+		n.endServers()
+		_ = n.mux.Bootstrap().Close() // This never fails.
+		n.background.Wait()
+	}
 	if n.data != nil {
 		errs = append(errs, n.data.Close())
 	}

@@ -1,0 +1,92 @@
+package replication
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// Standing is what a node knows locally about its place in its group. It answers the process's HTTP probes.
+type Standing struct {
+	self      group.Member
+	record    group.Record
+	hasRecord bool // False for a legacy group, which has no in-sync set.
+	roster    []*atollpb.RosterEntry
+
+	Primary       bool
+	leaseExpired  bool
+	hearsPrimary  bool // The node is the primary, or has recently heard from it.
+	hearsMetadata bool
+}
+
+// Standing returns the node's current standing. It doesn't use the disk or the network.
+func (m *Member) Standing() Standing {
+	p, st, silence := m.placement(), m.Status(), m.cfg.TimeoutScale.Of(downAfter)
+	s := Standing{roster: m.Roster(), leaseExpired: m.leaseExpired(), hearsMetadata: m.cfg.Views.Silence() < silence}
+	s.self, _, _, _ = m.votes.state()
+	s.record, s.hasRecord = group.RecordOf(p.Group)
+	s.Primary = p.Group.GetPrimary() == m.cfg.NodeID && (!s.hasRecord || m.leader.Load() != nil)
+	s.hearsPrimary = s.Primary || st.SourceUp && m.cfg.Now().Sub(st.Heard) < silence
+	return s
+}
+
+// Ready returns nil if a node that has loaded its data should get new clients.
+func (s Standing) Ready() error {
+	switch {
+	case s.leaseExpired:
+		return errors.New("cut off: the primary's lease has expired")
+	case !s.hearsPrimary && !s.hearsMetadata:
+		return errors.New("cut off: this replica hears neither its primary nor the metadata service")
+	case s.node(s.self.Node).Draining:
+		return errors.New("draining: see atoll node drain")
+	case s.hasRecord && !s.Primary && !slices.Contains(s.record.InSync, s.self):
+		return errors.New("catching up: this replica is not in sync")
+	}
+	return nil
+}
+
+// SafeToStop returns nil if the group keeps a primary and min-insync members in sync without this node. It returns an
+// error too if the node can't tell.
+func (s Standing) SafeToStop() error {
+	switch {
+	case !s.hasRecord && s.Primary:
+		return errors.New("this node is the primary, and the group has no failover until all nodes are upgraded")
+	case !s.hasRecord:
+		return nil
+	case !s.hearsMetadata:
+		return errors.New("the metadata service doesn't answer, and only it can take this node out of the in-sync set")
+	case !slices.ContainsFunc(s.record.InSync, func(m group.Member) bool { return m.Node == s.self.Node }):
+		return nil
+	case !s.hearsPrimary:
+		return errors.New("the primary doesn't answer, and this node may be needed to replace it")
+	}
+	others, successors := 0, 0
+	for _, m := range s.record.InSync {
+		serving := slices.ContainsFunc(s.roster, func(e *atollpb.RosterEntry) bool { return e.GetNodeId() == m.Node && e.GetServing() })
+		if m.Node == s.self.Node || s.record.Marked(m) || !serving {
+			continue
+		}
+		others++
+		if n := s.node(m.Node); !n.Follows && !n.Draining {
+			successors++
+		}
+	}
+	switch {
+	case others < s.record.MinInSync:
+		return fmt.Errorf("without this node, %d would be in sync, and min-insync is %d", others, s.record.MinInSync)
+	case s.Primary && (s.record.Failover == group.Off || successors == 0):
+		return errors.New("this node is the primary, and no other would take over by itself: see atoll group promote")
+	}
+	return nil
+}
+
+// node returns the registration of one of the group's nodes, or the zero value.
+func (s Standing) node(id string) group.Node {
+	if i := slices.IndexFunc(s.record.Nodes, func(n group.Node) bool { return n.Node == id }); i >= 0 {
+		return s.record.Nodes[i]
+	}
+	return group.Node{}
+}

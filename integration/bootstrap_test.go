@@ -1,0 +1,265 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+// oneCluster waits until every metadata node lists all voters, and returns the cluster's id, on which they must agree.
+func oneCluster(d *cluster.Declared) (id string) {
+	d.T.Helper()
+	for _, p := range d.Metas {
+		p.Until("listing all voters", func(ctx context.Context) error {
+			c, err := p.Admin().Cluster(ctx)
+			if err != nil || len(c.Voters) != len(d.Metas) {
+				return fmt.Errorf("voters %v: %w", c.Voters, err)
+			}
+			if id != "" && c.ClusterID != id {
+				d.T.Fatalf("there are two clusters: %s and %s", id, c.ClusterID)
+			}
+			id = c.ClusterID
+			return nil
+		})
+	}
+	return id
+}
+
+// requireValue waits until a node returns the value "v" for the key "k".
+func requireValue(p *cluster.Process, token string) {
+	p.T.Helper()
+	p.Until("returning the key", func(ctx context.Context) error {
+		if got, err := p.Do(ctx, token, "GET", "k"); err != nil || got != "v" {
+			return fmt.Errorf("got %v: %w", got, err)
+		}
+		return nil
+	})
+}
+
+// writeValue creates a replicated namespace with the key "k", and returns its token.
+func writeValue(admin, node *cluster.Process) string {
+	node.T.Helper()
+	token := admin.CreateNamespaceWith(adminapi.CreateNamespace{Name: "acme", Durability: "replicated"})
+	node.Until("taking a write", func(ctx context.Context) error {
+		_, err := node.Do(ctx, token, "SET", "k", "v")
+		return err
+	})
+	return token
+}
+
+// TestBootstrap starts the nodes one by one in random order, and then wipes each of them in turn.
+func TestBootstrap(t *testing.T) {
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 3, 3)
+	order := d.All()
+	rand.New(rand.NewPCG(seedtest.Seed(t), 0)).Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	for _, p := range order {
+		p.Start()
+		p.WaitProbe("/healthz", "ok")
+	}
+	d.Up()
+	id := oneCluster(d)
+	if got := d.Metas[2].AdminToken(); got != cluster.DeclaredAdminToken {
+		t.Errorf("the admin token is %q", got)
+	}
+	token := writeValue(d.Metas[0], d.Data[0])
+
+	for _, p := range sizetest.Pick(t, []*cluster.Process{d.Metas[0], d.Data[0]}, d.All()) {
+		p.WaitProbe("/safe-to-stop", "ok")
+		p.Wipe()
+		d.Up()
+		if now := oneCluster(d); now != id {
+			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
+		}
+		for _, p := range d.Data {
+			requireValue(p, token)
+		}
+	}
+}
+
+// TestBootstrapNeverFoundsTwice wipes the founder while the other metadata nodes are down, and then a second node.
+func TestBootstrapNeverFoundsTwice(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 3, 0)
+	d.Up()
+	id, first := oneCluster(d), d.Metas[0]
+	for _, p := range d.Metas {
+		p.Kill()
+	}
+	first.Wipe()
+	first.Start()
+	first.WaitProbe("/readyz", "a new one is founded only once all nodes of join answer")
+	d.Up()
+	if now := oneCluster(d); now != id {
+		t.Fatalf("the cluster's id has changed from %s to %s", id, now)
+	}
+
+	// Two empty nodes are a majority, but the third still has the cluster.
+	d.Metas[2].Kill()
+	for _, p := range d.Metas[:2] {
+		p.Wipe()
+	}
+	for _, p := range d.Metas[:2] {
+		p.Start()
+		p.WaitLog("can't join or found the cluster yet")
+	}
+	d.Metas[2].Start()
+	for _, p := range d.Metas[:2] {
+		p.WaitProbe("/readyz", "the cluster exists, but gives no invitation")
+	}
+}
+
+// TestBootstrapServers forms a cluster of three processes that are metadata and data nodes at once.
+func TestBootstrapServers(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "server", 3, 0)
+	d.Up()
+	id, token := oneCluster(d), writeValue(d.Metas[0], d.Metas[0])
+	for _, p := range d.Metas {
+		p.WaitProbe("/safe-to-stop", "ok")
+		p.Wipe()
+		d.Up()
+		requireValue(p, token)
+		if now := oneCluster(d); now != id {
+			t.Fatalf("the cluster's id has changed from %s to %s", id, now)
+		}
+	}
+}
+
+// TestBootstrapGroupsAndRemovedNodes checks what else the secret admits: the first node of the next group, a node that
+// was removed, and a node with an invitation instead of the secret.
+func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 1, 1)
+	d.Up()
+	meta, replica := d.Metas[0], d.AddData()
+	third := d.AddData("--group", "3")
+	third.Start()
+	third.WaitProbe("/readyz", "group 3 doesn't exist")
+	d.AddData("--group", "2")
+	d.Up()
+	if groups, err := meta.Admin().Groups(t.Context()); err != nil || len(groups.Groups) != 3 || groups.Groups[2].Primary != "data-3" {
+		t.Fatalf("groups: %+v, %v", groups, err)
+	}
+
+	replica.Stop()
+	meta.Until("removing the node", func(context.Context) error {
+		_, _, err := meta.CLI("node", "remove", "data-2")
+		return err
+	})
+	d.Up()
+	meta.JoinData().WaitReady()
+}
+
+// filesOf returns the content of every file in a data directory but its lock.
+func filesOf(t *testing.T, dir string) map[string]string {
+	files := map[string]string{}
+	for _, name := range cluster.FilesBelow(t, dir) {
+		if filepath.Base(name) != "LOCK" {
+			files[name] = cluster.ReadText(name)
+		}
+	}
+	return files
+}
+
+// TestBootstrapRefusesForeignDirectory starts nodes of one cluster with the peer list of another that has the same
+// secret.
+func TestBootstrapRefusesForeignDirectory(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d, other := cluster.Declare(t, "meta", 1, 0), cluster.Declare(t, "meta", 1, 1)
+	other.Up()
+	writeValue(other.Metas[0], other.Data[0])
+	d.Up()
+	for _, p := range slices.Backward(other.All()) {
+		p.Stop()
+		before := filesOf(t, p.Dir)
+		p.SetFlag("--join", d.Metas[0].ClusterAddr)
+		p.Start()
+		p.WaitFailure("--data-dir: the directory belongs to cluster")
+		if len(before) == 0 || !maps.Equal(filesOf(t, p.Dir), before) {
+			t.Errorf("the %s node's directory has changed", p.Kind)
+		}
+	}
+
+	// A node that starts before its peers finds out later.
+	data := other.Data[0]
+	d.Metas[0].Stop()
+	data.Start()
+	data.WaitLog("atoll runs")
+	d.Up()
+	data.WaitFailure("--data-dir: the directory belongs to cluster")
+
+	data.Args = append(data.Args, "--discard-data")
+	data.Start()
+	data.WaitProbe("/readyz/primary", "ok")
+	d.Metas[0].IDOf(data)
+}
+
+// TestBootstrapRefusesDifferingSettings starts one of three nodes with a setting that differs. That node must exit, and
+// the others must form the cluster once it is corrected.
+func TestBootstrapRefusesDifferingSettings(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 3, 0)
+	odd := d.Metas[0]
+	for _, p := range d.Metas[1:] {
+		p.Start()
+	}
+	right := slices.Clone(odd.Args)
+	odd.SetFlag("--cluster-secret", strings.Repeat("x", 32))
+	odd.Start()
+	odd.WaitFailure("it has a different cluster-secret")
+
+	odd.Args = slices.Clone(right)
+	odd.SetFlag("--bootstrap-expect", "1")
+	odd.SetFlag("--join", d.Metas[1].ClusterAddr)
+	odd.Start()
+	odd.WaitFailure("its bootstrap-expect is 3, and this node's is 1")
+
+	odd.Args = right
+	d.Up()
+	oneCluster(d)
+	data := d.AddData()
+	data.SetFlag("--cluster-secret", strings.Repeat("x", 32))
+	data.Start()
+	data.WaitFailure("it has a different cluster-secret")
+}
+
+// TestBootstrapRefusesBadSettings checks the settings that a node refuses before it creates its directory.
+func TestBootstrapRefusesBadSettings(t *testing.T) {
+	t.Parallel()
+	short := filepath.Join(t.TempDir(), "short")
+	cluster.Must(t, os.WriteFile(short, []byte("secret\n"), 0o600))
+	for _, c := range []struct{ flag, value, want string }{
+		{"--bootstrap-expect", "2", "--bootstrap-expect (ATOLL_BOOTSTRAP_EXPECT): 2 is even"},
+		{"--bootstrap-expect", "5", "it is 5, but --join has 3 addresses"},
+		{"--cluster-secret", "short", "--cluster-secret (ATOLL_CLUSTER_SECRET): the secret has 5 bytes: expected 32 to 512"},
+		{"--join", "127.0.0.1:1,127.0.0.1:1,127.0.0.1:2", "--join (ATOLL_JOIN): it has an address twice"},
+		{"--node-id", "", "it needs --node-id"},
+		{"--admin-token-file", short, "--admin-token-file (ATOLL_ADMIN_TOKEN_FILE): the token has 6 bytes: expected 16 to 512"},
+		{"--admin-token-file", os.DevNull, "is empty"},
+	} {
+		p := cluster.Declare(t, "meta", 3, 0).Metas[0]
+		p.SetFlag(c.flag, c.value)
+		p.Start()
+		p.WaitFailure(c.want)
+		if _, err := os.Stat(p.Dir); err == nil {
+			t.Errorf("%s %s: the data directory was created", c.flag, c.value)
+		}
+	}
+}

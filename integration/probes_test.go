@@ -1,0 +1,109 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"syscall"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+)
+
+// probedPrimary waits until a data node answers that it is the primary, and returns it with the others.
+func probedPrimary(nodes []*cluster.Process) (primary *cluster.Process, replicas []*cluster.Process) {
+	nodes[0].Until("having a primary", func(ctx context.Context) error {
+		for i, p := range nodes {
+			if got, _ := p.Probe(ctx, "/readyz/primary"); got == "ok" {
+				primary, replicas = p, slices.Delete(slices.Clone(nodes), i, i+1)
+				return nil
+			}
+		}
+		return errors.New("no node says so")
+	})
+	return primary, replicas
+}
+
+func TestProbesOfDataNodes(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 1, 3)
+	meta := d.Metas[0]
+	d.Up()
+	meta.ExtendLease()
+	primary, replicas := probedPrimary(d.Data)
+	replicas[0].WaitProbe("/readyz/primary", "not a primary")
+	meta.WaitProbe("/safe-to-stop", "0 of 1 metadata nodes would be left")
+
+	replicas[0].Kill()
+	primary.WaitProbe("/safe-to-stop", "1 would be in sync, and min-insync is 2")
+	replicas[1].WaitProbe("/safe-to-stop", "1 would be in sync, and min-insync is 2")
+	waited := make(chan string)
+	go func() {
+		got, _ := primary.Probe(t.Context(), "/safe-to-stop?wait=1m")
+		waited <- got
+	}()
+	d.Up()
+	if got := <-waited; got != "ok" {
+		t.Errorf("the waiting probe got %q", got)
+	}
+	if got := cluster.HTTPStatus(t, "http://"+cluster.FlagValue(primary.Args, "--probe-addr")+"/safe-to-stop?wait=1h"); got != http.StatusBadRequest {
+		t.Errorf("a wait out of bounds has status %d", got)
+	}
+
+	meta.Until("draining a replica", func(context.Context) error {
+		_, _, err := meta.CLI("node", "drain", cluster.FlagValue(replicas[0].Args, "--node-id"))
+		return err
+	})
+	replicas[0].WaitProbe("/readyz", "draining")
+	replicas[0].WaitProbe("/safe-to-stop", "ok")
+	primary.WaitProbe("/safe-to-stop", "min-insync is 2")
+
+	// Without the metadata service the nodes stay ready, until they lose each other too.
+	meta.Kill()
+	replicas[1].WaitProbe("/safe-to-stop", "the metadata service doesn't answer")
+	replicas[1].WaitProbe("/readyz", "ok")
+	primary.Kill()
+	replicas[1].WaitProbe("/readyz", "cut off")
+	replicas[1].WaitProbe("/healthz", "ok")
+}
+
+func TestProbesOfMetadataNodes(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 3, 0)
+	d.Up()
+	for _, p := range d.Metas {
+		p.WaitProbe("/safe-to-stop", "ok")
+	}
+	d.Metas[0].Kill()
+	for _, p := range d.Metas[1:] {
+		p.WaitProbe("/safe-to-stop", "1 of 3 metadata nodes would be left")
+		p.WaitProbe("/readyz", "ok")
+	}
+	d.Metas[1].Kill()
+	d.Metas[2].WaitProbe("/readyz", "no metadata leader")
+}
+
+// TestShutdownDelay checks that a stopping primary hands over and is not ready, but still serves its clients.
+func TestShutdownDelay(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	d := cluster.Declare(t, "meta", 1, 0)
+	for range 2 {
+		d.AddData("--shutdown-delay", "10m")
+	}
+	d.Up()
+	d.Metas[0].ExtendLease()
+	token := d.Metas[0].CreateNamespace("acme")
+	primary, replicas := probedPrimary(d.Data)
+	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGTERM))
+	primary.WaitProbe("/readyz", "draining: the process is stopping")
+	replicas[0].WaitProbe("/readyz/primary", "ok")
+	if _, err := primary.Do(t.Context(), token, "SET", "k", "v"); err != nil {
+		t.Errorf("a write during the delay: %v", err)
+	}
+}

@@ -1,0 +1,108 @@
+package metadata
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// This file has the metadata node's part in forming a cluster from a shared secret.
+
+const (
+	// secretFormat is the first format version in which the cluster secret admits nodes.
+	secretFormat = 3
+	// secretActor names the holder of the cluster secret in the audit log.
+	secretActor = "cluster-secret"
+	// secretInviteTTL is how long an invitation that was obtained with the cluster secret is valid.
+	secretInviteTTL = 10 * time.Minute
+)
+
+// ClusterID returns the id of the node's cluster, or "" if the node has neither founded nor joined one.
+func (n *Node) ClusterID() string { return n.consensus.ClusterID() }
+
+// Found starts a new cluster with this node as its first voter. Call it before Config.Enrolled is closed.
+func (n *Node) Found() error { return n.consensus.Found() }
+
+// checkFormed returns an error while a new cluster has fewer metadata nodes than Config.Expect. Until then it must admit
+// no data node: if the founder lost its disk, all metadata nodes would be empty, and would found another cluster.
+func (n *Node) checkFormed() error {
+	if n.config.Expect == 0 {
+		return nil
+	}
+	for range n.consensus.State().Nodes() {
+		return nil
+	}
+	if voters := len(n.consensus.Status().Voters); voters < n.config.Expect {
+		return fmt.Errorf("the cluster has %d metadata nodes, and waits for the %d of bootstrap-expect", voters, n.config.Expect)
+	}
+	return nil
+}
+
+// LockedOut reports whether the cluster no longer accepts the caller's certificate: its certificate authority was
+// replaced, or it is a data node that was removed or replaced. It uses the local state, which may be stale.
+func (n *Node) LockedOut(r *atollpb.BootstrapRequest) bool {
+	state := n.consensus.State()
+	if len(r.GetAuthority()) == 0 || state.Authority() == nil {
+		return false
+	}
+	if a := state.Authority(); !bytes.Equal(a.GetCert(), r.GetAuthority()) && !bytes.Equal(a.GetNext().GetCert(), r.GetAuthority()) {
+		return true
+	}
+	k := state.NodeKey(r.GetNodeId())
+	return k != nil && slices.Contains(r.GetRoles(), mtls.Data) &&
+		(!bytes.Equal(k.GetKeySha256(), r.GetKeySha256()) || !slices.Contains(k.GetRoles(), mtls.Data))
+}
+
+// Invite creates an invitation for a node that has proved that it knows the cluster secret. The invitation names the
+// node, so it also lets the node replace an earlier one of the same id.
+func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token mtls.JoinToken, err error) {
+	state, err := n.consensus.Read(ctx)
+	switch {
+	case err != nil:
+		return token, err
+	case state.Authority() == nil:
+		return token, errNotYet
+	case state.Format() < secretFormat:
+		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node with a join token instead")
+	}
+	if err := n.ensureGroup(ctx, state, r.GetGroupId()); err != nil {
+		return token, err
+	}
+	var id [8]byte
+	_, _ = rand.Read(id[:])           // never fails
+	_, _ = rand.Read(token.Secret[:]) // never fails
+	token.InviteID, token.CA = mtls.InviteID(id), sha256.Sum256(raftfsm.Signer(state.Authority()).Cert)
+	hash := sha256.Sum256(token.Secret[:])
+	_, err = n.consensus.Propose(ctx, &raftfsm.CreateInvite{
+		ID: token.InviteID, Hash: hash[:], Roles: r.GetRoles(), NodeID: r.GetNodeId(), Group: r.GetGroupId(),
+		UsesMax: 1, ExpiresMs: time.Now().Add(secretInviteTTL).UnixMilli(),
+	}, consensus.ProposeOptions{Actor: secretActor})
+	return token, err
+}
+
+// ensureGroup creates the group that a node is set to join, if that group has the next unused id. Ids only grow, so
+// creating a later one would make the ids between unusable for nodes that start a moment later.
+func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, id uint32) error {
+	if id == 0 || state.Group(id) != nil {
+		return nil
+	}
+	cluster := state.Cluster()
+	if next := max(cluster.GetLastGroupId(), 1) + 1; id != next || cluster.GetLastGroupIdUnsure() {
+		return fmt.Errorf("group: group %d doesn't exist, and isn't known to be the next unused id: correct the setting, or run atoll group create %d", id, id)
+	}
+	_, err := n.consensus.Propose(ctx, &raftfsm.CreateGroup{ID: id}, consensus.ProposeOptions{Actor: secretActor})
+	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeExists}) {
+		return nil // Another node of the group was faster.
+	}
+	return err
+}

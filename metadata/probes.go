@@ -1,0 +1,41 @@
+package metadata
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+)
+
+// quorumProbeWait is how long the other metadata nodes have to answer whether they are running.
+const quorumProbeWait = 500 * time.Millisecond
+
+// Ready returns nil if the node is a voter of a complete cluster that has a leader. It uses only local state.
+func (n *Node) Ready() error {
+	s := n.consensus.Status()
+	if err := s.Ready(); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(s.Voters, func(v consensus.Voter) bool { return v.ID == s.NodeID }) {
+		return errors.New("this node is not a voter yet")
+	}
+	return n.checkFormed()
+}
+
+// SafeToStop returns nil if the metadata service keeps its quorum without this node. It asks the other metadata nodes.
+func (n *Node) SafeToStop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, n.config.TimeoutScale.Of(quorumProbeWait))
+	defer cancel()
+	return n.consensus.SafeToStop(ctx)
+}
+
+// Leave prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
+// leadership, so that the service doesn't wait for an election timeout.
+func (n *Node) Leave(ctx context.Context) error {
+	if _, leads := n.consensus.Leading(); !leads || n.SafeToStop(ctx) != nil {
+		return nil
+	}
+	return n.consensus.Transfer(ctx, "")
+}
