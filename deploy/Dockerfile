@@ -1,6 +1,6 @@
-# The image of a release, for every architecture that buildx is asked for:
+# The image, for every architecture that buildx is asked for:
 #   docker buildx build -f deploy/Dockerfile --platform linux/amd64,linux/arm64 -t atoll .
-# Where no registry can be reached, deploy/image builds the same image from a binary built on this machine.
+# deploy/image needs neither buildx nor a registry: it fills /out itself, and builds only the last stage.
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
 ARG TARGETOS TARGETARCH
 WORKDIR /src
