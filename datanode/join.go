@@ -92,3 +92,9 @@ func (n *Node) renewer() *membership.Renewer {
 func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
 	return membership.Enrolled(ctx, n.views, p)
 }
+
+// OtherNodeAt reports whether the view lists another metadata or data node with this cluster address.
+func (n *Node) OtherNodeAt(addr string) bool {
+	v := n.views.Current()
+	return v != nil && placement.OtherNodeAt(addr, n.cfg.NodeID, v.Cluster(), v.Nodes())
+}

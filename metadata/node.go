@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/admin"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
@@ -190,3 +191,9 @@ func (n *Node) Close() error {
 
 // Status returns this node's Raft status, for the process that embeds it.
 func (n *Node) Status() consensus.Status { return n.consensus.Status() }
+
+// OtherNodeAt reports whether the local state lists another metadata or data node with this cluster address.
+func (n *Node) OtherNodeAt(addr string) bool {
+	state := n.consensus.State()
+	return placement.OtherNodeAt(addr, n.config.NodeID, state.Cluster(), state.Nodes())
+}

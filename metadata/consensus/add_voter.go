@@ -243,7 +243,7 @@ func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, voterWait)
 	defer cancel()
-	conn, err := n.stream.dial(ctx, r.ClusterAddr)
+	conn, err := n.stream.dial(ctx, pin(raft.ServerID(r.NodeId), raft.ServerAddress(r.ClusterAddr)))
 	if err != nil {
 		return fmt.Errorf("reach the new voter: %w", err)
 	}

@@ -17,11 +17,11 @@ import "github.com/hashicorp/raft"
 //
 // The retry must skip only one entry. A follower that has installed an older snapshot than its own can lack entries
 // between that snapshot and its log. It would accept a later previous entry, and panic when it applies the missing ones.
-type retryingTransport struct{ *raft.NetworkTransport }
+type retryingTransport struct{ pinnedTransport }
 
 // AppendEntries implements raft.Transport. Pipelining is off (MaxRPCsInFlight is 1), so every append goes through it.
 func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
-	if err := t.NetworkTransport.AppendEntries(id, target, request, response); err != nil {
+	if err := t.pinnedTransport.AppendEntries(id, target, request, response); err != nil {
 		return err
 	}
 	// A follower sets NoRetryBackoff only if the check of the previous entry has failed.
@@ -31,5 +31,5 @@ func (t retryingTransport) AppendEntries(id raft.ServerID, target raft.ServerAdd
 	first, retry := request.Entries[0], *request // a copy, because Raft reads the request to record the follower's progress
 	retry.PrevLogEntry, retry.PrevLogTerm, retry.Entries = first.Index, first.Term, request.Entries[1:]
 	*response = raft.AppendEntriesResponse{}
-	return t.NetworkTransport.AppendEntries(id, target, &retry, response)
+	return t.pinnedTransport.AppendEntries(id, target, &retry, response)
 }

@@ -6,10 +6,13 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 // Confirm returns nil if a majority of the voters confirms, after the call began, that this node is still the leader of
@@ -53,7 +56,7 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, vot
 		}
 		if voters++; string(s.ID) != n.config.NodeID {
 			asked++
-			wg.Go(func() { answers <- n.askFollows(ctx, string(s.Address), term) })
+			wg.Go(func() { answers <- n.askFollows(ctx, s, term) })
 		}
 	}
 	for ; asked > 0 && yes <= voters/2; asked-- {
@@ -64,13 +67,17 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, vot
 	return yes, voters
 }
 
-func (n *Node) askFollows(ctx context.Context, addr string, term uint64) bool {
-	conn, err := n.peers.Conn(addr)
+// askFollows reports whether a voter is in a term. An answer from another node that has taken over the voter's address
+// doesn't count.
+func (n *Node) askFollows(ctx context.Context, voter raft.Server, term uint64) bool {
+	conn, err := n.peers.Conn(string(voter.Address))
 	if err != nil {
 		return false
 	}
-	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term})
-	return err == nil && r.Follows
+	var from peer.Peer
+	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term}, grpc.Peer(&from))
+	answered := mtls.PeerOf(peer.NewContext(ctx, &from))
+	return err == nil && r.Follows && (!answered.Known() || answered.NodeID == string(voter.ID))
 }
 
 // HandleFollows implements the Consensus.Follows RPC. Comparing terms is enough: a node that has voted for a later

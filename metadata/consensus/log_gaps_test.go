@@ -138,7 +138,7 @@ func follow(t *testing.T, dir string) *leader {
 	}
 	mux := rpc.Split(l)
 	stream := newStream(mux.Raft(), "127.0.0.1:1", func() string { return "c1" })
-	le := &leader{t, retryingTransport{raft.NewNetworkTransport(stream, 1, 10*time.Second, nil)}, n}
+	le := &leader{t, retryingTransport{pinnedTransport{raft.NewNetworkTransport(stream, 1, 10*time.Second, nil)}}, n}
 	t.Cleanup(func() {
 		if err := errors.Join(le.transport.Close(), mux.Close()); err != nil && !errors.Is(err, net.ErrClosed) {
 			t.Error(err)

@@ -176,7 +176,7 @@ func (n *Node) start() error {
 // startRaft starts Raft. If the timeouts are lengthened by TimeoutScale, the only voter of a cluster starts an election
 // at once. It has no other leader to wait for, and each start would otherwise take seconds.
 func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
-	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, retryingTransport{n.transport}); err != nil {
+	if n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, snapshots, retryingTransport{pinnedTransport{n.transport}}); err != nil {
 		return err
 	}
 	if n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined {

@@ -149,7 +149,7 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 func (n *Node) voterReachable(ctx context.Context, server raft.Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentWait)
 	defer cancel()
-	conn, err := n.stream.dial(ctx, string(server.Address))
+	conn, err := n.stream.dial(ctx, pin(server.ID, server.Address))
 	if err != nil {
 		return false
 	}

@@ -105,15 +105,20 @@ func (a advertised) String() string { return string(a) }
 func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.dial(ctx, string(address))
+	return s.dial(ctx, address)
 }
 
-func (s *stream) dial(ctx context.Context, address string) (net.Conn, error) {
+// dial connects to an address, which may be pinned to a node id.
+func (s *stream) dial(ctx context.Context, pinned raft.ServerAddress) (net.Conn, error) {
+	id, address := unpin(string(pinned))
 	conn, err := s.connect(ctx, address)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.introduce(ctx, conn); err != nil {
+	if err = checkPin(conn, id); err == nil {
+		err = s.introduce(ctx, conn)
+	}
+	if err != nil {
 		_ = conn.Close()
 		return nil, fmt.Errorf("dial metadata node %s: %w", address, err)
 	}

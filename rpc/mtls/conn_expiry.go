@@ -25,6 +25,9 @@ type certConn struct {
 	conns *conns
 }
 
+// PeerNodeID returns the node id in the peer's certificate.
+func (c *certConn) PeerNodeID() string { return c.peer.NodeID }
+
 // Read implements net.Conn.
 func (c *certConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)

@@ -104,15 +104,28 @@ func (i *Identity) clientConfig(ctx context.Context, proto string, ok func(Peer)
 // protocol. Only metadata nodes may use Raft, and only data nodes may hand off sessions. refused is called for each
 // failed connection, unless the cause is that this process has no certificate yet.
 func (i *Identity) Accept(refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
-	return i.AcceptWithSecret(nil, refused)
+	return i.AcceptWith(AcceptOptions{Refused: refused})
 }
 
-// AcceptWithSecret is like Accept, but also accepts bootstrap connections from nodes that have the same cluster secret,
-// even before this process has a certificate. secret may be nil.
-func (i *Identity) AcceptWithSecret(secret *ClusterSecret, refused func(remote net.Addr, err error)) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
+// AcceptOptions configure AcceptWith. Only Refused is required.
+type AcceptOptions struct {
+	Refused func(remote net.Addr, err error)
+	// Secret admits bootstrap connections from nodes with the same secret, even before this process has a certificate.
+	Secret *ClusterSecret
+	// Misdirected reports whether the host name that a client has dialed is another node's. That happens when this
+	// node has taken over the other's IP address. Refusing the connection makes the client resolve the name again,
+	// which gRPC would never do while its connection works.
+	Misdirected func(host string) bool
+}
+
+// AcceptWith is like Accept, with options.
+func (i *Identity) AcceptWith(o AcceptOptions) func(context.Context, net.Conn) (net.Conn, rpc.Part, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS13, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-		if secret != nil && slices.Contains(hello.SupportedProtos, protoBootstrap) {
-			return secret.config, nil
+		switch {
+		case o.Misdirected != nil && hello.ServerName != "" && o.Misdirected(hello.ServerName):
+			return nil, fmt.Errorf("the client has dialed %s, which is another node", hello.ServerName)
+		case o.Secret != nil && slices.Contains(hello.SupportedProtos, protoBootstrap):
+			return o.Secret.config, nil
 		}
 		return i.serverConfig(hello)
 	}}
@@ -127,7 +140,7 @@ func (i *Identity) AcceptWithSecret(secret *ClusterSecret, refused func(remote n
 			}
 		}
 		if !errors.Is(err, ErrNoIdentity) {
-			refused(raw.RemoteAddr(), err)
+			o.Refused(raw.RemoteAddr(), err)
 		}
 		return nil, 0, err
 	}
@@ -244,11 +257,12 @@ type clientCredentials struct {
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
-func (c clientCredentials) ClientHandshake(ctx context.Context, _ string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (c clientCredentials) ClientHandshake(ctx context.Context, addr string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	config, err := c.config(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
+	config.ServerName, _, _ = net.SplitHostPort(addr) // See AcceptOptions.Misdirected. An IP address is not sent.
 	conn := tls.Client(raw, config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = conn.Close()

@@ -25,7 +25,7 @@ func (n *node) setUpClusterPort(data bool) {
 		secret = nil
 	}
 	n.rejections = &rejectionLog{log: n.log}
-	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.AcceptWithSecret(secret, n.rejections.connection))
+	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.AcceptWith(mtls.AcceptOptions{Refused: n.rejections.connection, Secret: secret, Misdirected: n.misdirected}))
 	if !data {
 		_ = n.mux.Handoff().Close() // This never fails.
 	}
@@ -42,6 +42,17 @@ func (n *node) setUpClusterPort(data bool) {
 	}
 	options := append(serverOptions(data), grpc.Creds(n.identity.ServerCredentials()))
 	n.grpc = grpc.NewServer(append(options, access.Options()...)...)
+}
+
+// misdirected reports whether the cluster knows a host name, with this node's cluster port, as the address of another
+// node.
+func (n *node) misdirected(host string) bool {
+	_, port, _ := net.SplitHostPort(n.lis.advertised.cluster)
+	addr := net.JoinHostPort(host, port)
+	if addr == n.lis.advertised.cluster || !n.opened.Load() {
+		return false
+	}
+	return n.meta != nil && n.meta.OtherNodeAt(addr) || n.data != nil && n.data.OtherNodeAt(addr)
 }
 
 // rejectionLog logs the connections and calls that the cluster port rejects. It logs at most one line a second, so that
