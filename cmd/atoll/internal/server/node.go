@@ -70,6 +70,9 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	if n.secret, err = clusterSecret(c); err != nil {
 		return err
 	}
+	if err := datanode.CheckTrustedProxies(c.List("trusted-proxies")); data && err != nil {
+		return err
+	}
 	adminToken := ""
 	if meta {
 		if adminToken, err = firstAdminToken(c); err != nil {

@@ -1,0 +1,59 @@
+package replication
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// healthyStanding returns the standing of a node in a group of a, b and c, whose primary is a.
+func healthyStanding(node string) Standing {
+	s := Standing{
+		self: group.Member{Node: node}, hasRecord: true, Primary: node == "a", hearsPrimary: true, hearsMetadata: true,
+		record: group.Record{MinInSync: 2, Failover: group.On},
+	}
+	for _, id := range []string{"a", "b", "c"} {
+		s.record.InSync = append(s.record.InSync, group.Member{Node: id})
+		s.record.Nodes = append(s.record.Nodes, group.Node{Member: group.Member{Node: id}})
+		s.roster = append(s.roster, &atollpb.RosterEntry{NodeId: id, Serving: true})
+	}
+	return s
+}
+
+func TestStanding(t *testing.T) {
+	for _, c := range []struct {
+		name, node    string
+		change        func(*Standing)
+		unready, stop string // Parts of the reasons; empty for none.
+	}{
+		{"healthy primary", "a", func(*Standing) {}, "", ""},
+		{"healthy replica", "b", func(*Standing) {}, "", ""},
+		{"no lease", "a", func(s *Standing) { s.leaseExpired, s.hearsMetadata = true, false }, "cut off", "doesn't answer"},
+		{"no metadata service", "b", func(s *Standing) { s.hearsMetadata = false }, "", "metadata service doesn't answer"},
+		{"no primary", "b", func(s *Standing) { s.hearsPrimary = false }, "", "primary doesn't answer"},
+		{"neither", "b", func(s *Standing) { s.hearsPrimary, s.hearsMetadata = false, false }, "cut off", "doesn't answer"},
+		{"out of sync", "c", func(s *Standing) { s.record.InSync = s.record.InSync[:2] }, "not in sync", ""},
+		{"other out of sync", "b", func(s *Standing) { s.record.InSync = s.record.InSync[:2] }, "", "1 would be in sync"},
+		{"other silent", "b", func(s *Standing) { s.roster[2].Serving = false }, "", "1 would be in sync"},
+		{"other rebooted", "a", func(s *Standing) { s.record.Nodes[2].Boot = "new" }, "", "1 would be in sync"},
+		{"rebooted", "b", func(s *Standing) { s.self.Boot, s.record.Nodes[1].Boot = "new", "new" }, "not in sync", ""},
+		{"min-insync 1", "b", func(s *Standing) { s.record.InSync, s.record.MinInSync = s.record.InSync[:2], 1 }, "", ""},
+		{"draining", "b", func(s *Standing) { s.record.Nodes[1].Draining = true }, "draining", ""},
+		{"failover off", "a", func(s *Standing) { s.record.Failover = group.Off }, "", "no other would take over"},
+		{"no successor", "a", func(s *Standing) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other would take over"},
+		{"legacy primary", "a", func(s *Standing) { s.hasRecord, s.record = false, group.Record{} }, "", "no failover"},
+		{"legacy replica", "b", func(s *Standing) { s.hasRecord, s.record = false, group.Record{} }, "", ""},
+	} {
+		s := healthyStanding(c.node)
+		c.change(&s)
+		check := func(what string, err error, want string) {
+			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+				t.Errorf("%s: %s returns %v, want %q", c.name, what, err, want)
+			}
+		}
+		check("Ready", s.Ready(), c.unready)
+		check("SafeToStop", s.SafeToStop(), c.stop)
+	}
+}
