@@ -36,6 +36,7 @@ type proxiedRig struct {
 func startBehindProxy(t *testing.T, l Listener, limits Limits, trusted ...string) *proxiedRig {
 	t.Helper()
 	trust, err := proxyproto.NewTrust(trusted, func(context.Context, string, string) ([]netip.Addr, error) {
+		time.Sleep(50 * time.Millisecond) // The first client connects meanwhile.
 		return []netip.Addr{netip.MustParseAddr("127.0.0.1")}, nil
 	})
 	if err != nil {
@@ -90,10 +91,11 @@ func TestClientsOfTrustedProxies(t *testing.T) {
 
 func TestTrustedProxyByName(t *testing.T) {
 	r := startBehindProxy(t, Listener{}, Limits{}, "balancer")
-	for end := time.Now().Add(time.Minute); r.dial(t).say(headerV1+"PING\r\n", 1) != "+PONG\r\n"; time.Sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatal("the name is never trusted")
-		}
+	if got := r.dial(t).say("GET k\r\n", 1); !strings.HasPrefix(got, "-NOAUTH") {
+		t.Errorf("the balancer's first client counts as local: got %q", got)
+	}
+	if got := r.dial(t).say(headerV1+"PING\r\n", 1); got != "+PONG\r\n" {
+		t.Errorf("with a header: got %q", got)
 	}
 }
 

@@ -144,6 +144,7 @@ func (s *Server) Run(ctx context.Context) error {
 		own.Go(func() { s.Handoffs.Run(ctx) })
 	}
 	if s.TrustedProxies != nil {
+		s.TrustedProxies.Resolve(ctx, s.Log)
 		own.Go(func() { s.TrustedProxies.Run(ctx, s.Log) })
 	}
 	errs := make([]error, len(s.Listeners))

@@ -91,6 +91,16 @@ func (t *Trust) Contains(ip netip.Addr) bool {
 
 func canonical(ip netip.Addr) netip.Addr { return ip.Unmap().WithZone("") }
 
+// Resolve looks each host name up once. A server calls it before it accepts connections, so that it doesn't take a
+// balancer on its own host for a local client.
+func (t *Trust) Resolve(ctx context.Context, log *slog.Logger) {
+	var wg sync.WaitGroup
+	for _, h := range t.hosts {
+		wg.Go(func() { h.refresh(ctx, t.lookup, log) })
+	}
+	wg.Wait()
+}
+
 // Run keeps the addresses of the host names current until ctx ends. Each name has its own goroutine, so that a slow
 // lookup doesn't delay the others. Without host names, Run returns at once.
 func (t *Trust) Run(ctx context.Context, log *slog.Logger) {
