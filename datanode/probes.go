@@ -21,9 +21,9 @@ func (n *Node) Ready() (primary bool, err error) {
 	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.Silence() > limit {
 		return false, fmt.Errorf("cut off: the metadata service has been silent for more than view-stale-max (%s)", limit)
 	}
-	standing := n.member.Standing()
-	return standing.Primary, standing.Ready()
+	state := n.member.ProbeState()
+	return state.Primary, state.Ready()
 }
 
 // SafeToStop returns nil if the node's group keeps a primary and min-insync members in sync without this node.
-func (n *Node) SafeToStop() error { return n.member.Standing().SafeToStop() }
+func (n *Node) SafeToStop() error { return n.member.ProbeState().SafeToStop() }

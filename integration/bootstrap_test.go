@@ -163,6 +163,26 @@ func TestBootstrapGroupsAndRemovedNodes(t *testing.T) {
 	})
 	d.Up()
 	meta.JoinData().WaitReady()
+
+	// A node that is set to another group than its own waits, and creates none.
+	replica.Wipe()
+	replica.Args = append(replica.Args, "--group", "4")
+	replica.Start()
+	replica.WaitProbe("/readyz", "the node is in group 1, not 4")
+	replica.Kill()
+	replica.SetFlag("--group", "2")
+	replica.Start()
+	replica.WaitProbe("/readyz", "is in group 1, and can't join group 2")
+
+	// If the only node of the peer list lost its disk, it would found a cluster beside that of the added ones.
+	added := cluster.NewProcess(t, "meta", "--join", meta.ClusterAddr)
+	added.Start()
+	added.WaitLog("which allows at most 1 metadata nodes")
+	meta.Stop()
+	meta.SetFlag("--bootstrap-expect", "0")
+	meta.SetFlag("--admin-token-file", filepath.Join(t.TempDir(), "deleted"))
+	meta.Start()
+	added.WaitReady()
 }
 
 // filesOf returns the content of every file in a data directory but its lock.

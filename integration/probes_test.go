@@ -107,3 +107,24 @@ func TestShutdownDelay(t *testing.T) {
 		t.Errorf("a write during the delay: %v", err)
 	}
 }
+
+// TestStoppingNodesDontCount checks that no node is safe to stop while another of its kind waits out its shutdown-delay.
+func TestStoppingNodesDontCount(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	for kind, want := range map[string]string{"server": "1 would be in sync", "meta": "1 of 3 metadata nodes would be left"} {
+		c := cluster.Declare(t, kind, 3, 0)
+		stopping := c.Metas[2]
+		stopping.Args = append(stopping.Args, "--shutdown-delay", "10m")
+		c.Up()
+		for _, p := range c.Metas {
+			p.WaitProbe("/safe-to-stop", "ok")
+		}
+		cluster.Must(t, stopping.Cmd.Process.Signal(syscall.SIGTERM))
+		for _, p := range c.Metas[:2] {
+			p.WaitProbe("/safe-to-stop", want)
+		}
+		cluster.Must(t, stopping.Cmd.Process.Signal(syscall.SIGHUP))
+		stopping.WaitLog("SIGHUP")
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -73,9 +74,14 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 	case state.Authority() == nil:
 		return token, errNotYet
 	case state.Format() < secretFormat:
-		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node with a join token instead")
+		return token, errors.New("cluster-secret admits nodes only after all nodes are upgraded: until then, start this node without it, and with a join token")
 	}
-	if err := n.ensureGroup(ctx, state, r.GetGroupId()); err != nil {
+	if !slices.Contains(r.GetRoles(), mtls.Meta) {
+		if err := n.checkFormed(); err != nil {
+			return token, err
+		}
+	}
+	if state, err = n.ensureGroup(ctx, state, r); err != nil {
 		return token, err
 	}
 	var id [8]byte
@@ -83,26 +89,49 @@ func (n *Node) Invite(ctx context.Context, r *atollpb.BootstrapRequest) (token m
 	_, _ = rand.Read(token.Secret[:]) // never fails
 	token.InviteID, token.CA = mtls.InviteID(id), sha256.Sum256(raftfsm.Signer(state.Authority()).Cert)
 	hash := sha256.Sum256(token.Secret[:])
-	_, err = n.consensus.Propose(ctx, &raftfsm.CreateInvite{
+	invite := &raftfsm.CreateInvite{
 		ID: token.InviteID, Hash: hash[:], Roles: r.GetRoles(), NodeID: r.GetNodeId(), Group: r.GetGroupId(),
 		UsesMax: 1, ExpiresMs: time.Now().Add(secretInviteTTL).UnixMilli(),
-	}, consensus.ProposeOptions{Actor: secretActor})
+	}
+	// The caller retries for as long as it is refused, and even a refused command stays in the Raft log.
+	if _, _, refusal := state.Try(invite, time.Now().UnixMilli()); refusal != nil {
+		return token, refusal
+	}
+	_, err = n.consensus.Propose(ctx, invite, consensus.ProposeOptions{Actor: secretActor})
 	return token, err
 }
 
-// ensureGroup creates the group that a node is set to join, if that group has the next unused id. Ids only grow, so
-// creating a later one would make the ids between unusable for nodes that start a moment later.
-func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, id uint32) error {
-	if id == 0 || state.Group(id) != nil {
+// ensureGroup creates the group that a new node is set to join, if that group has the next unused id, and returns the
+// resulting state. Ids only grow, so creating a later one would make the ids between unusable for nodes that start a
+// moment later.
+func (n *Node) ensureGroup(ctx context.Context, state *raftfsm.State, r *atollpb.BootstrapRequest) (*raftfsm.State, error) {
+	id, cluster := r.GetGroupId(), state.Cluster()
+	switch {
+	case id == 0 || state.Group(id) != nil:
+		return state, nil
+	case state.Node(r.GetNodeId()) != nil:
+		return nil, fmt.Errorf("group: the node is in group %d, not %d", state.GroupOf(r.GetNodeId()).GetId(), id)
+	case id != max(cluster.GetLastGroupId(), placement.FirstGroup)+1 || cluster.GetLastGroupIdUnsure():
+		return nil, fmt.Errorf("group: group %d doesn't exist, and isn't known to be the next unused id: correct the setting, or run atoll group create %d", id, id)
+	}
+	create := &raftfsm.CreateGroup{ID: id}
+	if _, _, refusal := state.Try(create, time.Now().UnixMilli()); refusal != nil {
+		return nil, refusal
+	}
+	_, err := n.consensus.Propose(ctx, create, consensus.ProposeOptions{Actor: secretActor})
+	if err != nil && !errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeExists}) { // Another node of the group may have been faster.
+		return nil, err
+	}
+	return n.consensus.Read(ctx)
+}
+
+// checkGrowth refuses another voter if the nodes of Config.Expect would no longer be a majority. If they then lost their
+// disks, they would found a second cluster while the others keep the first one running.
+func (n *Node) checkGrowth(nodeID string) error {
+	voters := n.consensus.Status().Voters
+	if n.config.Expect == 0 || len(voters)+1 < 2*n.config.Expect || slices.ContainsFunc(voters, func(v consensus.Voter) bool { return v.ID == nodeID }) {
 		return nil
 	}
-	cluster := state.Cluster()
-	if next := max(cluster.GetLastGroupId(), 1) + 1; id != next || cluster.GetLastGroupIdUnsure() {
-		return fmt.Errorf("group: group %d doesn't exist, and isn't known to be the next unused id: correct the setting, or run atoll group create %d", id, id)
-	}
-	_, err := n.consensus.Propose(ctx, &raftfsm.CreateGroup{ID: id}, consensus.ProposeOptions{Actor: secretActor})
-	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeExists}) {
-		return nil // Another node of the group was faster.
-	}
-	return err
+	return fmt.Errorf("metadata node %q has bootstrap-expect %d, which allows at most %d metadata nodes: restart the existing ones without that setting first",
+		n.config.NodeID, n.config.Expect, 2*n.config.Expect-1)
 }

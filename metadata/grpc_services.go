@@ -43,6 +43,9 @@ func (s *consensusService) ReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 }
 
 func (s *consensusService) AddVoter(ctx context.Context, r *atollpb.AddVoterRequest) (*atollpb.AddVoterResponse, error) {
+	if err := s.node.checkGrowth(r.GetNodeId()); err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
 	return s.node.consensus.HandleAddVoter(ctx, r)
 }
 

@@ -48,7 +48,8 @@ type Config struct {
 	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
 	TimeoutScale rpc.TimeoutScale
 
-	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0.
+	// Expect is the number of metadata nodes that a new cluster must have before it admits its first data node, or 0. The
+	// node then also refuses to let the cluster grow to twice that number.
 	Expect int
 	// Enrolled, if set, is closed once the process has got its certificate or has founded the cluster. Until then the
 	// node doesn't ask to become a voter.

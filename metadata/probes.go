@@ -31,6 +31,9 @@ func (n *Node) SafeToStop(ctx context.Context) error {
 	return n.consensus.SafeToStop(ctx)
 }
 
+// AnnounceStop tells the other metadata nodes that this one is about to stop.
+func (n *Node) AnnounceStop() { n.consensus.AnnounceStop() }
+
 // Leave prepares a shutdown. If this node is the leader and the others have a quorum without it, it transfers the
 // leadership, so that the service doesn't wait for an election timeout.
 func (n *Node) Leave(ctx context.Context) error {

@@ -22,12 +22,12 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 		return nil
 	}
 	now := m.cfg.Now()
-	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired()}}
+	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired(), Stopping: m.stopping.Err() != nil}}
 	for k := range m.source.followers {
 		k.mu.Lock()
 		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Of(downAfter)
+		list = append(list, &atollpb.RosterEntry{NodeId: k.nodeID, SentinelAddr: k.sentinelAddr, Serving: serving, Stopping: k.ack.GetStopping()})
 		k.mu.Unlock()
-		list = append(list, &atollpb.RosterEntry{NodeId: k.nodeID, SentinelAddr: k.sentinelAddr, Serving: serving})
 	}
 	return list
 }

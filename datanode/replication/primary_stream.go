@@ -297,7 +297,7 @@ func (k *followerState) receive(m *Member, stream followStream) {
 			k.staged = r != nil && a.GetEpoch() == 0
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
 			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
-			k.ack.Loading, k.heard = a.GetLoading(), m.cfg.Now()
+			k.ack.Loading, k.ack.Stopping, k.heard = a.GetLoading(), a.GetStopping(), m.cfg.Now()
 			k.mu.Unlock()
 			if r != nil {
 				r.acknowledged(k.member, a)

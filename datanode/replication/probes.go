@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// Standing is what a node knows locally about its place in its group. It answers the process's HTTP probes.
-type Standing struct {
+// ProbeState is what a node knows locally about its place in its group. It answers the process's HTTP probes.
+type ProbeState struct {
 	self      group.Member
 	record    group.Record
 	hasRecord bool // False for a legacy group, which has no in-sync set.
@@ -22,10 +22,10 @@ type Standing struct {
 	hearsMetadata bool
 }
 
-// Standing returns the node's current standing. It doesn't use the disk or the network.
-func (m *Member) Standing() Standing {
+// ProbeState returns the node's current state. It doesn't use the disk or the network.
+func (m *Member) ProbeState() ProbeState {
 	p, st, silence := m.placement(), m.Status(), m.cfg.TimeoutScale.Of(downAfter)
-	s := Standing{roster: m.Roster(), leaseExpired: m.leaseExpired(), hearsMetadata: m.cfg.Views.Silence() < silence}
+	s := ProbeState{roster: m.Roster(), leaseExpired: m.leaseExpired(), hearsMetadata: m.cfg.Views.Silence() < silence}
 	s.self, _, _, _ = m.votes.state()
 	s.record, s.hasRecord = group.RecordOf(p.Group)
 	s.Primary = p.Group.GetPrimary() == m.cfg.NodeID && (!s.hasRecord || m.leader.Load() != nil)
@@ -34,7 +34,7 @@ func (m *Member) Standing() Standing {
 }
 
 // Ready returns nil if a node that has loaded its data should get new clients.
-func (s Standing) Ready() error {
+func (s ProbeState) Ready() error {
 	switch {
 	case s.leaseExpired:
 		return errors.New("cut off: the primary's lease has expired")
@@ -50,7 +50,7 @@ func (s Standing) Ready() error {
 
 // SafeToStop returns nil if the group keeps a primary and min-insync members in sync without this node. It returns an
 // error too if the node can't tell.
-func (s Standing) SafeToStop() error {
+func (s ProbeState) SafeToStop() error {
 	switch {
 	case !s.hasRecord && s.Primary:
 		return errors.New("this node is the primary, and the group has no failover until all nodes are upgraded")
@@ -65,7 +65,9 @@ func (s Standing) SafeToStop() error {
 	}
 	others, successors := 0, 0
 	for _, m := range s.record.InSync {
-		serving := slices.ContainsFunc(s.roster, func(e *atollpb.RosterEntry) bool { return e.GetNodeId() == m.Node && e.GetServing() })
+		serving := slices.ContainsFunc(s.roster, func(e *atollpb.RosterEntry) bool {
+			return e.GetNodeId() == m.Node && e.GetServing() && !e.GetStopping()
+		})
 		if m.Node == s.self.Node || s.record.Marked(m) || !serving {
 			continue
 		}
@@ -84,7 +86,7 @@ func (s Standing) SafeToStop() error {
 }
 
 // node returns the registration of one of the group's nodes, or the zero value.
-func (s Standing) node(id string) group.Node {
+func (s ProbeState) node(id string) group.Node {
 	if i := slices.IndexFunc(s.record.Nodes, func(n group.Node) bool { return n.Node == id }); i >= 0 {
 		return s.record.Nodes[i]
 	}

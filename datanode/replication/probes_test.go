@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// healthyStanding returns the standing of a node in a group of a, b and c, whose primary is a.
-func healthyStanding(node string) Standing {
-	s := Standing{
+// healthyProbeState returns the state of a node in a group of a, b and c, whose primary is a.
+func healthyProbeState(node string) ProbeState {
+	s := ProbeState{
 		self: group.Member{Node: node}, hasRecord: true, Primary: node == "a", hearsPrimary: true, hearsMetadata: true,
 		record: group.Record{MinInSync: 2, Failover: group.On},
 	}
@@ -22,31 +22,32 @@ func healthyStanding(node string) Standing {
 	return s
 }
 
-func TestStanding(t *testing.T) {
+func TestProbeState(t *testing.T) {
 	for _, c := range []struct {
 		name, node    string
-		change        func(*Standing)
+		change        func(*ProbeState)
 		unready, stop string // Parts of the reasons; empty for none.
 	}{
-		{"healthy primary", "a", func(*Standing) {}, "", ""},
-		{"healthy replica", "b", func(*Standing) {}, "", ""},
-		{"no lease", "a", func(s *Standing) { s.leaseExpired, s.hearsMetadata = true, false }, "cut off", "doesn't answer"},
-		{"no metadata service", "b", func(s *Standing) { s.hearsMetadata = false }, "", "metadata service doesn't answer"},
-		{"no primary", "b", func(s *Standing) { s.hearsPrimary = false }, "", "primary doesn't answer"},
-		{"neither", "b", func(s *Standing) { s.hearsPrimary, s.hearsMetadata = false, false }, "cut off", "doesn't answer"},
-		{"out of sync", "c", func(s *Standing) { s.record.InSync = s.record.InSync[:2] }, "not in sync", ""},
-		{"other out of sync", "b", func(s *Standing) { s.record.InSync = s.record.InSync[:2] }, "", "1 would be in sync"},
-		{"other silent", "b", func(s *Standing) { s.roster[2].Serving = false }, "", "1 would be in sync"},
-		{"other rebooted", "a", func(s *Standing) { s.record.Nodes[2].Boot = "new" }, "", "1 would be in sync"},
-		{"rebooted", "b", func(s *Standing) { s.self.Boot, s.record.Nodes[1].Boot = "new", "new" }, "not in sync", ""},
-		{"min-insync 1", "b", func(s *Standing) { s.record.InSync, s.record.MinInSync = s.record.InSync[:2], 1 }, "", ""},
-		{"draining", "b", func(s *Standing) { s.record.Nodes[1].Draining = true }, "draining", ""},
-		{"failover off", "a", func(s *Standing) { s.record.Failover = group.Off }, "", "no other would take over"},
-		{"no successor", "a", func(s *Standing) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other would take over"},
-		{"legacy primary", "a", func(s *Standing) { s.hasRecord, s.record = false, group.Record{} }, "", "no failover"},
-		{"legacy replica", "b", func(s *Standing) { s.hasRecord, s.record = false, group.Record{} }, "", ""},
+		{"healthy primary", "a", func(*ProbeState) {}, "", ""},
+		{"healthy replica", "b", func(*ProbeState) {}, "", ""},
+		{"no lease", "a", func(s *ProbeState) { s.leaseExpired, s.hearsMetadata = true, false }, "cut off", "doesn't answer"},
+		{"no metadata service", "b", func(s *ProbeState) { s.hearsMetadata = false }, "", "metadata service doesn't answer"},
+		{"no primary", "b", func(s *ProbeState) { s.hearsPrimary = false }, "", "primary doesn't answer"},
+		{"neither", "b", func(s *ProbeState) { s.hearsPrimary, s.hearsMetadata = false, false }, "cut off", "doesn't answer"},
+		{"out of sync", "c", func(s *ProbeState) { s.record.InSync = s.record.InSync[:2] }, "not in sync", ""},
+		{"other out of sync", "b", func(s *ProbeState) { s.record.InSync = s.record.InSync[:2] }, "", "1 would be in sync"},
+		{"other silent", "b", func(s *ProbeState) { s.roster[2].Serving = false }, "", "1 would be in sync"},
+		{"other stopping", "b", func(s *ProbeState) { s.roster[2].Stopping = true }, "", "1 would be in sync"},
+		{"other rebooted", "a", func(s *ProbeState) { s.record.Nodes[2].Boot = "new" }, "", "1 would be in sync"},
+		{"rebooted", "b", func(s *ProbeState) { s.self.Boot, s.record.Nodes[1].Boot = "new", "new" }, "not in sync", ""},
+		{"min-insync 1", "b", func(s *ProbeState) { s.record.InSync, s.record.MinInSync = s.record.InSync[:2], 1 }, "", ""},
+		{"draining", "b", func(s *ProbeState) { s.record.Nodes[1].Draining = true }, "draining", ""},
+		{"failover off", "a", func(s *ProbeState) { s.record.Failover = group.Off }, "", "no other would take over"},
+		{"no successor", "a", func(s *ProbeState) { s.record.Nodes[1].Follows, s.record.Nodes[2].Follows = true, true }, "", "no other would take over"},
+		{"legacy primary", "a", func(s *ProbeState) { s.hasRecord, s.record = false, group.Record{} }, "", "no failover"},
+		{"legacy replica", "b", func(s *ProbeState) { s.hasRecord, s.record = false, group.Record{} }, "", ""},
 	} {
-		s := healthyStanding(c.node)
+		s := healthyProbeState(c.node)
 		c.change(&s)
 		check := func(what string, err error, want string) {
 			if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

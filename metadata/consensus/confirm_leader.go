@@ -22,27 +22,32 @@ import (
 // a reply may have been queued while this process was paused, and by then another leader may have appointed another
 // primary.
 func (n *Node) Confirm(ctx context.Context, term uint64) error {
-	yes, voters := n.pollVoters(ctx, term, 1)
+	yes, voters := n.pollVoters(ctx, term, true, (*atollpb.FollowsResponse).GetFollows)
 	if now, ok := n.Leading(); !ok || now != term || voters == 0 || yes <= voters/2 {
 		return fmt.Errorf("%w: %d of %d metadata nodes follow this one", ErrNoLeader, yes, voters)
 	}
 	return nil
 }
 
-// SafeToStop returns nil if the other voters that answer before ctx ends are a majority without this node.
+// SafeToStop returns nil if the other voters that answer before ctx ends are a majority without this node. Voters that
+// are stopping, or can't store entries, don't count.
 func (n *Node) SafeToStop(ctx context.Context) error {
-	if n.ClusterID() == "" {
-		return nil
-	}
-	if others, voters := n.pollVoters(ctx, n.raft.CurrentTerm(), 0); others <= voters/2 {
+	others, voters := n.pollVoters(ctx, n.raft.CurrentTerm(), false, func(r *atollpb.FollowsResponse) bool { return r.GetFollows() && !r.GetUnreliable() })
+	if voters > 0 && others <= voters/2 { // A node that knows no voters has not joined yet.
 		return fmt.Errorf("without this node, %d of %d metadata nodes would be left, which is no quorum", others, voters)
 	}
 	return nil
 }
 
-// pollVoters asks the other voters whether they are in a term, and adds their number to yes. It returns as soon as yes
-// is a majority of all voters.
-func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, voters int) {
+// AnnounceStop tells the other voters' SafeToStop not to count on this node any more.
+func (n *Node) AnnounceStop() { n.stopping.Store(true) }
+
+// pollVoters asks the other voters whether they are in a term, and counts the responses that agree accepts. It returns
+// as soon as the count is a majority of all voters.
+func (n *Node) pollVoters(ctx context.Context, term uint64, countSelf bool, agree func(*atollpb.FollowsResponse) bool) (yes, voters int) {
+	if countSelf {
+		yes++
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -56,7 +61,7 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, vot
 		}
 		if voters++; string(s.ID) != n.config.NodeID {
 			asked++
-			wg.Go(func() { answers <- n.askFollows(ctx, s, term) })
+			wg.Go(func() { answers <- agree(n.askFollows(ctx, s, term)) })
 		}
 	}
 	for ; asked > 0 && yes <= voters/2; asked-- {
@@ -67,17 +72,19 @@ func (n *Node) pollVoters(ctx context.Context, term uint64, yes int) (total, vot
 	return yes, voters
 }
 
-// askFollows reports whether a voter is in a term. An answer from another node that has taken over the voter's address
-// doesn't count.
-func (n *Node) askFollows(ctx context.Context, voter raft.Server, term uint64) bool {
+// askFollows asks a voter whether it is in a term. It returns nil if the call fails, or is answered by another node that
+// has taken over the voter's address.
+func (n *Node) askFollows(ctx context.Context, voter raft.Server, term uint64) *atollpb.FollowsResponse {
 	conn, err := n.peers.Conn(string(voter.Address))
 	if err != nil {
-		return false
+		return nil
 	}
 	var from peer.Peer
 	r, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.ClusterID(), Term: term}, grpc.Peer(&from))
-	answered := mtls.PeerOf(peer.NewContext(ctx, &from))
-	return err == nil && r.Follows && (!answered.Known() || answered.NodeID == string(voter.ID))
+	if answered := mtls.PeerOf(peer.NewContext(ctx, &from)); err != nil || answered.Known() && answered.NodeID != string(voter.ID) {
+		return nil
+	}
+	return r
 }
 
 // HandleFollows implements the Consensus.Follows RPC. Comparing terms is enough: a node that has voted for a later
@@ -86,5 +93,5 @@ func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*ato
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())
 	}
-	return &atollpb.FollowsResponse{Follows: n.stopped() == nil && n.raft.CurrentTerm() == r.Term}, nil
+	return &atollpb.FollowsResponse{Follows: n.stopped() == nil && n.raft.CurrentTerm() == r.Term, Unreliable: n.stopping.Load() || n.store.refused.Load()}, nil
 }

@@ -4385,7 +4385,8 @@ func (x *FollowsRequest) GetHealth() bool {
 type FollowsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Follows       bool                   `protobuf:"varint,1,opt,name=follows,proto3" json:"follows,omitempty"`
-	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"` // unset: not asked for, or the node runs an earlier release
+	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"`          // unset: not asked for, or the node runs an earlier release
+	Unreliable    bool                   `protobuf:"varint,3,opt,name=unreliable,proto3" json:"unreliable,omitempty"` // the node is shutting down, or can't store entries now
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4432,6 +4433,13 @@ func (x *FollowsResponse) GetHealth() *MetadataHealth {
 		return x.Health
 	}
 	return nil
+}
+
+func (x *FollowsResponse) GetUnreliable() bool {
+	if x != nil {
+		return x.Unreliable
+	}
+	return false
 }
 
 type GroupRequest struct {
@@ -5249,10 +5257,13 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
-	"\x06health\x18\x03 \x01(\bR\x06health\"]\n" +
+	"\x06health\x18\x03 \x01(\bR\x06health\"}\n" +
 	"\x0fFollowsResponse\x12\x18\n" +
 	"\afollows\x18\x01 \x01(\bR\afollows\x120\n" +
-	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\"H\n" +
+	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\x12\x1e\n" +
+	"\n" +
+	"unreliable\x18\x03 \x01(\bR\n" +
+	"unreliable\"H\n" +
 	"\fGroupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +

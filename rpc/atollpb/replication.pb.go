@@ -631,8 +631,9 @@ type SinkAck struct {
 	ViewRevision uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
 	// The SourceHeartbeat.asked of the last lease request that the sink has granted; 0: none.
 	Asked         int64  `protobuf:"varint,5,opt,name=asked,proto3" json:"asked,omitempty"`
-	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`     // the epoch that the sink follows
-	Loading       bool   `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"` // the sink answers its clients with LOADING
+	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`       // the epoch that the sink follows
+	Loading       bool   `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"`   // the sink answers its clients with LOADING
+	Stopping      bool   `protobuf:"varint,8,opt,name=stopping,proto3" json:"stopping,omitempty"` // the sink's process is shutting down
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -712,6 +713,13 @@ func (x *SinkAck) GetEpoch() uint64 {
 func (x *SinkAck) GetLoading() bool {
 	if x != nil {
 		return x.Loading
+	}
+	return false
+}
+
+func (x *SinkAck) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
 	}
 	return false
 }
@@ -1091,6 +1099,7 @@ type RosterEntry struct {
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	SentinelAddr  string                 `protobuf:"bytes,2,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"` // host:port of its Sentinel port; empty: it has none
 	Serving       bool                   `protobuf:"varint,3,opt,name=serving,proto3" json:"serving,omitempty"`                              // false for a primary whose lease has expired, and for a replica that is silent or loading
+	Stopping      bool                   `protobuf:"varint,4,opt,name=stopping,proto3" json:"stopping,omitempty"`                            // its process is shutting down
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1142,6 +1151,13 @@ func (x *RosterEntry) GetSentinelAddr() string {
 func (x *RosterEntry) GetServing() bool {
 	if x != nil {
 		return x.Serving
+	}
+	return false
+}
+
+func (x *RosterEntry) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
 	}
 	return false
 }
@@ -5377,7 +5393,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x06epochs\x18\x0e \x03(\v2\x14.atoll.v1.EpochStartR\x06epochs\x12#\n" +
 	"\rsentinel_addr\x18\x0f \x01(\tR\fsentinelAddrB\x0e\n" +
 	"\f_written_sumB\x0e\n" +
-	"\f_applied_sum\"\xe1\x01\n" +
+	"\f_applied_sum\"\xfd\x01\n" +
 	"\aSinkAck\x12#\n" +
 	"\rwritten_index\x18\x01 \x01(\x04R\fwrittenIndex\x12!\n" +
 	"\fsynced_index\x18\x02 \x01(\x04R\vsyncedIndex\x12#\n" +
@@ -5385,7 +5401,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\rview_revision\x18\x04 \x01(\x04R\fviewRevision\x12\x14\n" +
 	"\x05asked\x18\x05 \x01(\x03R\x05asked\x12\x14\n" +
 	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12\x18\n" +
-	"\aloading\x18\a \x01(\bR\aloading\"i\n" +
+	"\aloading\x18\a \x01(\bR\aloading\x12\x1a\n" +
+	"\bstopping\x18\b \x01(\bR\bstopping\"i\n" +
 	"\vSinkMessage\x12+\n" +
 	"\x05hello\x18\x01 \x01(\v2\x13.atoll.v1.SinkHelloH\x00R\x05hello\x12%\n" +
 	"\x03ack\x18\x02 \x01(\v2\x11.atoll.v1.SinkAckH\x00R\x03ackB\x06\n" +
@@ -5417,11 +5434,12 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\acompare\x18\x05 \x01(\v2\x14.atoll.v1.ComparisonR\acompare\x12.\n" +
 	"\bcompared\x18\x06 \x01(\v2\x12.atoll.v1.ComparedR\bcompared\x12\x14\n" +
 	"\x05asked\x18\a \x01(\x03R\x05asked\x12-\n" +
-	"\x06roster\x18\b \x03(\v2\x15.atoll.v1.RosterEntryR\x06roster\"e\n" +
+	"\x06roster\x18\b \x03(\v2\x15.atoll.v1.RosterEntryR\x06roster\"\x81\x01\n" +
 	"\vRosterEntry\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
 	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x18\n" +
-	"\aserving\x18\x03 \x01(\bR\aserving\"\x93\x01\n" +
+	"\aserving\x18\x03 \x01(\bR\aserving\x12\x1a\n" +
+	"\bstopping\x18\x04 \x01(\bR\bstopping\"\x93\x01\n" +
 	"\n" +
 	"Comparison\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +

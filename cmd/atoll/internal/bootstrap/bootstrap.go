@@ -14,8 +14,10 @@
 //     All must have the same list, so that they agree on that node.
 //
 // A node names its cluster from the moment that it has stored the cluster's id or a certificate. A second cluster can
-// therefore be founded only if every metadata node has lost its disk. Data nodes are admitted only after all expected
-// metadata nodes have joined, so that the founder's disk is never the only one that knows of a cluster with data.
+// therefore be founded only if every node of the list has lost its disk. The metadata nodes keep two rules that go with
+// this. Data nodes are admitted only after all expected metadata nodes have joined, so that the founder's disk is never
+// the only one that knows of a cluster with data. And the nodes of the list stay a majority of the metadata nodes, so
+// that the first cluster can't go on without them.
 //
 // The secret is only needed to obtain an invitation. A node that has a valid certificate runs whatever its secret is,
 // which lets an operator change the secret one node at a time.
@@ -172,7 +174,7 @@ func (n *Node) Join(ctx context.Context) error {
 			n.config.Log.Info("all metadata nodes are empty: founding a new cluster", "metadata_nodes", n.config.Expect)
 			return (*n.meta.Load()).Found()
 		case len(d.members) > 0:
-			if err = n.enroll(ctx, d.members); err == nil || errors.Is(err, mtls.ErrRefused) || errors.Is(err, mtls.ErrClock) {
+			if err = n.enroll(ctx, d.members); err == nil || permanent(err) {
 				return err
 			}
 		}
@@ -185,6 +187,12 @@ func (n *Node) Join(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+// permanent reports whether enrolling has failed in a way that another invitation wouldn't change. Retrying would only
+// fill the cluster's table of invitations.
+func permanent(err error) bool {
+	return errors.Is(err, mtls.ErrRefused) || errors.Is(err, mtls.ErrClock) || errors.Is(err, mtls.ErrForeign) || errors.Is(err, mtls.ErrOtherCluster)
 }
 
 // enroll obtains an invitation from one of the cluster's metadata nodes, and redeems it.

@@ -71,7 +71,7 @@ func firstAdminToken(c *config.Config) (string, error) {
 // storeAdminToken copies the first admin token into a data directory that belongs to no cluster yet. The founder of a
 // cluster uses the token that it finds there, and so do the operator's commands on every metadata node.
 func (n *node) storeAdminToken(token string) error {
-	if token == "" || n.metaBegun() {
+	if token == "" || metaBegun(n.config) {
 		return nil
 	}
 	if err := atomicfile.Write(filepath.Join(n.dir.Path, datadir.AdminTokenFile), []byte(token+"\n")); err != nil {

@@ -29,8 +29,8 @@ func (n *node) inviteHint() string {
 }
 
 // identify loads the process's cluster certificate. If the process must first obtain a certificate with a join token,
-// identify sets n.invitation, and with a cluster secret n.needsJoin. A metadata node that starts a new cluster, or that stores the cluster's CA, signs its own
-// certificate.
+// identify sets n.invitation. With a cluster secret, it sets n.needsJoin instead. A metadata node that starts a new
+// cluster, or that stores the cluster's CA, signs its own certificate.
 func (n *node) identify(meta, data bool) error {
 	dir, err := n.dir.Sub("tls")
 	if err != nil {
@@ -49,7 +49,7 @@ func (n *node) identify(meta, data bool) error {
 		return nil
 	}
 	if n.secret != nil {
-		n.needsJoin = n.enrollReason(mtls.JoinToken{}, false) != "" || meta && !n.metaBegun()
+		n.needsJoin = n.enrollReason(mtls.JoinToken{}, false) != "" || meta && !metaBegun(n.config)
 		return nil
 	}
 	token, given, err := n.joinToken()
@@ -60,7 +60,7 @@ func (n *node) identify(meta, data bool) error {
 	given = given && !stale // Ignore a token from before the CA was rotated.
 	reason := n.enrollReason(token, given)
 	// A metadata node that lost its directory can rejoin with a new join token.
-	emptied := given && meta && !n.metaBegun()
+	emptied := given && meta && !metaBegun(n.config)
 	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
 		return err
 	}
@@ -83,7 +83,9 @@ func (n *node) identify(meta, data bool) error {
 }
 
 // metaBegun reports whether the metadata directory has ever been part of a cluster.
-func (n *node) metaBegun() bool { return metadata.Begun(filepath.Join(n.dir.Path, "meta")) }
+func metaBegun(c *config.Config) bool {
+	return metadata.Begun(filepath.Join(c.Text("data-dir"), "meta"))
+}
 
 // joinToken returns the token from join-token or join-token-file, if there is one.
 func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {

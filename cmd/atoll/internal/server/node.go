@@ -51,7 +51,7 @@ type node struct {
 	endServers context.CancelFunc
 
 	secret    *mtls.ClusterSecret // nil unless the node joins with a cluster secret
-	bootstrap *bootstrap.Node     // nil if secret is
+	bootstrap *bootstrap.Node     // nil without a cluster secret
 	needsJoin bool                // The node must obtain a certificate with the cluster secret.
 	enrolled  chan struct{}       // Closed once enroll has succeeded in run.
 
@@ -74,7 +74,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		return err
 	}
 	adminToken := ""
-	if meta {
+	if meta && !metaBegun(c) { // The file may have been deleted after the cluster was founded.
 		if adminToken, err = firstAdminToken(c); err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (n *node) openMeta(ctx context.Context) error {
 		return err
 	}
 	var enrolled <-chan struct{}
-	if !n.metaBegun() { // The node would otherwise ask to join before it has its invitation, and be rejected.
+	if !metaBegun(n.config) { // The node would otherwise ask to join before it has its invitation, and be rejected.
 		enrolled = n.enrolled
 	}
 	n.meta, err = metadata.Open(ctx, metadata.Config{
@@ -214,7 +214,7 @@ func (n *node) run(ctx context.Context) error {
 	}
 	served := n.start(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPC()) })
 	enrolled := n.start(cancel, "join the cluster", func() error { return n.join(ctx) })
-	reloaded := n.start(cancel, "reload certificates", func() error { n.reloadCertificates(ctx); return nil })
+	reloaded := n.start(cancel, "reload certificates", func() error { n.reloadCertificates(metaCtx); return nil })
 	metaDone, dataDone := closed(), closed()
 	var warning sync.WaitGroup
 	defer warning.Wait()
@@ -231,7 +231,9 @@ func (n *node) run(ctx context.Context) error {
 	<-ctx.Done()
 	notify(n.log, daemon.SdNotifyStopping)
 	n.log.Info("stopping")
-	n.stopping.Store(true)
+	if n.stopping.Store(true); n.meta != nil {
+		n.meta.AnnounceStop()
+	}
 	delay := time.After(n.config.Duration("shutdown-delay"))
 	n.switchOver(dataCtx, dataDone)
 	select {
