@@ -16,28 +16,33 @@ image() {
 	awk -v service="  $1:" '/^  [^ ]/ { inside = ($0 == service) } inside && $1 == "image:" { print $2 }' <<<"$config"
 }
 
-# build_images builds Atoll's image from this checkout, unless ATOLL_IMAGE names another one. If HAProxy's image is missing
-# and this machine has the program, it makes the image from that, so that no registry is needed.
-build_images() {
-	local config haproxy program context
-	config=$(compose config)
-	[ "$(image meta-1)" != atoll:dev ] || ../image atoll:dev >/dev/null
-	haproxy=$(image haproxy)
-	program=$(PATH=$PATH:/usr/sbin command -v haproxy || true)
-	if [ "$(uname)" != Linux ] || [ -z "$program" ] || docker image inspect "$haproxy" >/dev/null 2>&1; then
-		return
-	fi
-	if [[ $haproxy == haproxy:* ]]; then # Leave the official image's name alone.
-		haproxy=atoll-haproxy:local
-		printf '\nHAPROXY_IMAGE=%s\n' "$haproxy" >>.env
-	fi
-	echo "Making the image $haproxy from $program." >&2
+# haproxy_image TAG makes an image from this machine's HAProxy and its libraries.
+haproxy_image() {
+	local program context
+	program=$(PATH=$PATH:/usr/sbin command -v haproxy)
 	context=$(mktemp -d)
 	chmod 755 "$context"
 	ldd "$program" | grep -o '/[^ ]*' | xargs -I{} install -D {} "$context{}"
 	install -D "$program" "$context/usr/local/sbin/haproxy"
-	tar -C "$context" -c . | docker import -c 'USER 65534' - "$haproxy" >/dev/null
+	tar -C "$context" -c . | docker import -c 'USER 65534' - "$1" >/dev/null
 	rm -rf "$context"
+}
+
+# build_images builds Atoll's image from this checkout. If HAProxy's image is missing and this machine's HAProxy accepts the
+# configuration, it makes an image from that, so that no registry is needed. It leaves alone what ATOLL_IMAGE and
+# HAPROXY_IMAGE name.
+build_images() {
+	local config haproxy own=atoll-haproxy:local
+	config=$(compose config)
+	[ "$(image meta-1)" != atoll:dev ] || ../image atoll:dev >/dev/null
+	haproxy=$(image haproxy)
+	if [[ $haproxy != haproxy:2.6 && $haproxy != "$own" ]] || [ "$(uname)" != Linux ] || docker image inspect "$haproxy" >/dev/null 2>&1 ||
+		! PATH=$PATH:/usr/sbin haproxy -c -q -f haproxy.cfg 2>/dev/null; then
+		return
+	fi
+	echo "Making the image $own from this machine's HAProxy." >&2
+	haproxy_image "$own"
+	[ "$haproxy" = "$own" ] || printf '\nHAPROXY_IMAGE=%s\n' "$own" >>.env
 }
 
 # await SERVICE COMMAND... repeats an atoll command in a service's container until it succeeds. A full sync may take hours,
@@ -67,10 +72,13 @@ require_running() {
 
 # start starts all services, and returns once the data nodes take writes and HAProxy reaches them.
 start() {
-	local node
+	local node more
 	compose up -d
 	containers=$(compose ps -q | xargs docker inspect -f '{{index .Config.Labels "com.docker.compose.service"}} {{.Name}}')
-	for node in data-1 data-2 data-3; do
+	more=$(awk '$1 ~ /^data-[4-7]$/ { print $1 }' <<<"$containers") # Nodes that a profile has added get the same image and volumes.
+	# shellcheck disable=SC2086
+	[ -z "$more" ] || compose up -d --no-deps $more
+	for node in data-1 data-2 data-3 $more; do
 		await "$node" health data --writes
 	done
 	await meta-1 health data --resp-addr haproxy:6379

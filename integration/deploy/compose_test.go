@@ -122,9 +122,14 @@ func TestComposeOfRelease(t *testing.T) {
 	cluster.Must(t, c.client(1, token).Set(t.Context(), "k", "v", 0).Err())
 
 	c.file = today
+	c.buildProxyImage()
 	c.up()
 	c.settled()
-	c.wipe("meta-2")
+	c.wipe("meta-1")
+	c.until("meta-1 has an admin token again", func() error {
+		_, err := c.tryAtoll("token", "recover")
+		return err
+	})
 	c.wipe("data-1")
 	c.settled()
 	if got, err := c.oneAddress(token).Get(t.Context(), "k").Result(); err != nil || got != "v" || c.clusterID() != id {
@@ -164,6 +169,20 @@ func TestCompose(t *testing.T) {
 	c.serving(4)
 	c.sentinel(tokens["tenant-0"])
 	c.bundle()
+	c.up()
+
+	// HAProxy doesn't know data-4, so while that is the primary, clients go to the other nodes.
+	c.until("data-4 leads", func() error {
+		_, err := c.tryAtoll("group", "promote", "data-4")
+		return err
+	})
+	c.until("HAProxy knows no primary", func() error {
+		if log := c.compose("logs", "--tail=3", "haproxy"); !strings.Contains(log, "Running on backup") {
+			return fmt.Errorf("its log ends with %s", log)
+		}
+		return nil
+	})
+	cluster.Must(t, c.oneAddress(tokens["tenant-0"]).Set(ctx, "k", "v", 0).Err())
 
 	c.atoll("ns", "update", "tenant-1", "--durability", "replicated") // a failover may lose async writes
 	l := startLedger(t, c.client(2, tokens["tenant-1"]))

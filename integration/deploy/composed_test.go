@@ -107,7 +107,7 @@ func (c *composed) up() {
 // buildProxyImage makes HAProxy's image from this machine's program, as up does.
 func (c *composed) buildProxyImage() {
 	c.t.Helper()
-	if out, err := c.command(c.t.Context(), "bash", "-c", ". ./functions.sh && build_images").CombinedOutput(); err != nil {
+	if out, err := c.command(c.t.Context(), "bash", "-c", `. ./functions.sh && haproxy_image "$HAPROXY_IMAGE"`).CombinedOutput(); err != nil {
 		c.t.Fatalf("%v\n%s", err, out)
 	}
 }
