@@ -42,8 +42,8 @@ spec:
             {{- /* The API accepts a node's own name in the Host header, and not the name of a Service. */}}
             - name: ATOLL_ADMIN_ADDR
               value: {{ if $tls }}https{{ else }}http{{ end }}://{{ include "atoll.adminPod" .root }}.{{ include "atoll.domain" .root }}:8379
-            - name: ATOLL_TOKEN
-              valueFrom: {secretKeyRef: {name: {{ include "atoll.secretName" .root | quote }}, key: admin-token}}
+            {{- /* The command reads admin-token there. Unlike ATOLL_TOKEN, the file may end in a newline. */}}
+            - {name: ATOLL_DATA_DIR, value: /etc/atoll/secret}
             {{- if $tls }}
             - {name: ATOLL_CA, value: /etc/atoll/api-tls/ca.crt}
             {{- end }}
@@ -51,6 +51,7 @@ spec:
             - {{ toJson . }}
             {{- end }}
           volumeMounts:
+            - {name: secret, mountPath: /etc/atoll/secret, readOnly: true}
             {{- if .config }}
             - {name: config, mountPath: /etc/atoll/config, readOnly: true}
             {{- end }}
@@ -58,6 +59,8 @@ spec:
             - {name: api-tls, mountPath: /etc/atoll/api-tls, readOnly: true}
             {{- end }}
       volumes:
+        - name: secret
+          secret: {secretName: {{ include "atoll.secretName" .root | quote }}, items: [{key: admin-token, path: admin-token}]}
         {{- with .config }}
         - name: config
           configMap: {name: {{ . }}}
