@@ -1,0 +1,90 @@
+package helm
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// renderOver renders the chart against a mock API server that holds the installed objects, for the templates' lookups.
+func renderOver(t *testing.T, installed objects, values ...string) (string, error) {
+	t.Helper()
+	resource := func(kind string) string {
+		return fmt.Sprintf(`{"name": "%ss", "kind": %q, "namespaced": true}`, strings.ToLower(kind), kind)
+	}
+	group := func(name string) string {
+		return fmt.Sprintf(`{"name": %q, "versions": [{"groupVersion": "%[1]s/v1", "version": "v1"}]}`, name)
+	}
+	replies := map[string]string{
+		"/version":        `{"major": "1", "minor": "37", "gitVersion": "v1.37.0"}`,
+		"/api":            `{"versions": ["v1"]}`,
+		"/apis":           `{"groups": [` + group("apps") + "," + group("policy") + `]}`,
+		"/api/v1":         `{"groupVersion": "v1", "resources": [` + resource("Secret") + "," + resource("Service") + "," + resource("ConfigMap") + `]}`,
+		"/apis/apps/v1":   `{"groupVersion": "apps/v1", "resources": [` + resource("StatefulSet") + `]}`,
+		"/apis/policy/v1": `{"groupVersion": "policy/v1", "resources": [` + resource("PodDisruptionBudget") + `]}`,
+	}
+	for _, o := range installed {
+		kind, prefix := o.GetObjectKind().GroupVersionKind(), "/apis/"
+		if kind.Group == "" {
+			prefix = "/api/"
+		}
+		body, err := json.Marshal(o)
+		check(t, err)
+		replies[fmt.Sprintf("%s%s/namespaces/%s/%ss/%s", prefix, kind.GroupVersion(), namespace, strings.ToLower(kind.Kind), o.GetName())] = string(body)
+	}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if reply, ok := replies[r.URL.Path]; ok {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprint(w, reply)
+		} else {
+			http.NotFound(w, r)
+		}
+	}))
+	defer server.Close()
+	dir := t.TempDir()
+	kubeconfig := filepath.Join(dir, "kubeconfig")
+	check(t, os.WriteFile(kubeconfig, fmt.Appendf(nil,
+		"{current-context: a, contexts: [{name: a, context: {cluster: a}}], clusters: [{name: a, cluster: {server: %q}}]}", server.URL), 0o600))
+	return helm(t, []string{"template", "atoll", chart, "--kubeconfig", kubeconfig, "--dry-run=server", "--disable-openapi-validation", "--take-ownership"}, values...)
+}
+
+func TestGeneratedSecretIsKept(t *testing.T) {
+	t.Parallel()
+	installed, other := render(t, "atoll"), render(t, "atoll")
+	out, err := renderOver(t, installed)
+	check(t, err)
+	upgraded, err := decode(out)
+	check(t, err)
+	for _, key := range []string{"cluster-secret", "admin-token"} {
+		first := installed.secretValue(t, "atoll", key)
+		if len(first) < 32 || first == other.secretValue(t, "atoll", key) {
+			t.Errorf("%s is %q in two installations, or too short", key, first)
+		}
+		if second := upgraded.secretValue(t, "atoll", key); second != first {
+			t.Errorf("an upgrade changes %s from %q to %q", key, first, second)
+		}
+	}
+	if named[*corev1.Secret](t, installed, "atoll").Annotations["helm.sh/resource-policy"] != "keep" {
+		t.Error("uninstalling deletes the Secret")
+	}
+}
+
+func TestFixedValuesCantChange(t *testing.T) {
+	t.Parallel()
+	for _, tt := range []struct{ before, after, want string }{
+		{"meta: {replicas: 3}", "meta: {replicas: 5}", "meta.replicas can't be changed: the cluster was installed with 3"},
+		{"mode: cluster", "mode: single", "mode can't be changed"},
+		{"mode: single", "mode: cluster", "mode can't be changed"},
+	} {
+		if _, err := renderOver(t, render(t, "atoll", tt.before), tt.after); err == nil || !strings.Contains(err.Error(), tt.want) {
+			t.Errorf("from %s to %s: got %v, want an error with %q", tt.before, tt.after, err, tt.want)
+		}
+	}
+}
