@@ -209,6 +209,7 @@ func TestValuesArrive(t *testing.T) {
 		set := named[*appsv1.StatefulSet](t, o, name)
 		_, env := o.command(t, podOf(set, 0))
 		equal(env["ATOLL_MEMORY"], want[0])
+		equal(set.Spec.Template.Spec.PriorityClassName, "high")
 		equal(set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String(), want[1])
 		equal(named[*corev1.ConfigMap](t, o, name).Data["atoll.yaml"],
 			"log-level: info\nmax-clients: 1000000\nsentinel-names:\n- a\n- b\nsentinel-token: "+want[2]+"\ntimeout-scale: 2")

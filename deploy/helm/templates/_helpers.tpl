@@ -38,17 +38,22 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ print .Chart.Name "-" .Chart.Version | replace "+" "_" | quote }}
 {{- end }}
 
-{{/* The pod fields that nodes and hooks share. */}}
+{{/* The pod fields that nodes and hooks share. Takes a map of root, the chart's context, and set, the pod's settings. */}}
 {{- define "atoll.pod" -}}
 automountServiceAccountToken: false
 {{- /* Service links would add ATOLL_* variables for a Service called atoll. */}}
 enableServiceLinks: false
-securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
-{{- with .Values.image.pullSecrets }}
+securityContext: {{- toYaml .root.Values.podSecurityContext | nindent 2 }}
+{{- with .root.Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
   - name: {{ quote . }}
   {{- end }}
+{{- end }}
+{{- range $key, $value := pick .set "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -61,13 +66,4 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
-{{- end }}
-
-{{/* Takes `meta`, `data` or a group's settings. */}}
-{{- define "atoll.scheduling" -}}
-{{- range $key, $value := pick . "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
-{{- if $value }}
-{{ $key }}: {{ toJson $value }}
-{{- end }}
-{{- end }}
 {{- end }}

@@ -27,8 +27,8 @@ spec:
         app.kubernetes.io/name: atoll-hook
         app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
     spec:
-      {{- include "atoll.pod" .root | nindent 6 }}
-      {{- include "atoll.scheduling" (omit (eq .root.Values.mode "single" | ternary .root.Values.data .root.Values.meta) "affinity") | indent 6 }}
+      {{- $admin := eq .root.Values.mode "single" | ternary .root.Values.data .root.Values.meta }}
+      {{- include "atoll.pod" (dict "root" .root "set" (omit $admin "affinity")) | nindent 6 }}
       restartPolicy: Never
       containers:
         - name: atoll

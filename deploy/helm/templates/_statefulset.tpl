@@ -44,8 +44,7 @@ spec:
       labels: {{- merge (dict) $selector .set.podLabels | toYaml | nindent 8 }}
       annotations: {{- merge (dict "checksum/config" (sha256sum $config)) .set.podAnnotations | toYaml | nindent 8 }}
     spec:
-      {{- include "atoll.pod" .root | nindent 6 }}
-      {{- include "atoll.scheduling" .set | indent 6 }}
+      {{- include "atoll.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ add $stop.safeWaitSeconds $stop.delaySeconds $stop.drainSeconds 30 }}
       topologySpreadConstraints:
         {{- range $key, $strictness := dict "kubernetes.io/hostname" $values.spread.hosts "topology.kubernetes.io/zone" $values.spread.zones }}
