@@ -33,6 +33,7 @@ type Config struct {
 	NodeID         string
 	ClusterAddr    string       // advertised host:port of the cluster listener
 	HTTPAddr       string       // advertised host:port of the admin HTTP listener
+	HTTPHosts      []string     // further host names that the admin API and the console accept
 	RaftListener   net.Listener // from rpc.Mux
 	HTTPListener   net.Listener
 	Join           []string      // cluster addresses of metadata nodes to join; empty: bootstrap a new cluster when Dir is new
@@ -108,7 +109,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 		watch: watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}
 	handler, err := admin.New(admin.Config{
-		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Version: c.Version, Now: time.Now, Log: c.Log,
+		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Hosts: c.HTTPHosts, Version: c.Version, Now: time.Now, Log: c.Log,
 		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		TimeoutScale: c.TimeoutScale,
 		History:      n.control.History, ByPressure: n.control.ByPressure, Names: n.control.Names(),
@@ -120,7 +121,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	if c.Console {
 		handler, err = console.New(console.Config{
 			API: handler, URL: c.ConsoleURL, Now: time.Now, Log: c.Log,
-			KnowsHost: func(hostport string) bool { return admin.KnowsHost(hostport, c.HTTPAddr) },
+			KnowsHost: func(hostport string) bool { return admin.KnowsHost(hostport, c.HTTPAddr, c.HTTPHosts...) },
 			Secret:    func() []byte { return raft.State().Cluster().GetTokenKey() },
 		})
 		if err != nil {

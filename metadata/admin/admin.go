@@ -60,6 +60,7 @@ type Config struct {
 	Control        Control
 	DataConn       func(addr string) (grpc.ClientConnInterface, error) // shared connections to data nodes
 	HTTPAddr       string                                              // advertised host:port; its host is accepted in the Host header
+	Hosts          []string                                            // further names that are accepted there
 	Version        string                                              // the program's version
 	Now            func() time.Time                                    // nil: time.Now
 	Log            *slog.Logger

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -49,8 +50,8 @@ func (a *api) guard(mux *http.ServeMux) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("X-Content-Type-Options", "nosniff")
-		if !KnowsHost(r.Host, a.HTTPAddr) {
-			writeProblem(w, newProblem(adminapi.CodeWrongHost, "host %q is not one of this node's names: call it by its IP address, or by its --advertise-host", r.Host))
+		if !KnowsHost(r.Host, a.HTTPAddr, a.Hosts...) {
+			writeProblem(w, newProblem(adminapi.CodeWrongHost, "host %q is not one of this node's names: call it by its IP address, or by its --advertise-host, or add the name to --http-hosts", r.Host))
 			return
 		}
 		// Reject paths such as /a/../b. ServeMux would redirect to the cleaned path, and a client that follows the
@@ -121,15 +122,15 @@ func checkIdempotencyKey(key string) *problem {
 	return p
 }
 
-// KnowsHost reports whether a Host header is an IP address, localhost or the host of the advertised address. This
-// guards against DNS rebinding, in which a web page points its own domain name at a loopback address.
-func KnowsHost(hostport, advertised string) bool {
+// KnowsHost reports whether a Host header is an IP address, localhost, the host of the advertised address, or one of
+// more. This guards against DNS rebinding, in which a web page points its own domain name at a loopback address.
+func KnowsHost(hostport, advertised string, more ...string) bool {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
 		host = strings.Trim(hostport, "[]")
 	}
 	own, _, _ := net.SplitHostPort(advertised) // New has checked it.
-	return net.ParseIP(host) != nil || strings.EqualFold(host, "localhost") || strings.EqualFold(host, own)
+	return net.ParseIP(host) != nil || slices.ContainsFunc(append([]string{"localhost", own}, more...), func(name string) bool { return strings.EqualFold(host, name) })
 }
 
 // authenticate returns the caller of a request under /v1. It checks the token with a linearizable read, so every

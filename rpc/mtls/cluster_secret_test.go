@@ -48,6 +48,7 @@ func TestClusterSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+	defer time.AfterFunc(time.Minute, func() { _ = mux.Close() }).Stop() // Don't wait for ever if the server has refused.
 	accepted, err := mux.Bootstrap().Accept()
 	if err != nil {
 		t.Fatal(err)

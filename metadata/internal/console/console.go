@@ -104,7 +104,7 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, formBytesMax)
 	switch {
 	case !c.config.KnowsHost(r.Host) && !c.isExternal(r.Host):
-		http.Error(w, fmt.Sprintf("The host %q is not one of this node's names. Use its IP address or its --advertise-host, or set --console-url.", r.Host),
+		http.Error(w, fmt.Sprintf("The host %q is not one of this node's names. Use its IP address or its --advertise-host, or set --console-url or --http-hosts.", r.Host),
 			http.StatusMisdirectedRequest)
 	case c.origins.Check(r) != nil:
 		http.Error(w, "The request comes from a page of another origin. Behind a reverse proxy, set --console-url.", http.StatusForbidden)

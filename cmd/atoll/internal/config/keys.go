@@ -56,6 +56,7 @@ var table = []Key{
 	{Name: "http-addr", Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API"},
 	{Name: "http-tls-cert", Kind: kindText, Help: "PEM certificate chain for http-addr, which then accepts only TLS; the certificate and key files are reloaded when they change"},
 	{Name: "http-tls-key", Kind: kindText, Help: "PEM private key of the certificate"},
+	{Name: "http-hosts", Kind: kindNames, optional: true, Help: "further host names by which the admin API and the console may be called, such as that of a load balancer; IP addresses, localhost and advertise-host always work"},
 	{Name: "console", Kind: kindBool, Default: "true", Help: "serve the web console on http-addr; --console=false leaves only the admin API"},
 	{Name: "console-url", Kind: kindURL, Help: "address at which a reverse proxy publishes the console, such as https://ops.example.com/atoll/; sets the base path of its pages and a Host header that it accepts, and with https marks its cookies Secure"},
 	{Name: "allow-plaintext", Kind: kindBool, Default: "false", Help: "allow resp-addr, metrics-addr, and http-addr without a certificate to listen on non-loopback addresses; anyone who can read the network traffic can then read tokens and data"},
@@ -150,7 +151,7 @@ func NodeKeys(more ...string) []string {
 
 // MetaKeys returns the additional keys of a process with a metadata node.
 func MetaKeys() []string {
-	return []string{"http-addr", "http-tls-cert", "http-tls-key", "console", "console-url", "delete-grace", "admin-token-file"}
+	return []string{"http-addr", "http-tls-cert", "http-tls-key", "http-hosts", "console", "console-url", "delete-grace", "admin-token-file"}
 }
 
 // DataKeys returns NodeKeys and the keys of a data node, followed by more.

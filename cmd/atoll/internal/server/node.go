@@ -169,6 +169,7 @@ func (n *node) openMeta(ctx context.Context) error {
 		Version:        cli.Version,
 		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),
 		DeleteGrace:    n.config.Duration("delete-grace"),
+		HTTPHosts:      n.config.List("http-hosts"),
 		Console:        n.config.Bool("console"),
 		ConsoleURL:     n.config.Text("console-url"),
 		SecretBytesMin: int(n.config.Int("secret-bytes-min")),
