@@ -91,8 +91,9 @@ api:
   type: ClusterIP
   port: 8379
   annotations: {}
-  tlsSecret: "" # a Secret with tls.crt, tls.key and ca.crt; the certificate must cover the pods' DNS names
+  tlsSecret: "" # a Secret with tls.crt, tls.key and ca.crt; docs/kubernetes.md lists the names to cover
   consoleURL: "" # the address at which an Ingress publishes the console
+  hosts: [] # names by which the API is called, besides those of the Service
 
 backup:
   s3Secret: "" # a Secret with the keys access-key and secret-key

@@ -2,6 +2,7 @@ package helm
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"path"
 	"reflect"
@@ -80,18 +81,16 @@ func checkMetadata(t *testing.T, rendered objects) {
 	}
 }
 
-// checkAddresses checks that every host name in a pod's environment is the DNS name of the right pod.
+// checkAddresses checks that every host name in a pod's environment is the DNS name of the right pod or Service.
 func checkAddresses(t *testing.T, o objects, domain string) {
-	var meta, api []string
+	var meta []string
 	for _, pod := range o.nodePods() {
-		switch name := o.dnsName(t, pod, domain); pod.Spec.Containers[0].Args[0] {
-		case "meta":
-			meta = append(meta, name+":7379")
-			fallthrough
-		case "server":
-			api = append(api, name+":8379")
+		if pod.Spec.Containers[0].Args[0] == "meta" {
+			meta = append(meta, o.dnsName(t, pod, domain)+":7379")
 		}
 	}
+	service := o.apiService(t)
+	host := service.Name + "." + namespace + ".svc"
 	for _, pod := range o.nodePods() {
 		_, env := o.command(t, pod)
 		if got, want := env["ATOLL_ADVERTISE_HOST"], o.dnsName(t, pod, domain); got != want {
@@ -100,11 +99,14 @@ func checkAddresses(t *testing.T, o objects, domain string) {
 		if got, want := env["ATOLL_JOIN"], strings.Join(meta, ","); got != want {
 			t.Errorf("%s joins %q, want %q", pod.Name, got, want)
 		}
+		if hosts := strings.Split(env["ATOLL_HTTP_HOSTS"], ","); selects(service.Spec.Selector, pod) && !slices.Contains(hosts, host) {
+			t.Errorf("%s accepts the hosts %q, and not %s", pod.Name, hosts, host)
+		}
 	}
 	for _, job := range all[*batchv1.Job](o) {
 		_, env := o.command(t, podOfJob(job))
-		if _, addr, _ := strings.Cut(env["ATOLL_ADMIN_ADDR"], "://"); !slices.Contains(api, addr) {
-			t.Errorf("%s calls %q, want one of %q", job.Name, addr, api)
+		if got, want := env["ATOLL_ADMIN_ADDR"], fmt.Sprint("://", host, ":", service.Spec.Ports[0].Port); !strings.HasSuffix(got, want) {
+			t.Errorf("%s calls %q, want %q", job.Name, got, want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -83,6 +84,7 @@ func (c *cluster) apply(t *testing.T, values string, stop func(*testing.T, *cont
 		}
 	}
 	controllers["hooks"] = func(t *testing.T) {
+		c.forward(t, o.apiService(t))
 		for _, job := range all[*batchv1.Job](o) {
 			c.runJob(t, job)
 		}
@@ -176,6 +178,30 @@ func (c *cluster) dial(ctx context.Context, network, addr string) (net.Conn, err
 		return nil, errors.New(addr + " has no ready pod")
 	}
 	return (&net.Dialer{Timeout: 2 * time.Second}).DialContext(ctx, network, endpoints[turn%len(endpoints)])
+}
+
+// forward lets containers reach a Service at the gateway's address, until the test ends.
+func (c *cluster) forward(t *testing.T, service *corev1.Service) {
+	port := service.Spec.Ports[0].Port
+	listener, err := net.Listen("tcp", fmt.Sprint(c.gateway, ":", port))
+	check(t, err)
+	var wg sync.WaitGroup
+	t.Cleanup(func() { listener.Close(); wg.Wait() })
+	wg.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			pod, err := c.dial(t.Context(), "tcp", fmt.Sprint(service.Name, ":", port))
+			if err != nil {
+				client.Close()
+				continue
+			}
+			wg.Go(func() { io.Copy(pod, client); pod.Close() })
+			wg.Go(func() { io.Copy(client, pod); client.Close() })
+		}
+	})
 }
 
 // atoll runs an operator's command in a pod, as kubectl exec does.

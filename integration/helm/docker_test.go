@@ -131,6 +131,8 @@ func (k *kubelet) start(t *testing.T, o objects, pod *corev1.Pod) *container {
 		"--user", fmt.Sprint(*ids.RunAsUser, ":", *ids.RunAsGroup), "--group-add", fmt.Sprint(*ids.FSGroup),
 		"--read-only", "--cap-drop=ALL", "--security-opt=no-new-privileges", "--memory", memory, "--memory-swap", memory,
 	}
+	// The gateway's address stands in for the cluster IP of the API's Service.
+	flags = append(flags, "--add-host", fmt.Sprintf("%s.%s.svc:%s", o.apiService(t).Name, namespace, k.gateway))
 	if c.host != "" {
 		flags = append(flags, "--network-alias", c.host)
 	}

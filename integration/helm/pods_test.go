@@ -113,7 +113,7 @@ func newCertificate(t *testing.T, names ...string) (*corev1.Secret, *x509.CertPo
 
 // testTLS installs a cluster with TLS on both Services, and encrypted backups to a shared volume.
 func testTLS(t *testing.T, c *cluster) {
-	secret, pool := newCertificate(t, "atoll", "atoll-api", "ops.example", "*.atoll-nodes."+namespace+".svc.cluster.local")
+	secret, pool := newCertificate(t, "atoll", "atoll-api", "atoll-api."+namespace+".svc", "*.atoll-nodes."+namespace+".svc.cluster.local")
 	backupKey := newSecret("backup", map[string]string{"backup-key": docker(t, "run", "--rm", "--network=none", c.image, "backup", "key")})
 	c.user = append(c.user, secret, backupKey)
 	c.apply(t, `

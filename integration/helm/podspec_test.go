@@ -105,6 +105,16 @@ func (o objects) nodePods() (pods []*corev1.Pod) {
 	return pods
 }
 
+func (o objects) apiService(t *testing.T) *corev1.Service {
+	t.Helper()
+	services := all[*corev1.Service](o)
+	i := slices.IndexFunc(services, func(s *corev1.Service) bool { return s.Spec.Ports[0].Name == "api" })
+	if i < 0 {
+		t.Fatal("no Service has the port api")
+	}
+	return services[i]
+}
+
 func selects(selector map[string]string, o object) bool {
 	return labels.SelectorFromSet(selector).Matches(labels.Set(o.GetLabels()))
 }

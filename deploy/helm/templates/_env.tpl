@@ -32,6 +32,10 @@
 - {name: ATOLL_GROUP, value: {{ int .set.id | quote }}}
 {{- else }}
 - {name: ATOLL_HTTP_ADDR, value: ":8379"}
+{{- $api := print (include "atoll.fullname" .root) "-api" }}
+{{- $long := print $api "." .root.Release.Namespace }}
+{{- $hosts := concat (list $api $long (print $long ".svc") (print $long ".svc." $values.clusterDomain)) $values.api.hosts }}
+- {name: ATOLL_HTTP_HOSTS, value: {{ join "," $hosts | quote }}}
 - {name: ATOLL_ADMIN_TOKEN_FILE, value: /etc/atoll/secret/admin-token}
 {{- with $values.api.consoleURL }}
 - {name: ATOLL_CONSOLE_URL, value: {{ replace "$" "$$" . | quote }}}

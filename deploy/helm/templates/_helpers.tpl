@@ -20,11 +20,6 @@ characters: a StatefulSet's name may have 52, and a pod's name is its node id. A
 {{ .Values.existingSecret | default (include "atoll.fullname" .) }}
 {{- end }}
 
-{{/* The first pod that serves the admin API. */}}
-{{- define "atoll.adminPod" -}}
-{{ include "atoll.fullname" . }}-{{ eq .Values.mode "single" | ternary "server" "meta" }}-0
-{{- end }}
-
 {{/* Selects the pods of all nodes, and not those of hooks. */}}
 {{- define "atoll.selector" -}}
 app.kubernetes.io/name: atoll

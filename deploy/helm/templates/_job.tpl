@@ -39,9 +39,8 @@ spec:
             requests: {cpu: 50m}
             limits: {memory: 256Mi}
           env:
-            {{- /* The API accepts a node's own name in the Host header, and not the name of a Service. */}}
             - name: ATOLL_ADMIN_ADDR
-              value: {{ if $tls }}https{{ else }}http{{ end }}://{{ include "atoll.adminPod" .root }}.{{ include "atoll.domain" .root }}:8379
+              value: {{ if $tls }}https{{ else }}http{{ end }}://{{ include "atoll.fullname" .root }}-api.{{ .root.Release.Namespace }}.svc:{{ int .root.Values.api.port }}
             {{- /* The command reads admin-token there. Unlike ATOLL_TOKEN, the file may end in a newline. */}}
             - {name: ATOLL_DATA_DIR, value: /etc/atoll/secret}
             {{- if $tls }}

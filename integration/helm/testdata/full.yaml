@@ -23,7 +23,7 @@ groups:
   - {id: 999999, replicas: 1}
 spread: {zones: DoNotSchedule}
 clients: {type: LoadBalancer, port: 6380, annotations: {example.com/internal: "true"}, tlsSecret: certificate}
-api: {port: 443, tlsSecret: certificate, consoleURL: "https://ops.example/atoll/"}
+api: {port: 443, tlsSecret: certificate, hosts: [api.example], consoleURL: "https://ops.example/atoll/"}
 backup:
   s3Secret: credentials
   keySecret: credentials
