@@ -113,7 +113,7 @@ func (n *Node) start() error {
 		return fmt.Errorf("open raft snapshots: %w", err)
 	}
 	n.stream = newStream(n.config.Listener, n.config.ClusterAddr, n.ClusterID)
-	n.stream.history = n.historyID
+	n.stream.history, n.stream.scale = n.historyID, n.config.TimeoutScale
 	if n.config.DialRaft != nil {
 		n.stream.connect = n.config.DialRaft
 	}

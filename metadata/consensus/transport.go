@@ -18,6 +18,10 @@ import (
 // handshakeWait is the timeout for the handshake of a new Raft connection.
 const handshakeWait = 5 * time.Second
 
+// connectWait bounds connecting to a peer, before TimeoutScale. An address that a node has left may not answer at all,
+// and the node's name is only resolved again by the next attempt.
+const connectWait = 2 * time.Second
+
 // stream implements raft.StreamLayer. Each connection starts with a handshake. The dialer sends its wire version, a
 // length byte, and its cluster id, followed by a slash and its metadata history id if it knows one. The acceptor
 // answers with a status byte and its own wire version. This keeps out nodes of another cluster or wire version, and
@@ -27,6 +31,7 @@ type stream struct {
 	addr      string // advertised
 	clusterID func() string
 	history   func() string // Returns the id of the Raft log's lineage, which a restore changes, or "" if unknown.
+	scale     rpc.TimeoutScale
 	connect   func(ctx context.Context, addr string) (net.Conn, error)
 
 	mu     sync.Mutex
@@ -111,7 +116,9 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 // dial connects to an address, which may be pinned to a node id.
 func (s *stream) dial(ctx context.Context, pinned raft.ServerAddress) (net.Conn, error) {
 	id, address := unpin(string(pinned))
-	conn, err := s.connect(ctx, address)
+	connecting, cancel := context.WithTimeout(ctx, s.scale.Of(connectWait))
+	conn, err := s.connect(connecting, address)
+	cancel()
 	if err != nil {
 		return nil, err
 	}
