@@ -24,12 +24,13 @@ import (
 func startBalancer(t *testing.T, servers ...string) []string {
 	t.Helper()
 	addrs := porttest.Addrs(t, len(servers))
-	config := "global\n  maxconn 100\ndefaults\n  mode tcp\n  timeout connect 1m\n  timeout client 1m\n  timeout server 1m\n"
+	var config strings.Builder
+	config.WriteString("global\n  maxconn 100\ndefaults\n  mode tcp\n  timeout connect 1m\n  timeout client 1m\n  timeout server 1m\n")
 	for i, server := range servers {
-		config += fmt.Sprintf("listen port%d\n  bind %s\n  server atoll %s\n", i, addrs[i], server)
+		fmt.Fprintf(&config, "listen port%d\n  bind %s\n  server atoll %s\n", i, addrs[i], server)
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	cluster.Must(t, os.WriteFile(file, []byte(config), 0o600))
+	cluster.Must(t, os.WriteFile(file, []byte(config.String()), 0o600))
 	cmd := exec.CommandContext(t.Context(), "haproxy", "-db", "-f", file)
 	cmd.Stderr = t.Output()
 	cluster.Must(t, cmd.Start())

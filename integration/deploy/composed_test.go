@@ -58,11 +58,12 @@ func newComposed(t *testing.T) *composed {
 	}
 	port("ATOLL_HTTP_PORT")
 	c.proxy = "127.0.0.1:" + port("ATOLL_RESP_PORT")
-	dns := "services:\n"
+	var dns strings.Builder
+	dns.WriteString("services:\n")
 	for _, service := range slices.Concat(nodeServices, []string{"haproxy", "data-4", "data-5", "data-6", "data-7"}) {
-		dns += fmt.Sprintf("  %s: {dns: 127.0.0.1}\n", service)
+		fmt.Fprintf(&dns, "  %s: {dns: 127.0.0.1}\n", service)
 	}
-	cluster.Must(t, os.WriteFile(c.dns, []byte(dns), 0o644))
+	cluster.Must(t, os.WriteFile(c.dns, []byte(dns.String()), 0o644))
 	for i := 1; i <= 7; i++ {
 		c.ports = append(c.ports, port(fmt.Sprintf("ATOLL_RESP_PORT_%d", i)))
 		c.env = append(c.env, fmt.Sprintf("ATOLL_RESP_ADVERTISE_%d=127.0.0.1:%s", i, c.ports[i-1]))
