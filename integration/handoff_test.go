@@ -145,10 +145,11 @@ func (h handoffCluster) testState(t *testing.T) {
 		direct.expect("CLIENT LIST ID "+id, want)
 	}
 	s.expect("SUBSCRIBE news", "subscribe news 1")
-	direct.expect("PUBLISH news hello", "1", "CLIENT KILL ADDR "+address, "1")
+	direct.expect("PUBLISH news hello", "1")
 	if got := s.read(); got != "message news hello" {
 		t.Errorf("the subscriber got %q", got)
 	}
+	direct.expect("CLIENT KILL ADDR "+address, "1") // Only now, because it discards what hasn't been sent yet.
 	s.expectClosed()
 
 	s = openSession(t, h.entry, h.far)
