@@ -85,7 +85,7 @@ services:
     networks: [atoll]
     entrypoint: [haproxy, -W, -db, -f, /haproxy.cfg]
     volumes: ["./haproxy.cfg:/haproxy.cfg:ro"]
-    ports: ["127.0.0.1:${ATOLL_RESP_PORT:-6378}:6379"]
+    ports: ["127.0.0.1:${HAPROXY_PORT:-6378}:6379"]
 
   meta-1:
     <<: *meta

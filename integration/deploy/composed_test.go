@@ -57,7 +57,7 @@ func newComposed(t *testing.T) *composed {
 		return port
 	}
 	port("ATOLL_HTTP_PORT")
-	c.proxy = "127.0.0.1:" + port("ATOLL_RESP_PORT")
+	c.proxy = "127.0.0.1:" + port("HAPROXY_PORT")
 	var dns strings.Builder
 	dns.WriteString("services:\n")
 	for _, service := range slices.Concat(nodeServices, []string{"haproxy", "data-4", "data-5", "data-6", "data-7"}) {
