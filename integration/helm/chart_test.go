@@ -118,7 +118,7 @@ func checkPod(t *testing.T, o objects, pod *corev1.Pod) {
 	var files []string
 	for _, mount := range container.VolumeMounts {
 		files = append(files, mount.MountPath)
-		for name := range o.files(t, volumeOf(t, pod, mount)) {
+		for name := range o.files(t, pod, volumeOf(t, pod, mount)) {
 			files = append(files, path.Join(mount.MountPath, name))
 		}
 	}
@@ -213,7 +213,7 @@ func TestValuesArrive(t *testing.T) {
 		equal(env["ATOLL_MEMORY"], want[0])
 		equal(set.Spec.Template.Spec.PriorityClassName, "high")
 		equal(set.Spec.VolumeClaimTemplates[0].Spec.Resources.Requests.Storage().String(), want[1])
-		equal(named[*corev1.ConfigMap](t, o, name).Data["atoll.yaml"],
+		equal(named[*appsv1.StatefulSet](t, o, name).Spec.Template.Annotations["atoll/config"],
 			"log-level: info\nmax-clients: 1000000\nsentinel-names:\n- a\n- b\nsentinel-token: "+want[2]+"\ntimeout-scale: 2")
 	}
 

@@ -89,7 +89,7 @@ func newKubelet(t *testing.T) *kubelet {
 func (k *kubelet) claimDir(name string) string { return filepath.Join(k.dir, name) }
 
 // volumeDir prepares a volume with the owners and modes that Kubernetes gives it for an fsGroup.
-func (k *kubelet) volumeDir(t *testing.T, o objects, volume corev1.Volume, group int) string {
+func (k *kubelet) volumeDir(t *testing.T, o objects, pod *corev1.Pod, volume corev1.Volume, group int) string {
 	dir, err := os.MkdirTemp(k.dir, volume.Name)
 	check(t, err)
 	if claim := volume.PersistentVolumeClaim; claim != nil {
@@ -102,7 +102,7 @@ func (k *kubelet) volumeDir(t *testing.T, o objects, volume corev1.Volume, group
 	if volume.Secret != nil && volume.Secret.DefaultMode != nil {
 		mode = os.FileMode(*volume.Secret.DefaultMode)
 	}
-	for name, text := range o.files(t, volume) {
+	for name, text := range o.files(t, pod, volume) {
 		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), mode))
 	}
 	return dir
@@ -137,7 +137,7 @@ func (k *kubelet) start(t *testing.T, o objects, pod *corev1.Pod) *container {
 		flags = append(flags, "--network-alias", c.host)
 	}
 	for _, mount := range spec.VolumeMounts {
-		dir := k.volumeDir(t, o, volumeOf(t, pod, mount), int(*ids.FSGroup))
+		dir := k.volumeDir(t, o, pod, volumeOf(t, pod, mount), int(*ids.FSGroup))
 		flags = append(flags, "--mount", fmt.Sprintf("type=bind,src=%s,dst=%s,readonly=%t", dir, mount.MountPath, mount.ReadOnly))
 	}
 	args, env := o.command(t, pod)

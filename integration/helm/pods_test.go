@@ -81,6 +81,10 @@ func testSingle(t *testing.T, c *cluster) {
 	if err := newClient(t, c, "").Get(t.Context(), "a").Err(); !redis.HasErrorPrefix(err, "NOAUTH") {
 		t.Errorf("a client without a token got %v", err)
 	}
+	// A sidecar proxy and kubectl port-forward connect from the pod's loopback interface.
+	if out, err := run("docker", "run", "--rm", "--network=container:"+c.pod("atoll-server-0").id, c.image, "cli", "GET", "a"); !strings.Contains(fmt.Sprint(out, err), "NOAUTH") {
+		t.Errorf("a client on the loopback interface got %q, %v", out, err)
+	}
 	pod := c.pod("atoll-server-0")
 	pod.stop(t)
 	c.create(t, pod.Pod)

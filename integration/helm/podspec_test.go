@@ -25,6 +25,7 @@ var implementedFields = anyOf(
 	`POD.securityContext.(runAsUser|runAsGroup|fsGroup)=[1-9]\d*`,
 	`POD.securityContext.(runAsNonRoot=true|fsGroupChangePolicy="OnRootMismatch"|seccompProfile.type="RuntimeDefault")`,
 	`POD.volumes.(name|emptyDir|configMap.name|persistentVolumeClaim.claimName|secret.(secretName|defaultMode|items.key|items.path))=.*`,
+	`POD.volumes.downwardAPI.items.(path=.*|fieldRef.fieldPath="metadata.annotations\[.*)`,
 	`POD.containers.(name|image|args|ports.name|ports.containerPort|resources.limits.memory|volumeMounts.(name|mountPath|readOnly))=.*`,
 	`POD.containers.securityContext.(allowPrivilegeEscalation=false|readOnlyRootFilesystem=true|capabilities.drop="ALL")`,
 	`POD.containers.env.(name|value|valueFrom.secretKeyRef.(name|key))=.*`,
@@ -39,6 +40,7 @@ var ignoredFields = anyOf(
 	`POD.(topologySpreadConstraints|nodeSelector|tolerations|affinity|priorityClassName|imagePullSecrets)\b.*`,
 	`POD.containers.(resources.requests|imagePullPolicy|terminationMessagePolicy)\b.*`,
 	`volumeClaimTemplates.spec.(accessModes|storageClassName|resources)\b.*`,
+	`activeDeadlineSeconds=.*`, // The test gives up sooner.
 	// Go encodes these even if they are not set.
 	`(updateStrategy|volumeClaimTemplates.status)={}`,
 )
@@ -207,13 +209,21 @@ func volumeOf(t *testing.T, pod *corev1.Pod, mount corev1.VolumeMount) corev1.Vo
 	return pod.Spec.Volumes[i]
 }
 
-// files returns the files that a ConfigMap or a Secret puts into a volume.
-func (o objects) files(t *testing.T, volume corev1.Volume) map[string]string {
+// files returns the files that a ConfigMap, a Secret or the pod's annotations put into a volume.
+func (o objects) files(t *testing.T, pod *corev1.Pod, volume corev1.Volume) map[string]string {
 	t.Helper()
 	if volume.ConfigMap != nil {
 		return named[*corev1.ConfigMap](t, o, volume.ConfigMap.Name).Data
 	}
 	files := map[string]string{}
+	if volume.DownwardAPI != nil {
+		for _, item := range volume.DownwardAPI.Items {
+			key := strings.TrimSuffix(strings.TrimPrefix(item.FieldRef.FieldPath, "metadata.annotations['"), "']")
+			if files[item.Path] = pod.Annotations[key]; files[item.Path] == "" {
+				t.Errorf("%s has no annotation %s", pod.Name, key)
+			}
+		}
+	}
 	if secret := volume.Secret; secret != nil {
 		for _, item := range secret.Items {
 			files[item.Path] = o.secretValue(t, secret.SecretName, item.Key)

@@ -16,11 +16,14 @@ metadata:
   namespace: {{ .root.Release.Namespace | quote }}
   labels: {{- include "atoll.labels" .root | nindent 4 }}
   annotations:
-    helm.sh/hook: post-install,post-upgrade,post-rollback
+    {{- /* Not after a rollback, which would bring back old limits, and so could evict keys. */}}
+    helm.sh/hook: post-install,post-upgrade
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   {{- /* The command fails until the cluster is up. Six retries span ten minutes, and each failed pod keeps its log. */}}
   backoffLimit: 6
+  {{- /* A pod whose Secret is missing never starts, and so never fails. */}}
+  activeDeadlineSeconds: 900
   template:
     metadata:
       labels:

@@ -1,5 +1,5 @@
 {{/*
-A StatefulSet with its ConfigMap and PodDisruptionBudget. Takes a map of
+A StatefulSet with its PodDisruptionBudget. Takes a map of
   root: the chart's context
   role: the command, which is meta, data or server
   set:  the settings under `meta` or `data`, with `id` for a group
@@ -15,15 +15,6 @@ A StatefulSet with its ConfigMap and PodDisruptionBudget. Takes a map of
 {{- end }}
 {{- $config := mergeOverwrite (deepCopy $values.config) .set.config | toYaml }}
 {{- $stop := $values.shutdown }}
----
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}
-  namespace: {{ .root.Release.Namespace | quote }}
-  labels: {{- include "atoll.labels" .root | nindent 4 }}
-data:
-  atoll.yaml: {{ quote $config }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -42,7 +33,8 @@ spec:
   template:
     metadata:
       labels: {{- merge (dict) $selector .set.podLabels | toYaml | nindent 8 }}
-      annotations: {{- merge (dict "checksum/config" (sha256sum $config)) .set.podAnnotations | toYaml | nindent 8 }}
+      {{- /* Unlike a ConfigMap, an annotation changes only with its pod, so a mistake doesn't reach the running pods. */}}
+      annotations: {{- merge (dict "atoll/config" $config) .set.podAnnotations | toYaml | nindent 8 }}
     spec:
       {{- include "atoll.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: {{ add $stop.safeWaitSeconds $stop.delaySeconds $stop.drainSeconds 30 }}
@@ -117,7 +109,8 @@ spec:
         - name: tmp
           emptyDir: {}
         - name: config
-          configMap: {name: {{ $name }}}
+          downwardAPI:
+            items: [{path: atoll.yaml, fieldRef: {fieldPath: "metadata.annotations['atoll/config']"}}]
         {{- range $volume, $source := $secrets }}
         - name: {{ $volume }}
           secret: {{ set $source "defaultMode" 0440 | toJson }}
