@@ -283,3 +283,18 @@ func TestBootstrapRefusesBadSettings(t *testing.T) {
 		}
 	}
 }
+
+// TestSecretFilesAsEditorsSaveThem gives each node the same secret in another encoding.
+func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 1, 3)
+	utf16 := "\xff\xfe" + strings.Join(strings.Split(cluster.DeclaredSecret+"\r\n", ""), "\x00") + "\x00"
+	for i, text := range []string{cluster.DeclaredSecret + "\n", "\ufeff" + cluster.DeclaredSecret + " \r\n\r\n", utf16} {
+		file := filepath.Join(t.TempDir(), "secret")
+		cluster.Must(t, os.WriteFile(file, []byte(text), 0o400))
+		d.Data[i].SetFlag("--cluster-secret", "")
+		d.Data[i].Args = append(d.Data[i].Args, "--cluster-secret-file", file)
+	}
+	d.Up()
+}

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -126,5 +129,35 @@ func TestStoppingNodesDontCount(t *testing.T) {
 		}
 		cluster.Must(t, stopping.Cmd.Process.Signal(syscall.SIGHUP))
 		stopping.WaitLog("SIGHUP")
+	}
+}
+
+// TestProbesWhileOpening holds a node in the opening of its directory, by making one of its files a named pipe.
+func TestProbesWhileOpening(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 1, 1)
+	d.Up()
+	p := d.Data[0]
+	p.Stop()
+	file := filepath.Join(p.Dir, "data", "identity.json")
+	cluster.Must(t, errors.Join(os.Remove(file), syscall.Mkfifo(file, 0o600)))
+	p.Start()
+	p.WaitProbe("/healthz", "ok")
+	p.WaitProbe("/readyz", "loading")
+}
+
+func TestStoppingLeaderTransfersLeadership(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
+	d := cluster.Declare(t, "meta", 3, 0)
+	d.Up()
+	founder := d.Metas[0] // With the long timeouts, it is still the leader.
+	founder.WaitProbe("/safe-to-stop", "ok")
+	before := len(founder.Log())
+	founder.Stop()
+	if log := founder.Log()[before:]; !strings.Contains(log, "transferred the leadership") {
+		t.Errorf("the leader has stopped with:\n%s", log)
 	}
 }

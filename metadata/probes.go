@@ -40,5 +40,9 @@ func (n *Node) Leave(ctx context.Context) error {
 	if _, leads := n.consensus.Leading(); !leads || n.SafeToStop(ctx) != nil {
 		return nil
 	}
-	return n.consensus.Transfer(ctx, "")
+	if err := n.consensus.Transfer(ctx, ""); err != nil {
+		return err
+	}
+	n.config.Log.Info("transferred the leadership before stopping")
+	return nil
 }

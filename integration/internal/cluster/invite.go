@@ -31,7 +31,7 @@ func (p *Process) Invite(in adminapi.CreateInvite) string {
 // If the process has --node-id, the token is for that id, so that the node may come back with an empty disk.
 func (p *Process) ensureJoinToken() {
 	p.T.Helper()
-	if _, err := os.Stat(filepath.Join(p.Dir, "tls", "node.crt")); err == nil || p.JoinToken != "" || FlagValue(p.Args, "--cluster-secret") != "" {
+	if _, err := os.Stat(filepath.Join(p.Dir, "tls", "node.crt")); err == nil || p.JoinToken != "" || slices.Contains(p.Args, "--cluster-secret") {
 		return
 	}
 	joins, id := FlagValue(p.Args, "--join"), FlagValue(p.Args, "--node-id")
