@@ -1,12 +1,15 @@
 package datanode
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
+
+// errLoading leaves out the node's note, which may quote an error with a tenant's key. Probes need no token.
+var errLoading = errors.New("loading: the node can't serve its data yet, and atoll node list says why")
 
 // Ready returns nil if the node should get new clients, and reports whether it is the primary. A node that is loading,
 // cut off or draining is not ready.
@@ -16,7 +19,7 @@ func (n *Node) Ready() (primary bool, err error) {
 	st, s, v := n.member.Status(), n.member.Store(), n.views.Current()
 	if s == nil || v == nil || st.State == atollpb.NodeState_NODE_STATE_LOADING || n.member.Blocked() != nil ||
 		!replication.ViewBeforeData(v.Revision(), s.Applied().MinRevision) {
-		return false, fmt.Errorf("loading: %s", cmp.Or(st.Note, "the view is older than the data"))
+		return false, errLoading
 	}
 	if limit := n.cfg.Run.ViewStaleMax; limit > 0 && n.views.Silence() > limit {
 		return false, fmt.Errorf("cut off: the metadata service has been silent for more than view-stale-max (%s)", limit)
