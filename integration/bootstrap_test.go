@@ -298,3 +298,19 @@ func TestSecretFilesAsEditorsSaveThem(t *testing.T) {
 	}
 	d.Up()
 }
+
+// TestAdminTokenOutlastsTheMetadataDirectory checks that the first admin token doesn't overwrite a member's later one.
+func TestAdminTokenOutlastsTheMetadataDirectory(t *testing.T) {
+	t.Parallel()
+	d := cluster.Declare(t, "meta", 1, 1)
+	d.Up()
+	p, later := d.Metas[0], "a-token-of-token-recover"
+	p.Stop()
+	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
+	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "admin-token"), []byte(later), 0o600))
+	p.Start()
+	p.WaitProbe("/readyz", "this node belongs to a cluster that no other node of join knows")
+	if got := p.AdminToken(); got != later {
+		t.Errorf("the admin token is %q", got)
+	}
+}

@@ -71,7 +71,8 @@ func firstAdminToken(c *config.Config) (string, error) {
 // storeAdminToken copies the first admin token into a data directory that belongs to no cluster yet. The founder of a
 // cluster uses the token that it finds there, and so do the operator's commands on every metadata node.
 func (n *node) storeAdminToken(token string) error {
-	if token == "" || metaBegun(n.config) {
+	// A node that has lost only its metadata directory still has its certificate, and may have a newer token.
+	if _, member := n.identity.Own(); token == "" || member || metaBegun(n.config) {
 		return nil
 	}
 	if err := atomicfile.Write(filepath.Join(n.dir.Path, datadir.AdminTokenFile), []byte(token+"\n")); err != nil {
