@@ -61,7 +61,7 @@ await() {
 
 require_running() {
 	local node
-	for node in haproxy meta-1 meta-2 meta-3 data-1 data-2 data-3; do
+	for node in haproxy meta-1 meta-2 meta-3 data-1 data-2 data-3 ${more:-}; do
 		if [ "$(docker inspect -f '{{.State.Status}}' "$(container "$node")")" != running ]; then
 			compose logs --tail=5 "$node" >&2
 			echo "$0: $node doesn't start" >&2
@@ -74,8 +74,9 @@ require_running() {
 start() {
 	local node more
 	compose up -d
-	containers=$(compose ps -q | xargs docker inspect -f '{{index .Config.Labels "com.docker.compose.service"}} {{.Name}}')
-	more=$(awk '$1 ~ /^data-[4-7]$/ { print $1 }' <<<"$containers") # Nodes that a profile has added get the same image and volumes.
+	containers=$(compose ps -q | xargs docker inspect -f '{{index .Config.Labels "com.docker.compose.service"}} {{.Name}} {{.State.Status}}')
+	# Nodes that a profile has added get the same image and volumes. A stopped one may have been removed, and would rejoin.
+	more=$(awk '$1 ~ /^data-[4-7]$/ && $3 != "exited" { print $1 }' <<<"$containers")
 	# shellcheck disable=SC2086
 	[ -z "$more" ] || compose up -d --no-deps $more
 	for node in data-1 data-2 data-3 $more; do

@@ -190,6 +190,11 @@ func TestCompose(t *testing.T) {
 	c.compose("--profile", "grow", "up", "-d", "--force-recreate") // as an image upgrade does
 	l.advance()
 	c.requireWrites(tokens["tenant-1"], l.stop(), 1, 2, 3, 4)
+
+	c.compose("stop", "data-4")
+	if c.up(); strings.TrimSpace(cluster.MustDocker(t, "inspect", "-f", "{{.State.Status}}", c.container("data-4"))) != "exited" {
+		t.Error("up has started a node that was stopped")
+	}
 }
 
 // TestComposeGroups adds the second group as deploy/README.md says, moves a namespace there under load, and kills that
