@@ -21,7 +21,7 @@ const (
 )
 
 // Anybody who reaches the cluster port sees the public key that is derived from the secret, and can test guesses
-// against it. secretRounds makes each guess cost about 20 ms.
+// against it. The rounds of PBKDF2 slow each guess down.
 const (
 	secretRounds = 100_000
 	secretSalt   = "atoll cluster secret"

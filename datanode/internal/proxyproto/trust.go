@@ -40,7 +40,7 @@ type host struct {
 }
 
 // NewTrust parses the entries of the setting trusted-proxies: IP addresses, CIDR ranges and host names. A host name
-// matches nothing until Run has resolved it.
+// matches nothing until Resolve or Run has looked it up.
 func NewTrust(entries []string, lookup Lookup) (*Trust, error) {
 	t := &Trust{lookup: lookup}
 	for _, entry := range entries {
