@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/atolldb/atoll/internal/aio"
 	"golang.org/x/sys/unix"
 )
 
@@ -28,17 +29,16 @@ var errNoAIO = errors.New("no asynchronous I/O")
 // A command that isn't pipelined costs one read and one write, and on a virtual machine half of that time goes into
 // entering the kernel. Linux AIO avoids this. On a non-blocking socket, io_submit performs each transfer synchronously,
 // as read or write would, and io_getevents only collects the results. No I/O is in flight between calls, so the buffers
-// need no special ownership rules. io_uring is no faster at this, and the default seccomp profile of containers forbids
-// it.
+// need no special ownership rules. io_uring is no faster at this.
 //
 // If the aioBatcher is nil or in use by another goroutine, the transfers are made with one system call each.
 type aioBatcher struct {
 	log      *slog.Logger
 	mu       sync.Mutex
-	context  uintptr // From io_setup. It is 0 after the batcher was closed or has failed.
-	requests [batchMax]aioRequest
-	pointers [batchMax]*aioRequest
-	events   [batchMax]aioEvent
+	context  aio.Context // It is 0 after the batcher was closed or has failed.
+	requests [batchMax]aio.Request
+	pointers [batchMax]*aio.Request
+	events   [batchMax]aio.Event
 	// pinned holds the transfers whose buffer addresses are in requests. Storing them here makes the buffers escape to
 	// the heap, where they don't move, and keeps them alive.
 	pinned []socketIO
@@ -52,36 +52,14 @@ type socketIO struct {
 	err error
 }
 
-// aioRequest is struct iocb of linux/aio_abi.h.
-type aioRequest struct {
-	data   uint64
-	_      [2]uint32
-	opcode uint16
-	_      int16
-	fd     uint32
-	buffer uint64
-	bytes  uint64
-	_      [3]uint64
-}
-
-// aioEvent is struct io_event.
-type aioEvent struct {
-	data   uint64
-	_      uint64
-	result int64
-	_      int64
-}
-
-// The opcodes IOCB_CMD_PREAD and IOCB_CMD_PWRITE.
-const aioRead, aioWrite = 0, 1
-
 // openBatcher returns an aioBatcher that has passed a self-test. It fails if the kernel lacks AIO, a sandbox forbids
 // it, or fs.aio-max-nr is exhausted.
 func openBatcher(log *slog.Logger) (*aioBatcher, error) {
-	b := &aioBatcher{log: log}
-	if _, _, errno := syscall.Syscall(unix.SYS_IO_SETUP, batchMax, uintptr(unsafe.Pointer(&b.context)), 0); errno != 0 {
-		return nil, fmt.Errorf("%w: io_setup: %w", errNoAIO, errno)
+	context, err := aio.Setup(batchMax)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errNoAIO, err)
 	}
+	b := &aioBatcher{log: log, context: context}
 	for i := range b.pointers {
 		b.pointers[i] = &b.requests[i]
 	}
@@ -100,7 +78,7 @@ func (b *aioBatcher) probe() error {
 	}
 	defer func() { _, _ = syscall.Close(pair[0]), syscall.Close(pair[1]) }()
 	list := []socketIO{{fd: pair[0], b: []byte{1}}, {fd: pair[1], b: []byte{0}}, {fd: pair[1], b: []byte{0}}}
-	for i, opcode := range [...]uint16{aioWrite, aioRead, aioRead} {
+	for i, opcode := range [...]aio.Opcode{aio.Write, aio.Read, aio.Read} {
 		if b.submit(opcode, list[i:i+1]) != 1 {
 			return errors.New("io_submit rejects sockets")
 		}
@@ -113,7 +91,7 @@ func (b *aioBatcher) probe() error {
 
 func (b *aioBatcher) close() {
 	if b != nil && b.context != 0 {
-		_, _, _ = syscall.Syscall(unix.SYS_IO_DESTROY, b.context, 0, 0) // io_destroy waits for any I/O in flight.
+		b.context.Destroy()
 		b.context = 0
 	}
 }
@@ -121,9 +99,9 @@ func (b *aioBatcher) close() {
 // transfer performs up to batchMax transfers. call is SYS_READ or SYS_WRITE.
 func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 	if b != nil && len(list) >= batchMin && b.mu.TryLock() {
-		opcode := uint16(aioRead)
+		opcode := aio.Read
 		if call == syscall.SYS_WRITE {
-			opcode = aioWrite
+			opcode = aio.Write
 		}
 		list = list[b.submit(opcode, list):]
 		b.mu.Unlock()
@@ -135,25 +113,24 @@ func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 }
 
 // submit performs a prefix of the transfers, normally all of them, and returns the length of that prefix.
-func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
+func (b *aioBatcher) submit(opcode aio.Opcode, list []socketIO) int {
 	if b.context == 0 {
 		return 0
 	}
 	for i := range list {
 		t := &list[i]
-		buffer := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(t.b))))
-		b.requests[i] = aioRequest{data: uint64(i), opcode: opcode, fd: uint32(t.fd), buffer: buffer, bytes: uint64(len(t.b))}
+		b.requests[i] = aio.NewRequest(i, opcode, t.fd, t.b, 0)
 		t.n, t.err = -1, syscall.EIO // Overwritten when the result arrives.
 	}
 	b.pinned = list
 	defer func() { b.pinned = nil }()
-	taken, _, errno := syscall.RawSyscall(unix.SYS_IO_SUBMIT, b.context, uintptr(len(list)), uintptr(unsafe.Pointer(&b.pointers)))
+	taken, _, errno := syscall.RawSyscall(unix.SYS_IO_SUBMIT, uintptr(b.context), uintptr(len(list)), uintptr(unsafe.Pointer(&b.pointers)))
 	if errno != 0 {
 		return 0
 	}
 	for left := taken; left > 0; {
 		patience := unix.NsecToTimespec(int64(time.Second))
-		n, _, errno := syscall.RawSyscall6(unix.SYS_IO_GETEVENTS, b.context, left, left, uintptr(unsafe.Pointer(&b.events)), uintptr(unsafe.Pointer(&patience)), 0)
+		n, _, errno := syscall.RawSyscall6(unix.SYS_IO_GETEVENTS, uintptr(b.context), left, left, uintptr(unsafe.Pointer(&b.events)), uintptr(unsafe.Pointer(&patience)), 0)
 		if errno == syscall.EINTR {
 			continue
 		}
@@ -164,10 +141,8 @@ func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 			break
 		}
 		for _, e := range b.events[:n] {
-			t := &list[e.data]
-			if t.n, t.err = int(e.result), nil; e.result < 0 {
-				t.n, t.err = -1, syscall.Errno(-e.result)
-			}
+			t := &list[e.ID()]
+			t.n, t.err = e.Result()
 		}
 		left -= n
 	}
