@@ -18,6 +18,7 @@ type Load struct {
 	Pipeline int    // commands that a connection sends before it waits for their replies, 1 to 1,024
 	Requests int64  // total number of commands; 0 runs until Duration has passed
 	Duration time.Duration
+	Rate     float64 // most commands per second; 0 sends as fast as the server answers
 	Workload Workload
 	Seed     uint64
 }

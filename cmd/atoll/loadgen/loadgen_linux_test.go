@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -122,6 +123,19 @@ func TestLoadEndsByTime(t *testing.T) {
 	}
 }
 
+// A slow machine only makes the run longer, so the lower bound on its duration always holds.
+func TestLoadStaysBelowItsRate(t *testing.T) {
+	addr, got := serve(t, false, func([]string) string { return "+OK\r\n" })
+	l := &Load{Addr: addr, Conns: 5, Pipeline: 1, Requests: 101, Rate: 500, Workload: named(t, "ping", 1)}
+	r, err := l.Run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r.Took < 200*time.Millisecond || len(got()) != 101 {
+		t.Errorf("%d commands arrived in %s, want 101 in at least 200ms", len(got()), r.Took)
+	}
+}
+
 func TestLoadTellsWhatWentWrong(t *testing.T) {
 	t.Run("error replies", func(t *testing.T) {
 		addr, _ := serve(t, false, func(args []string) string {
@@ -223,7 +237,7 @@ func TestWorkloads(t *testing.T) {
 		}
 		want := map[string]int{"hset": collections, "zadd": collections, "hset-one": 1, "zadd-one": 1, "ping": 0,
 			"lpush": 1, "rpush": 1, "lpop": 1, "rpop": 1, "lrange-100": 1, "lrange-600": 1, "xadd": 1, "sadd": 1, "spop": 1, "zpopmin": 1,
-			"script-incr": 2, "script-20": 2} // the script's source and its SHA-1
+			"set-new": 2000, "script-incr": 2, "script-20": 2} // the script's source and its SHA-1
 		n, special := want[name]
 		if !special {
 			n = 5
@@ -238,6 +252,36 @@ func TestWorkloads(t *testing.T) {
 		if bad == nil {
 			t.Error("a bad workload was taken")
 		}
+	}
+}
+
+// The most popular keys must get their share of the draws, and must not be neighbours.
+func TestZipf(t *testing.T) {
+	const keys, draws = 100_000, 200_000
+	z, r := newZipf(keys), random(3)
+	var weights [keys + 1]float64 // Element i is the weight of the i most popular keys.
+	for i := 1; i <= keys; i++ {
+		weights[i] = weights[i-1] + math.Pow(float64(i), -zipfExponent)
+	}
+	for _, top := range []int{1, 100, 10_000} {
+		hits := 0
+		for range draws {
+			if z.rank(&r) < top {
+				hits++
+			}
+		}
+		if got, want := float64(hits)/draws, weights[top]/weights[keys]; math.Abs(got-want) > 0.02 {
+			t.Errorf("the top %d keys got %.3f of the draws, want %.3f", top, got, want)
+		}
+	}
+	low := 0
+	for range draws {
+		if z.key(&r) < keys/100 {
+			low++
+		}
+	}
+	if low > draws/5 {
+		t.Errorf("%d of %d draws are in the first hundredth of the keys", low, draws)
 	}
 }
 

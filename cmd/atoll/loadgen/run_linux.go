@@ -18,7 +18,8 @@ type run struct {
 	began  time.Time
 	now    time.Duration // since began
 	result Result
-	asked  int64 // commands that were sent
+	asked  int64   // commands that were sent
+	paused []*conn // connections that wait because of Load.Rate
 }
 
 func (l *Load) run(ctx context.Context) (*Result, error) {
@@ -82,11 +83,15 @@ func (r *run) loop(ctx context.Context) error {
 	}
 	events := make([]unix.EpollEvent, 512)
 	last := time.Duration(0)
-	for r.result.Requests < r.asked {
+	for r.result.Requests < r.asked || len(r.paused) > 0 {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		n, err := unix.EpollWait(r.epoll, events, 1000)
+		timeoutMS := 1000
+		if len(r.paused) > 0 {
+			timeoutMS = 1
+		}
+		n, err := unix.EpollWait(r.epoll, events, timeoutMS)
 		if err != nil && err != unix.EINTR {
 			return fmt.Errorf("wait for replies: %w", err)
 		}
@@ -94,6 +99,13 @@ func (r *run) loop(ctx context.Context) error {
 		if n > 0 {
 			r.result.Gap = max(r.result.Gap, r.now-last)
 			last = r.now
+		}
+		for len(r.paused) > 0 && !r.early() {
+			c := r.paused[0]
+			r.paused = r.paused[1:]
+			if err := r.send(c); err != nil {
+				return err
+			}
 		}
 		for i := range max(n, 0) {
 			if err := r.serve(r.conns[events[i].Fd], events[i].Events); err != nil {
@@ -120,7 +132,10 @@ func (r *run) serve(c *conn, events uint32) error {
 	return r.send(c)
 }
 
-// send writes the next pipeline of a connection, unless the load has ended.
+// early reports whether another command would exceed Load.Rate.
+func (r *run) early() bool { return r.load.Rate > 0 && float64(r.asked) > r.load.Rate*r.now.Seconds() }
+
+// send writes the next pipeline of a connection, unless the load has ended or is ahead of its rate.
 func (r *run) send(c *conn) error {
 	c.batch, c.waiting = 0, 0
 	n := int64(r.load.Pipeline)
@@ -128,6 +143,10 @@ func (r *run) send(c *conn) error {
 		n = min(n, r.load.Requests-r.asked)
 	}
 	if n <= 0 || (r.load.Duration > 0 && r.now >= r.load.Duration) {
+		return nil
+	}
+	if r.early() {
+		r.paused = append(r.paused, c)
 		return nil
 	}
 	c.out = c.out[:0]

@@ -20,19 +20,53 @@ type Workload struct {
 	next    int // Counts commands; it is the next key of the fill workload.
 	value   []byte
 	letters random // Generates the distinct values.
+	zipf    *zipf
 	sha     string // SHA-1 of the workload's script.
 }
 
 // Fixed sizes that some workloads use.
 const (
-	hotKeys     = 50_000
-	collections = 1_000
-	members     = 1_000
-	msetKeys    = 10
+	hotKeys          = 50_000
+	collections      = 1_000
+	members          = 1_000
+	msetKeys         = 10
+	mgetKeys         = 16
+	zipfWritePercent = 5
 )
 
 // workloads returns the table of all workloads.
-func workloads() []Workload {
+func workloads() []Workload { return append(commandWorkloads(), diskWorkloads()...) }
+
+// diskWorkloads returns the workloads that are meant for more keys than the server's memory holds.
+func diskWorkloads() []Workload {
+	return []Workload{
+		{Name: "mget", make: func(w *Workload, b []byte, r *random) []byte {
+			b = appendHead(b, 1+mgetKeys, "MGET")
+			for range mgetKeys {
+				b = appendKey(b, "key:", r.below(w.Keys))
+			}
+			return b
+		}},
+		{Name: "zipf", make: func(w *Workload, b []byte, r *random) []byte {
+			if w.zipf == nil {
+				w.zipf = newZipf(w.Keys)
+			}
+			if r.below(100) < zipfWritePercent {
+				return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", w.zipf.key(r)), w.nextValue())
+			}
+			return appendKey(appendHead(b, 2, "GET"), "key:", w.zipf.key(r))
+		}},
+		// The new keys sort between those of the fill workload, so that a server can't tell from their range that they are new.
+		{Name: "set-new", make: func(w *Workload, b []byte, r *random) []byte {
+			var name [64]byte
+			key := strconv.AppendInt(append(appendDigits(append(name[:0], "key:"...), r.below(w.Keys)), ':'), int64(r.below(1<<31-1)), 36)
+			return appendBulk(appendBulk(appendHead(b, 3, "SET"), key), w.nextValue())
+		}},
+	}
+}
+
+// commandWorkloads returns the workloads that measure one command or script each.
+func commandWorkloads() []Workload {
 	return []Workload{
 		{Name: "set", make: func(w *Workload, b []byte, r *random) []byte {
 			return appendBulk(appendKey(appendHead(b, 3, "SET"), "key:", r.below(w.Keys)), w.nextValue())
@@ -240,12 +274,16 @@ func appendKey(b []byte, prefix string, n int) []byte {
 	b = append(b, '$')
 	b = strconv.AppendInt(b, int64(len(prefix)+keyDigits), 10)
 	b = append(b, "\r\n"...)
-	b = append(b, prefix...)
+	return append(appendDigits(append(b, prefix...), n), "\r\n"...)
+}
+
+// appendDigits appends n with keyDigits digits.
+func appendDigits(b []byte, n int) []byte {
 	b = append(b, "000000000000"...)
 	for i := len(b) - 1; n > 0; i, n = i-1, n/10 {
 		b[i] = '0' + byte(n%10)
 	}
-	return append(b, "\r\n"...)
+	return b
 }
 
 func appendScore(b []byte, n int) []byte {

@@ -27,6 +27,8 @@ type benchFlags struct {
 	rounds         int
 	duration       time.Duration
 	requests       int64
+	rate           int
+	seed           uint64
 	fill, warm     bool
 	distinct       bool
 }
@@ -46,6 +48,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.IntVar(&f.rounds, "rounds", 5, "rounds, of which medians are taken; which server comes first alternates")
 	config.AddDuration(flags, &f.duration, "duration", 3*time.Second, "duration of one run")
 	flags.Int64VarP(&f.requests, "requests", "n", 0, "commands per run, instead of --duration (default: none)")
+	flags.IntVar(&f.rate, "rate", 0, "most commands per second (default: as fast as the server answers)")
+	flags.Uint64Var(&f.seed, "seed", 0, "seed of the random keys; with the same seed, a second benchmark finds its keys in the server's caches")
 	flags.BoolVar(&f.fill, "fill", true, "set every key once before the first round")
 	flags.BoolVar(&f.warm, "warm", true, "run each workload once before the first round, without counting it")
 }
@@ -67,6 +71,8 @@ type benchServer struct {
 	P99   float64 `json:"p99_us"`
 	Worst float64 `json:"worst_us"`         // maximum latency in all rounds
 	CPU   float64 `json:"cpu_us,omitempty"` // server CPU time per command; 0 if unknown
+
+	Commands int64 `json:"commands"` // in all rounds
 
 	rates, p50s, p99s, cpus []float64
 }
@@ -106,6 +112,8 @@ func (f *benchFlags) check() error {
 		return fmt.Errorf("--rounds: %d is below 1", f.rounds)
 	case f.requests < 0:
 		return fmt.Errorf("--requests: %d is below 0", f.requests)
+	case f.rate < 0:
+		return fmt.Errorf("--rate: %d is below 0", f.rate)
 	case f.requests == 0 && f.duration < 10*time.Millisecond:
 		return fmt.Errorf("--duration: %s is below 10ms", f.duration)
 	case len(f.workloads) == 0 || len(f.pipelines) == 0:
@@ -182,14 +190,17 @@ func (f *benchFlags) servers() []benchTarget {
 	return []benchTarget{{f.a, f.tokenA}, {f.b, f.tokenB}}
 }
 
-func (f *benchFlags) run(ctx context.Context, server benchTarget, workload string, pipeline int, requests int64, seed int) (*loadgen.Result, error) {
+func (f *benchFlags) run(ctx context.Context, server benchTarget, workload string, pipeline int, requests int64, round int) (*loadgen.Result, error) {
 	w, err := loadgen.Named(workload, f.keys, f.size)
 	if err != nil {
 		return nil, err
 	}
 	w.Distinct = f.distinct
 	l := &loadgen.Load{
-		Addr: server.addr, Token: server.token, Conns: f.conns, Pipeline: pipeline, Requests: requests, Workload: w, Seed: uint64(seed),
+		Addr: server.addr, Token: server.token, Conns: f.conns, Pipeline: pipeline, Requests: requests, Workload: w, Seed: f.seed<<32 + uint64(round),
+	}
+	if workload != "fill" {
+		l.Rate = float64(f.rate)
 	}
 	if requests == 0 {
 		l.Duration = f.duration
@@ -232,6 +243,7 @@ func (s *benchServer) record(r *loadgen.Result) {
 	s.p50s = append(s.p50s, microseconds(r.Latency.Quantile(0.5)))
 	s.p99s = append(s.p99s, microseconds(r.Latency.Quantile(0.99)))
 	s.cpus = append(s.cpus, microseconds(r.CPU)/float64(max(r.Requests, 1)))
+	s.Commands += r.Requests
 	s.Worst = max(s.Worst, microseconds(r.Latency.Max()))
 }
 
