@@ -58,6 +58,10 @@ type Config struct {
 	// metadata node, which the operator may need in order to fix the cause.
 	KeepJoining bool
 
+	// DirectReadsAbove is the size of the data on disk, in bytes, above which point reads bypass the kernel's page cache.
+	// 0 means never.
+	DirectReadsAbove int64
+
 	BlockCacheBytes  int64
 	RowCacheBytes    int
 	WriteBufferBytes int

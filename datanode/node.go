@@ -128,7 +128,7 @@ func (n *Node) openParts() error {
 func (n *Node) storeOptions(dir string) store.Options {
 	return store.Options{
 		FS: vfs.Default, Dir: dir, BlockCache: n.cache, RowCacheBytes: n.cfg.RowCacheBytes, WriteBufferBytes: n.cfg.WriteBufferBytes, RunsBytes: n.cfg.RunsBytes,
-		SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
+		DirectReadsAbove: n.cfg.DirectReadsAbove, SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
 		Expired: func(namespace uint64, keys, fields int) {
 			if ex := n.hookExecutor.Load(); ex != nil {

@@ -38,6 +38,21 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 	}
 }
 
+// PreloadMembers is like ExpectMembers, but adds the members' rows to a Preload. metaOnly means that only the sizes of their
+// values are needed.
+func PreloadMembers(p *store.Preload, db int, key []byte, args [][]byte, positions []int, metaOnly bool) {
+	version, spread := p.Version(db, key)
+	if !spread {
+		return
+	}
+	var name [hashPrefixSize + store.PrefetchNameMax]byte
+	for _, at := range positions {
+		if len(args[at]) <= store.PrefetchNameMax {
+			p.Member(db, key, version, appendRowName(name[:0], args[at]), metaOnly)
+		}
+	}
+}
+
 // member returns the member that a row's name ends with.
 func (c *collection) member(rowName []byte) []byte {
 	if len(rowName) < hashPrefixSize {

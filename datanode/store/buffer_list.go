@@ -47,6 +47,7 @@ type writeBuffer struct {
 	// buffer's rows, and then sets the field to nil.
 	position []byte
 	at       *Applied // The last log entry that the buffer holds.
+	number   uint64   // Number of earlier buffers since the store was opened.
 }
 
 // bufferList publishes the current write buffers. It is read without a lock, and replaced under applyState.mu.
@@ -95,6 +96,9 @@ func (l writeBuffers) unpin() {
 		b.Release()
 	}
 }
+
+// flushes returns the number of buffers that had been flushed and removed from the list when this list was current.
+func (l writeBuffers) flushes() uint64 { return l[len(l)-1].number }
 
 // get looks a row up in the buffers, newest first. If known is false, no buffer has written or deleted the row, and the
 // caller must read Pebble.

@@ -285,6 +285,29 @@ func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64
 	return s.filter.absent(xxhash.Sum64(append(appendSubPrefix(nil, prefix, kindMember, key, version), name...)), true)
 }
 
+// TuneReads adapts the way of reading, which the store otherwise does every few seconds.
+func (s *Store) TuneReads() { s.tuneReads() }
+
+// TakePreloads removes the next n rows from the loaders' queues, and returns their namespaces. Their Preloads never end.
+func (s *Store) TakePreloads(n int) (namespaces []uint64) {
+	s.reads.pool.mu.Lock()
+	defer s.reads.pool.mu.Unlock()
+	for range n {
+		r, _ := s.reads.pool.take()
+		namespaces = append(namespaces, r.ns.id)
+	}
+	return namespaces
+}
+
+// BlockLookups returns the number of lookups in the block cache.
+func (s *Store) BlockLookups() int64 {
+	m := s.db.Metrics().BlockCache
+	return m.Hits + m.Misses
+}
+
+// LoadersMax is the number of rows that are preloaded at a time.
+const LoadersMax = loadersMax
+
 // Filtering reports whether the store has a key filter.
 func (s *Store) Filtering() bool { return s.filter.current.Load() != nil }
 

@@ -51,7 +51,7 @@ func (s *Store) sealLocked() {
 	s.flusher.sealedIndex = st.Index
 	l[0].position, l[0].at = s.applier.positionBatch(st), st
 	s.removed.bytes.Store(0)
-	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len())}}, l...)
+	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len()), number: l[0].number + 1}}, l...)
 	s.buffers.list.Store(&next)
 	s.flusher.wake.notify()
 }

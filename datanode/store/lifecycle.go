@@ -88,9 +88,11 @@ func (s *Store) close(flush bool) error {
 
 // closeFiles closes Pebble and then the log. Either may be missing after a failed open.
 func (s *Store) closeFiles() (err error) {
+	s.reads.pool.close()
 	if s.db != nil {
 		err = s.db.Close()
 	}
+	s.reads.files.Close()
 	if s.log != nil {
 		err = errors.Join(err, s.log.Close())
 	}

@@ -17,7 +17,8 @@ const (
 	errorLogSeconds = 10 // Minimum time between two log messages about background errors.
 )
 
-const blockBytes = 16 << 10 // Block size of sstables.
+// blockBytes is the size of an sstable's data blocks before compression. A point read that misses the caches reads one block.
+const blockBytes = 4 << 10
 
 // pebbleFormat is the format version of Pebble's files, unchanged since the first release. Pebble upgrades a store to
 // this version when it opens the store, and a full sync may send the files to nodes that run an older release. Raising
@@ -42,6 +43,7 @@ type pebbleState struct {
 func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) }, yield: s.opts.Yield,
+		reader: s.reads.files,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
 		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() },
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/diskread"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/atolldb/atoll/internal/retry"
 	"github.com/cockroachdb/errors/oserror"
@@ -28,9 +29,10 @@ const bloomPolicy = bloom.FilterPolicy(10)
 // log, and log indexes would be reused for different entries.
 type logFirstFS struct {
 	vfs.FS
-	log   atomic.Pointer[replog.Log] // Nil while OpenSnapshot hasn't created the log yet.
-	fatal func(error)
-	yield func()
+	log    atomic.Pointer[replog.Log] // Nil while OpenSnapshot hasn't created the log yet.
+	fatal  func(error)
+	yield  func()
+	reader *diskread.Reader
 
 	dir      string                     // Pebble's directory. Checkpoints are written to other directories.
 	manifest *pebblecheck.ManifestSyncs // Set before Pebble is opened.
@@ -116,14 +118,19 @@ func (f *logFirstFS) OpenDir(name string) (vfs.File, error) {
 	return f.wrap(f.FS.OpenDir(name))
 }
 
-// Open implements vfs.FS. Pebble reopens an sstable with SequentialReadsOption for long sequential reads, such as a
-// compaction or a command's long scan. These reads yield the CPU regularly.
+// Open implements vfs.FS. Pebble opens an sstable with RandomReadsOption. It opens it once more, with SequentialReadsOption,
+// for long sequential reads, such as a compaction or a command's long scan. These reads yield the CPU regularly.
 func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.Open(name, opts...)
-	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
-		return file, err
+	switch {
+	case err != nil:
+		return nil, err
+	case slices.Contains(opts, vfs.RandomReadsOption):
+		return f.reader.Wrap(file), nil
+	case slices.Contains(opts, vfs.SequentialReadsOption):
+		return &yieldingReader{File: file, yield: f.yield}, nil
 	}
-	return &yieldingReader{File: file, yield: f.yield}, nil
+	return file, nil
 }
 
 // OpenReadWrite implements vfs.FS.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/diskread"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
@@ -27,6 +28,9 @@ type Options struct {
 	Dir string // The directory that holds pebble/, log/ and manifest.synced.
 	// BlockCache is Pebble's block cache. All stores that a node opens share it.
 	BlockCache *pebble.Cache
+	// DirectReadsAbove is the total size of the sstables, in bytes, above which point reads bypass the kernel's page cache.
+	// If it is 0, they never do.
+	DirectReadsAbove int64
 	// RowCacheBytes is the memory for the store's own caches. It is divided as follows:
 	//
 	//   - 1/4 for row metadata, which lets overwrites avoid a read, and which can take about as much again from the values;
@@ -83,10 +87,11 @@ type Options struct {
 // Store holds a node's data: a Pebble database, its replicated log, and the in-memory state that is derived from the
 // rows. A node that installs a snapshot replaces its Store, and each Store is called a generation.
 type Store struct {
-	opts Options
-	db   *pebble.DB
-	log  *replog.Log
-	lsm  pebbleState
+	opts  Options
+	db    *pebble.DB
+	log   *replog.Log
+	lsm   pebbleState
+	reads pebbleReads
 
 	namespaces sync.Map // Maps a namespace ID to its *Namespace.
 	importing  sync.Map // Ids of the namespaces that reject client writes during an import from another server.
@@ -191,6 +196,8 @@ func newStore(opts Options) *Store {
 	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
+	s.reads.files = diskread.New(opts.FS, opts.Now, opts.Logger)
+	s.reads.pool.init()
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
 	s.flusher.position.Store(&Applied{})
@@ -218,6 +225,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 		err = errors.Join(err, s.dirs.close(), s.closeFiles())
 		return nil, fmt.Errorf("open store %s: %w", opts.Dir, err)
 	}
+	s.tuneReads()
 	ctx, cancel := context.WithCancel(context.Background())
 	s.life.ctx, s.life.cancel = ctx, cancel
 	s.life.workers.Go(func() { s.syncLoop(ctx) })
@@ -226,6 +234,7 @@ func open(opts Options, what openOptions) (*Store, error) {
 	s.life.workers.Go(func() { s.sweepLoop(ctx) })
 	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
 	s.life.workers.Go(func() { s.filterLoop(ctx) })
+	s.life.workers.Go(func() { s.tuneReadsLoop(ctx) })
 	return s, nil
 }
 

@@ -322,6 +322,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 	for i, r := range list {
 		hashes[i] = HashKey(db.i, r.key)
 	}
+	s.preloadDue(db, list)
 	swept := Swept{Namespace: ks.ns.id, Database: db.i, Store: s}
 	err = s.sweepTx(tx, ks, hashes, func() {
 		if tx.DB(db.i).ks != ks {
@@ -359,6 +360,23 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 		from = rest
 	}
 	return len(swept.Keys), next, err
+}
+
+// preloadDue reads the keys that are about to be deleted, so that their locks aren't held during one disk read after another.
+func (s *Store) preloadDue(db DB, list []dueRow) {
+	if !s.DiskActive() {
+		return
+	}
+	in := s.Enter()
+	if in == nil {
+		return
+	}
+	defer in.Leave()
+	p := Preload{ns: db.ks.ns}
+	for i := range list {
+		p.Key(db.i, list[i].key, true)
+	}
+	p.Wait()
 }
 
 // notifySwept passes the deleted keys to Options.Swept. If the call is slow, it shrinks the keyspace's next batch, and

@@ -51,8 +51,8 @@ type TxOptions struct {
 	// Patient makes Begin wait indefinitely for locks that a script holds. Otherwise Begin gives up after a few
 	// milliseconds.
 	Patient bool
-	// Waits, if not nil, is called before the transaction blocks on another transaction or on Pebble, and after a slow
-	// read.
+	// Waits, if not nil, is called before the transaction blocks on another transaction or on Pebble, and before or
+	// after a read from the disk.
 	Waits func()
 	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account

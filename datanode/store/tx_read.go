@@ -1,8 +1,6 @@
 package store
 
 import (
-	"bytes"
-	"errors"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
@@ -11,9 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// slowReadTime is the duration above which a read is assumed to have gone to the disk. Reads of cached blocks are
-// faster.
-const slowReadTime = 100 * time.Microsecond
+// slowReadTime is the duration above which a read is assumed to have gone to the disk, if any recent read has. Reads of
+// cached blocks are faster.
+const slowReadTime = 50 * time.Microsecond
 
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
@@ -180,69 +178,53 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	return len(value), exists
 }
 
-// fetch reads one row from the write buffers or Pebble into the arena of s, bypassing the row cache.
-func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
-	began := time.Now()
-	value, exists := tx.read(s, key)
-	tx.noteReadTime(began)
-	return value, exists
-}
-
-// noteReadTime counts a read as slow, and calls TxOptions.Waits, if the read took long enough to suggest disk I/O.
-func (tx *Tx) noteReadTime(began time.Time) {
-	if time.Since(began) > slowReadTime {
-		tx.reader.slowReads++
-		tx.opts.beforeWait()
-	}
-}
-
-// read reads one row from the write buffers or Pebble, and copies its value into the arena of s. A transaction with
-// several keys uses one Pebble iterator for all its point reads.
-func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
+// fetch reads one row into the arena of s, bypassing the row cache. A transaction with several keys uses one Pebble iterator
+// for all its point reads.
+func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.snapshot != nil {
+		defer tx.endRead(tx.beginRead())
 		return tx.readSnapshot(s, key)
+	}
+	found := func(v []byte) {
+		tx.reserve(len(v))
+		value, exists = s.Copy(v), true
 	}
 	if tx.reader.buffers == nil {
 		tx.reader.buffers = *tx.store.buffers.pinAll()
 	}
-	if v, exists, known := tx.reader.buffers.get(key); known {
-		tx.reserve(len(v))
-		return s.Copy(v), exists
+	if v, ok, known := tx.store.readMemory(tx.reader.buffers, key); known {
+		if ok {
+			found(v)
+		}
+		return value, exists
 	}
+	defer tx.endRead(tx.beginRead())
 	if tx.reader.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
-		v, closer, err := tx.store.db.Get(key)
-		if errors.Is(err, pebble.ErrNotFound) {
-			return nil, false
-		}
-		if err != nil {
-			panicOnReadError("get row", err)
-		}
-		defer func() { _ = closer.Close() }() // Deferred, because reserve may panic.
-		tx.reserve(len(v))
-		return s.Copy(v), true
+		tx.store.readPebble(key, found)
+		return value, exists
 	}
 	if tx.reader.iter == nil {
-		it, err := tx.store.db.NewIter(nil)
-		if err != nil {
-			panicOnReadError("open iterator", err)
-		}
-		tx.reader.iter = it
+		tx.reader.iter = tx.store.newPointIterator()
 	}
-	if !tx.reader.iter.SeekPrefixGE(key) {
-		if err := tx.reader.iter.Error(); err != nil {
-			panicOnReadError("seek row", err)
-		}
-		return nil, false
+	tx.store.seekRow(tx.reader.iter, key, found)
+	return value, exists
+}
+
+// beginRead must be called before a read of Pebble, and its result passed to endRead. It calls TxOptions.Waits if the read is
+// likely to wait for the disk.
+func (tx *Tx) beginRead() time.Time {
+	if tx.store.DiskActive() {
+		tx.opts.beforeWait()
 	}
-	if !bytes.Equal(tx.reader.iter.Key(), key) {
-		return nil, false
+	return time.Now()
+}
+
+// endRead counts a read as slow, and calls TxOptions.Waits, if the read has probably waited for the disk.
+func (tx *Tx) endRead(began time.Time) {
+	if time.Since(began) > slowReadTime && tx.store.DiskActive() {
+		tx.reader.slowReads++
+		tx.opts.beforeWait()
 	}
-	v, err := tx.reader.iter.ValueAndErr()
-	if err != nil {
-		panicOnReadError("read row", err)
-	}
-	tx.reserve(len(v))
-	return s.Copy(v), true
 }
 
 // close releases the iterators and write buffers that the transaction's reads have pinned.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"iter"
 	"slices"
-	"time"
 )
 
 // Subs yields the name and value of each sub row within the bounds. Sub rows hold the parts of a large value, such as a
@@ -144,10 +143,10 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 		tx.reader.countSkipped = false
 		start := func() {
 			own.setBounds(lower, upper)
-			began := time.Now()
+			began := tx.beginRead()
 			v.pebble.countSkipped = counts
 			v.seek(own, lower, upper, reverse)
-			tx.noteReadTime(began)
+			tx.endRead(began)
 		}
 		for start(); ; {
 			r := v.row()

@@ -39,12 +39,18 @@ func OpenWith(tb testing.TB, o store.Options) *store.Store {
 	if err != nil {
 		tb.Fatal(err)
 	}
+	return promote(tb, s, 1)
+}
+
+// promote makes a store the primary in an epoch, and closes it when the test ends.
+func promote(tb testing.TB, s *store.Store, epoch uint64) *store.Store {
+	tb.Helper()
 	tb.Cleanup(func() {
 		if err := s.Close(); err != nil {
 			tb.Error(err)
 		}
 	})
-	if err := s.BeginEpoch(1, "history", 0); err != nil {
+	if err := s.BeginEpoch(epoch, "history", 0); err != nil {
 		tb.Fatal(err)
 	}
 	return s

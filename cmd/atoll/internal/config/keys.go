@@ -91,6 +91,7 @@ var table = []Key{
 
 	{Name: "replica-writes", Kind: kindEnum, Default: "forward", Choices: []string{"forward", "refuse"}, Help: "whether a replica forwards writes to the primary or rejects them with READONLY"},
 	{Name: MemoryKey, Kind: kindSize, Default: "0", Min: "0", max: "64TiB", Help: "total memory budget of the process, such as its container's limit; block-cache, row-cache, write-buffer, client-memory and memory-limit are derived from it unless they are set; 0 leaves each at its own default"},
+	{Name: "direct-reads", Kind: kindEnum, Default: "auto", Choices: []string{"auto", "on", "off"}, Help: "whether reads of single keys bypass the kernel's page cache, on Linux; auto does so once the data is four times as large as the memory that the process leaves to that cache"},
 	{Name: "block-cache", Kind: kindSize, Default: "256MiB", Min: "8MiB", max: "1TiB", Help: "size of the cache of sstable blocks"},
 	{Name: "row-cache", Kind: kindSize, Default: "512MiB", Min: "1MiB", max: "1TiB", Help: "size of the cache of hot rows; up to about half of it, at 34 bytes per row, is used to overwrite rows without reading them first"},
 	{Name: "write-buffer", Kind: kindSize, Default: "64MiB", Min: "1MiB", max: "1GiB", Help: "size of the write buffer, which collects logged rows in memory before they are flushed to Pebble; a larger buffer means fewer disk writes when rows are overwritten; uses three times this much memory"},
@@ -159,7 +160,7 @@ func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
 		"sentinel-addr", "sentinel-names", "sentinel-token", "trusted-proxies",
-		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
+		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "direct-reads", "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
 		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
 		"packed-hash-members", "packed-hash-size", "packed-list-members", "packed-list-size", "packed-set-members", "packed-set-size",
 		"packed-zset-members", "packed-zset-size", "io-threads", "max-clients", "bulk-max", "output-max", "client-memory", "memory-limit", "script-time", "idle-timeout", "auth-timeout", "view-stale-max", "drain-wait", "secret-bytes-min",

@@ -47,6 +47,33 @@ func (n *node) containerMemory() int64 {
 	return 0
 }
 
+// availableMemory returns the memory that the process and the kernel's cache of its files share, or 0 if it is unknown.
+func (n *node) availableMemory() int64 {
+	machine, _ := memlimit.FromSystem() // 0 if it fails.
+	if n.container > 0 && (machine == 0 || uint64(n.container) < machine) {
+		return n.container
+	}
+	return int64(min(machine, math.MaxInt64))
+}
+
+// directReadsFactor is how many times larger than the page cache the data must be for direct reads to be faster. Below
+// that, the page cache's hits make up for the higher cost of its misses.
+const directReadsFactor = 4
+
+// directReadsAbove returns the size of the data above which a data node bypasses the page cache, or 0 for never. available
+// is the result of availableMemory.
+func directReadsAbove(c *config.Config, available int64) int64 {
+	switch mode := c.Text("direct-reads"); {
+	case mode == "on":
+		return 1
+	case mode == "off" || available == 0:
+		return 0
+	}
+	// The heap grows to twice what the caches hold before it is collected, unless the soft limit is lower.
+	process := min(2*config.CacheMemory(c), memoryLimit(c, nil, true, available))
+	return max(1, directReadsFactor*(available-process))
+}
+
 // heapLimit returns the part of a memory limit that the Go runtime may use. The runtime doesn't count what Pebble
 // allocates through cgo.
 func heapLimit(c *config.Config, bound int64) int64 {
@@ -59,7 +86,7 @@ func heapLimit(c *config.Config, bound int64) int64 {
 // setMemoryLimit sets the garbage collector's soft limit, and warns if the container is too small for the
 // configuration.
 func (n *node) setMemoryLimit(environ []string, data bool) {
-	container := n.containerMemory()
+	container := n.container
 	bound := memoryLimit(n.config, environ, data, container)
 	if bound == 0 {
 		return

@@ -50,3 +50,29 @@ func TestMemoryLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestDirectReadsAbove(t *testing.T) {
+	for _, c := range []struct {
+		args            []string
+		available, want int64
+	}{
+		{[]string{"--memory=1000MiB"}, 1000 << 20, 4 * 100 << 20},
+		{[]string{"--memory=1000MiB"}, 10_000 << 20, 4 * 9100 << 20},
+		{[]string{"--memory=1000MiB"}, 0, 0},
+		{[]string{"--memory=1000MiB", "--direct-reads=off"}, 1000 << 20, 0},
+		{[]string{"--direct-reads=on"}, 0, 1},
+	} {
+		flags := pflag.NewFlagSet("server", pflag.ContinueOnError)
+		config.AddFlags(flags, config.DataKeys())
+		if err := flags.Parse(c.args); err != nil {
+			t.Fatal(err)
+		}
+		conf, err := config.Load(flags, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := directReadsAbove(conf, c.available); got != c.want {
+			t.Errorf("%v with %d MiB: %d, want %d", c.args, c.available>>20, got, c.want)
+		}
+	}
+}

@@ -45,6 +45,8 @@ type node struct {
 	data    *datanode.Node
 	stop    context.CancelFunc // Makes run return.
 
+	container int64 // The memory limit of the process's cgroups, or 0 if there is none.
+
 	opened     atomic.Bool    // open has succeeded, so the probes may use the other fields.
 	stopping   atomic.Bool    // The shutdown has begun.
 	background sync.WaitGroup // Servers that run from open to close: for probes and for bootstrap requests.

@@ -37,3 +37,12 @@ func (c *Cache) PeekWholeKeyRow(n ID, f func(value []byte)) {
 		f(value)
 	}
 }
+
+// Has reports whether Get would find a row, or with metaOnly, whether Meta or Get would. The row isn't marked as recently
+// used.
+func (c *Cache) Has(n ID, metaOnly bool) bool {
+	s := c.lock(n)
+	defer s.mu.Unlock()
+	e := s.table.find(n)
+	return e != nil && (metaOnly || e.record != 0 || e.flags&(rowAbsent|rowInline) != 0)
+}

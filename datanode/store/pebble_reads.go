@@ -1,0 +1,118 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store/internal/diskread"
+	"github.com/atolldb/atoll/internal/retry"
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// tuneEvery is the interval at which the way of reading is adapted to the size of the data.
+const tuneEvery = 5 * time.Second
+
+// pebbleReads is the state of the point reads that go to Pebble.
+type pebbleReads struct {
+	files     *diskread.Reader
+	pool      loaderPool
+	preloaded preloadedRows
+	bottom    bottomFilters
+}
+
+// readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.
+func (s *Store) readPebble(key []byte, f func(value []byte)) {
+	if s.reads.bottom.useful() && splitKey(key) == len(key) {
+		it := s.newPointIterator()
+		defer func() { _ = it.Close() }() // Any error was already reported by seekRow.
+		s.seekRow(it, key, f)
+		return
+	}
+	value, closer, err := s.db.Get(key)
+	if s.reads.bottom.record(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
+		return
+	}
+	if err != nil {
+		panicOnReadError("get row", err)
+	}
+	defer func() { _ = closer.Close() }() // Deferred, because f may panic.
+	f(value)
+}
+
+// newPointIterator returns an iterator for seekRow. It panics with a Damage if it fails.
+func (s *Store) newPointIterator() *pebble.Iterator {
+	it, err := s.db.NewIter(&pebble.IterOptions{UseL6Filters: s.reads.bottom.useful()})
+	if err != nil {
+		panicOnReadError("open iterator", err)
+	}
+	return it
+}
+
+// seekRow is like readPebble, but uses an iterator, which is faster for several rows.
+func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
+	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
+	if err := it.Error(); err != nil {
+		panicOnReadError("seek row", err)
+	}
+	if s.reads.bottom.record(key, exists); !exists {
+		return
+	}
+	value, err := it.ValueAndErr()
+	if err != nil {
+		panicOnReadError("read row", err)
+	}
+	f(value)
+}
+
+// bottomFilters decides whether point reads consult the Bloom filters of Pebble's bottom level.
+//
+// These filters save the read of a data block for a key that doesn't exist, as in every write of a new key. But they cover
+// nearly all keys, and compete with the index blocks for the block cache. A filter that isn't cached costs far more than the
+// block that it saves, so Pebble ignores them by default. The store uses them if the share of recent reads that found
+// nothing is larger than the share of the block cache that the filters take.
+type bottomFilters struct {
+	// Both shares are fractions of wholeShare.
+	absentShare atomic.Int64 // A moving average over about absentWindow reads. Concurrent updates may be lost.
+	cacheShare  atomic.Int64
+}
+
+const (
+	wholeShare   = 1 << 20
+	absentWindow = 256
+)
+
+func (b *bottomFilters) useful() bool { return b.absentShare.Load() > b.cacheShare.Load() }
+
+// record counts a read. It ignores sub rows, because the filters only know their collection.
+func (b *bottomFilters) record(key []byte, exists bool) {
+	if splitKey(key) != len(key) {
+		return
+	}
+	share := b.absentShare.Load()
+	if share -= (share + absentWindow - 1) / absentWindow; !exists {
+		share += wholeShare / absentWindow
+	}
+	b.absentShare.Store(share)
+}
+
+// tuneReads adapts the way of reading to the size of the data.
+func (s *Store) tuneReads() {
+	limit := s.opts.DirectReadsAbove
+	s.reads.files.SetDirect(limit > 0 && s.db.Metrics().Total().TablesSize > limit)
+	share := int64(wholeShare) // Never use the bottom level's filters while the key filter does their job.
+	if s.filter.current.Load() == nil {
+		total := s.Total()
+		filterBytes := (total.Keys + total.Expires) * int64(bloomPolicy) / 8 // A key that expires has a second row.
+		share = int64(float64(filterBytes) / float64(s.opts.BlockCache.MaxSize()) * wholeShare)
+	}
+	s.reads.bottom.cacheShare.Store(share)
+}
+
+func (s *Store) tuneReadsLoop(ctx context.Context) {
+	for range retry.Ticks(ctx, tuneEvery) {
+		s.tuneReads()
+	}
+}

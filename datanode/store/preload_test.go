@@ -1,0 +1,172 @@
+package store_test
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+)
+
+const otherTenant = tenant + 1
+
+func coldKey(i int) []byte { return fmt.Appendf(nil, "key:%05d", i) }
+
+// coldValue is random and larger than a block, so each key costs its own disk read.
+func coldValue(i int) string {
+	value := make([]byte, 7000)
+	_, _ = rand.NewChaCha8([32]byte{byte(i), byte(i >> 8)}).Read(value) // Never fails.
+	return string(value)
+}
+
+// openCold returns a store in which two tenants have the given number of keys on disk. One more key has been read, so the sstables are open.
+func openCold(t *testing.T, keys int) (*store.Store, *storetest.SlowDisk) {
+	s, disk := storetest.OpenCold(t, func(s *store.Store) {
+		for _, ns := range []uint64{tenant, otherTenant} {
+			write(t, s, ns, func(tx *store.Tx) {
+				tx.Put(tx.DB(0), []byte("first"), str(coldValue(0))) // Opening the store reads the first block.
+				for i := range keys + 1 {
+					tx.Put(tx.DB(0), coldKey(i), str(coldValue(i)))
+				}
+			})
+		}
+	})
+	for _, ns := range []uint64{tenant, otherTenant} {
+		preloadOf(s, ns, keys, keys+1).Wait()
+	}
+	return s, disk
+}
+
+func preloadOf(s *store.Store, ns uint64, from, to int) *store.Preload {
+	p := new(store.Preload)
+	p.Reset(s.Namespace(ns))
+	for i := from; i < to; i++ {
+		p.Key(0, coldKey(i), false)
+	}
+	return p
+}
+
+func getCold(s *store.Store, i int) (value string, exists bool) {
+	read(s, tenant, func(tx *store.Tx) {
+		row, ok := tx.Get(tx.DB(0), coldKey(i))
+		value, exists = string(row.Data), ok
+	})
+	return value, exists
+}
+
+// The rows of one Preload are read at the same time, once each, and a transaction then finds them in memory.
+func TestPreloadReadsInParallel(t *testing.T) {
+	const keys = 16
+	s, disk := openCold(t, keys)
+	release, before, done := disk.Hold(t), disk.Reads.Load(), make(chan struct{})
+	preloadOf(s, tenant, 0, keys).Start(func() { close(done) })
+	eventually(t, "all reads are in flight", func() bool { return disk.Waiting.Load() == keys })
+	release()
+	<-done
+	blocks := s.BlockLookups()
+	for i := range keys {
+		if value, _ := getCold(s, i); value != coldValue(i) {
+			t.Errorf("key %d has a wrong value", i)
+		}
+	}
+	if reads, lookups := disk.Reads.Load()-before, s.BlockLookups()-blocks; reads != keys || lookups != 0 {
+		t.Errorf("%d disk reads for %d keys, and %d block lookups after the preload", reads, keys, lookups)
+	}
+	if n := preloadOf(s, tenant, 0, keys).Rows(); n != 0 {
+		t.Errorf("%d rows would be read again", n)
+	}
+}
+
+// A write must win over a row that was preloaded before it, also once its write buffer has been flushed.
+func TestPreloadedRowIsNeverStale(t *testing.T) {
+	const keys, absent = 100, 1000
+	s, _ := openCold(t, keys)
+	for _, i := range []int{0, 1, absent} {
+		preloadOf(s, tenant, i, i+1).Wait()
+	}
+	write(t, s, tenant, func(tx *store.Tx) {
+		tx.Put(tx.DB(0), coldKey(0), str("new"))
+		tx.Delete(tx.DB(0), coldKey(1))
+		tx.Put(tx.DB(0), coldKey(absent), str("added"))
+	})
+	for _, when := range []string{"before", "after"} {
+		for i := 2; i < keys; i++ { // Push the three rows out of the row cache.
+			getCold(s, i)
+		}
+		for i, want := range map[int]string{0: "new", 1: "", absent: "added"} {
+			if value, exists := getCold(s, i); value != want || exists != (want != "") {
+				t.Errorf("%s the flush, key %d has %d bytes and exists is %v; want %q", when, i, len(value), exists, want)
+			}
+		}
+		if err := s.FlushBuffers(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// A tenant's single read doesn't wait for another tenant's long queue.
+func TestPreloadsTakeTurns(t *testing.T) {
+	const keys = 4 * store.LoadersMax
+	s, disk := openCold(t, keys)
+	release := disk.Hold(t)
+	preloadOf(s, tenant, 0, keys).Start(func() {})
+	eventually(t, "all loaders are busy", func() bool { return disk.Waiting.Load() == store.LoadersMax })
+	preloadOf(s, otherTenant, 0, 1).Start(func() {})
+	if order := s.TakePreloads(3); !slices.Equal(order, []uint64{tenant, otherTenant, tenant}) {
+		t.Errorf("the next rows belong to the namespaces %v", order)
+	}
+	release()
+}
+
+// A failed preload must not be mistaken for a missing key.
+func TestFailedPreloadIsReadAgain(t *testing.T) {
+	s, disk := openCold(t, 2)
+	failure := errors.New("injected read error")
+	disk.Failure.Store(&failure)
+	preloadOf(s, tenant, 0, 2).Wait()
+	disk.Failure.Store(nil)
+	if value, _ := getCold(s, 0); value != coldValue(0) {
+		t.Errorf("the value has %d bytes", len(value))
+	}
+}
+
+// Every Preload's callback runs, even if the store is closed first. A connection would otherwise wait forever.
+func TestCloseEndsPreloads(t *testing.T) {
+	const keys = 2 * store.LoadersMax
+	s, disk := openCold(t, keys)
+	release := disk.Hold(t)
+	var finished atomic.Int64
+	for i := range keys {
+		preloadOf(s, tenant, i, i+1).Start(func() { finished.Add(1) })
+	}
+	closed := make(chan error)
+	go func() { closed <- s.Close() }()
+	release()
+	if err := <-closed; err != nil || finished.Load() != keys {
+		t.Errorf("%d of %d preloads have ended: %v", finished.Load(), keys, err)
+	}
+}
+
+// Without a key filter, the first writes of new keys read a block each. Then the store turns to Pebble's Bloom filters.
+func TestNewKeysAreNotRead(t *testing.T) {
+	const keys = 400
+	s, disk := openCold(t, keys)
+	if err := s.Compact(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s.TuneReads()
+	before := disk.Reads.Load()
+	for i := range keys {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), append(coldKey(i*7%keys), 'x'), str("v")) })
+	}
+	if reads := disk.Reads.Load() - before; reads > keys/10 {
+		t.Errorf("%d disk reads for %d new keys", reads, keys)
+	}
+	if n := s.Total().Keys; n != 2*(keys+2)+keys {
+		t.Errorf("%d keys are counted", n)
+	}
+}
