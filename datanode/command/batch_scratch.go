@@ -13,6 +13,7 @@ type scratch struct {
 	admission placement.Admission // The placement under which tx was admitted.
 	ctx       Ctx
 	candidate candidate
+	preloader preloader
 	parts     [1]batchPart // The session's commands, if the batch serves a single session.
 	hashes    []uint64
 	positions []int

@@ -31,13 +31,15 @@ import (
 //
 //   - Only commands whose cost is roughly proportional to the size of their arguments (FlagShort) are added. A command
 //     that may wait for another client, another process, a pause or a full socket is executed on its connection's own
-//     goroutine. Disk reads can't be predicted, so a batch that often waited for the disk is reported as Cold. Package
-//     resp then moves its connections to goroutines, whose reads overlap.
+//     goroutine.
+//   - A session whose keys or members are on disk is added only after a preload has read them in the background. Other
+//     disk reads, such as those of a range, can't be predicted. A batch that often waited for the disk is therefore
+//     reported as Cold, and package resp moves its connections to goroutines.
 //   - A failure affects only the session that caused it. If a command panics, or the disk is too full for some of the
 //     commands, nothing is committed, and each session's part is executed separately (errSplit).
 //   - A revoked token stays revoked. An iteration uses one store handle, which was acquired before the commands were
 //     read. If a newer view has arrived since, a revocation in that view may have been acknowledged before the commands
-//     were sent, so Add refuses them.
+//     were sent, so Offer refuses them.
 //   - A reply is sent when its own batch is done, not at the end of the iteration. If the replies must wait until a
 //     write is durable, the caller gets a PendingCommit. The loop continues meanwhile, and its next writes share the
 //     next fsync.
@@ -47,7 +49,7 @@ import (
 // Namespaces never share a batch, because each has its own locks, limits and events.
 
 // Batcher combines the commands that have arrived on many connections into few batches. In each iteration, an event
-// loop calls Begin, then Add for each connection, then Order, Execute and End. While the loop is in Execute, other
+// loop calls Begin, then Offer for each connection, then Order, Execute and End. While the loop is in Execute, other
 // goroutines may call Execute too, to share the work.
 type Batcher struct {
 	ex        *Executor
@@ -56,6 +58,7 @@ type Batcher struct {
 	mu        sync.Mutex
 	nowMS     int64
 	candidate candidate
+	preloader preloader
 	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
 	added     int          // Number of sessions added in this iteration.
 	next      atomic.Int32
@@ -64,6 +67,7 @@ type Batcher struct {
 // batcherState is a session's state for batches that it shares with other connections.
 type batcherState struct {
 	planning bool   // A Batcher is planning the session's commands, so slow planning would delay other connections.
+	preloads int    // Number of preloads that were started for the commands that are being offered.
 	writes   []bool // For each command of the last cross-connection batch, whether it may have written.
 }
 
@@ -83,7 +87,7 @@ type batchGroup struct {
 // BatchResult describes an executed batch, whose replies are in the sessions' buffers. The slices have one element for
 // each session.
 type BatchResult struct {
-	Numbers []int              // The sessions' numbers, counted from 0 in the order of the successful calls of Add.
+	Numbers []int              // The sessions' numbers, counted from 0 in the order in which Offer has added them.
 	Rests   [][]redcon.Command // The commands that were not executed, for example because the earlier replies must be sent first.
 	Replies []int              // The number of commands that were executed.
 	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
@@ -234,15 +238,41 @@ func (b *Batcher) Begin() bool {
 	return true
 }
 
-// Add adds a session's commands to the iteration, if all of them are short and none has to wait for another process or
-// another client. Otherwise it returns false, and none of the commands is executed.
-func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
+// Verdict is a Batcher's answer to a session's commands.
+type Verdict uint8
+
+const (
+	// Refused means that the commands can't share a batch. The caller must pass them to Executor.Execute.
+	Refused Verdict = iota
+	// Added means that the commands will be executed in this iteration.
+	Added
+	// OnDisk means that the commands need rows that aren't in memory. The caller must call Batcher.Preload next.
+	OnDisk
+)
+
+// Offer adds a session's commands to the iteration, if all of them are short and none has to wait for the disk, another
+// process or another client. Otherwise none of the commands is executed.
+func (b *Batcher) Offer(s *Session, cmds []redcon.Command) Verdict {
+	round := s.batcher.preloads
+	s.batcher.preloads = 0
+	return b.offer(s, cmds, round)
+}
+
+// Preload reads, in the background, the rows for which Offer has just returned OnDisk. It then calls done from another
+// goroutine, possibly before it returns. done must not block. The caller offers the commands again in a later iteration.
+func (b *Batcher) Preload(done func()) {
+	b.preloader.Start(done)
+	b.preloader.Reset(nil)
+}
+
+// offer implements Offer. round is the number of preloads that were started for the commands.
+func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
 	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch || s.room.active ||
 		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
 		!s.auth.grant.Valid() || s.place.foreign || s.conn.closing || s.handoff.requeue > 0 ||
 		s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
-		return false
+		return Refused
 	}
 	n := len(b.groups)
 	part := b.nextPart(n) // Plan into a new group for now. The right group depends on the plan.
@@ -252,7 +282,12 @@ func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	write, ok := canShareBatch(part.plan, len(cmds))
 	if !ok {
 		part.trimPlan()
-		return false
+		return Refused
+	}
+	if b.preloader.collect(b.ex, &batchPart{session: s, cmds: cmds, plan: part.plan}, b.handle.Store(), round) {
+		s.batcher.preloads = round + 1
+		part.trimPlan()
+		return OnDisk
 	}
 	s.activity.commands.Add(uint64(len(cmds)))
 	s.batcher.writes = s.batcher.writes[:0]
@@ -281,7 +316,7 @@ func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	g.commands += len(cmds)
 	g.level = max(g.level, s.ns.durability)
 	b.added++
-	return true
+	return Added
 }
 
 // trimPlan frees the memory of a plan that is too large to retain.

@@ -2,6 +2,7 @@ package command
 
 import (
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/tidwall/redcon"
 )
 
 // Deprecated: Use Batcher.
@@ -145,3 +146,10 @@ const (
 	ScopeDeny       = family.ScopeDeny
 	ScopeTenant     = family.ScopeTenant
 )
+
+// Add is like Offer, but never waits for a preload. It reports whether the commands were added.
+//
+// Deprecated: Use Offer.
+func (b *Batcher) Add(s *Session, cmds []redcon.Command) bool {
+	return b.offer(s, cmds, preloadRoundsMax) == Added
+}

@@ -67,10 +67,11 @@ func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 
 // namespaceRates are the rate limiters of one namespace on this node.
 type namespaceRates struct {
-	commands, inBytes, outBytes rateBucket
-	configChanges               rateBucket // CONFIG SET notify-keyspace-events with a new value.
-	configNoOps                 rateBucket // CONFIG SET notify-keyspace-events with the current value.
-	scriptLogLines              rateBucket
+	commands, inBytes, outBytes   rateBucket
+	configChanges                 rateBucket // CONFIG SET notify-keyspace-events with a new value.
+	configNoOps                   rateBucket // CONFIG SET notify-keyspace-events with the current value.
+	scriptLogLines                rateBucket
+	preloadCommands, preloadBytes rateBucket // The commands, and their bytes, for which rows were preloaded.
 }
 
 // rateBucket is a rate limiter that allows a burst of one second (the generic cell rate algorithm). paid is a time in

@@ -19,7 +19,8 @@ import (
 //  1. Execute cuts the pipeline that package resp has read into batches.
 //  2. runBatch acquires a store handle, renews the session's grant, and plans the batch: it looks up each command and
 //     runs its prechecks (batch_plan.go, precheck.go).
-//  3. transact locks the keys of all planned commands, and opens the transaction.
+//  3. transact preloads the rows that are on disk (batch_preload.go), locks the keys of all planned commands, and opens
+//     the transaction.
 //  4. callAll, callPart and callCommand check the namespace's limits for each command, and invoke calls its function.
 //     SET's is in family/string.go. It writes rows into the transaction and +OK into the session's reply buffer.
 //  5. commit writes the transaction as one log entry, and waits until it is as durable as the namespace requires.
@@ -144,6 +145,9 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 // is no transaction. A batch may end early, so batchPart.done says how many commands were executed.
 func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began, s, onlyFrees := e.elapsed(), parts[0].session, false
+	if data && sc.awaitIndex == nil { // A Batcher has already preloaded its rows.
+		sc.preloader.wait(e, &parts[0], handle.Store())
+	}
 	e.beginBatch(sc, parts, handle)
 	if data {
 		if s.ns.notify != 0 {

@@ -48,11 +48,12 @@ type conn struct {
 	// The state of a connection that is parked, which means served by an event loop.
 	loop            *loop
 	tenant          *loopTenant
-	cost            int          // Scheduling cost of the last pipeline: its number of commands plus connCost.
-	state           atomic.Int32 // One of the state constants below.
-	hup             atomic.Bool  // Epoll has reported that the client closed the connection or its sending side.
-	shrinkRequested atomic.Bool  // The server's periodic check has asked the connection to shrink its buffers.
-	parkDelay       int          // Number of pipelines left before the connection may move to an event loop.
+	cost            int              // Scheduling cost of the last pipeline: its number of commands plus connCost.
+	state           atomic.Int32     // One of the state constants below.
+	hup             atomic.Bool      // Epoll has reported that the client closed the connection or its sending side.
+	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.
+	preloading      []redcon.Command // Commands that were read, and wait for their rows to be read from the disk.
+	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 
 	in     socketReader
 	out    sender

@@ -31,9 +31,6 @@ const (
 	stallAfter = 500 * time.Microsecond
 	// yieldEvery is the number of iterations after which a worker lets other goroutines run.
 	yieldEvery = 8
-	// After coldBatches consecutive batches that had to read from disk, connections get their own goroutines, so that
-	// their disk reads overlap.
-	coldBatches = 3
 	// sparesMax is the number of idle workers that are kept for reuse. Under load, extra workers start and end all the
 	// time, and a new one would have to grow all its buffers again.
 	sparesMax = 4
@@ -54,6 +51,8 @@ const (
 //     claim touches the connection.
 //   - Work that is known to block is moved to a goroutine (conn.unpark): blocking or slow commands, large requests, and
 //     replies that the socket doesn't accept at once.
+//   - A connection whose commands need rows from the disk stays claimed while the store preloads them, and is then
+//     requeued.
 //   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
 //   - If an iteration stalls anyway, a timer starts another worker. The new worker executes the batches that the
 //     stalled worker has not started, and then polls.
@@ -82,7 +81,6 @@ type loop struct {
 	blocked       bool // The polling worker is blocked in epoll_wait.
 	signaled      bool // wakeFD has been signaled for that wait.
 	closed        bool
-	cold          int       // Number of consecutive batches that had to read from disk.
 	spares        []*worker // Idle workers, kept for their buffers.
 	standIn       *worker   // The extra worker that Server.Yield has started, or nil.
 	workers       sync.WaitGroup
@@ -431,16 +429,4 @@ func (l *loop) claim(w *worker, n int) {
 			w.claimed = append(w.claimed, c)
 		}
 	}
-}
-
-// recordCold records whether a batch had to read from disk, and reports whether the last coldBatches batches all did.
-func (l *loop) recordCold(cold bool) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !cold {
-		l.cold = 0
-		return false
-	}
-	l.cold++
-	return l.cold >= coldBatches
 }

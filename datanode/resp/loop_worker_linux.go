@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/tidwall/redcon"
 )
 
 // worker is a goroutine that runs iterations of a loop, together with the buffers that it reuses.
@@ -201,10 +202,9 @@ func (w *worker) execute() {
 func (w *worker) serve(of *worker) {
 	of.batcher.Execute(&w.scratch, w.stalls, func(r command.BatchResult) {
 		now := time.Now()
-		cold := w.loop.recordCold(r.Cold)
 		w.replies = w.replies[:0]
 		for k, i := range r.Numbers {
-			w.replies = append(w.replies, reply{of.conns[i], r.Rests[k], r.Replies[k], cold})
+			w.replies = append(w.replies, reply{of.conns[i], r.Rests[k], r.Replies[k], r.Cold})
 		}
 		if r.Unsettled != nil {
 			w.loop.commitWaiters[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
@@ -241,7 +241,7 @@ func (w *worker) read(conns []*conn) (n int) {
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
-	if c.stream != nil || !c.reader.needsInput() || c.server.draining.Load() {
+	if c.stream != nil || c.preloading != nil || !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
 	}
 	room, err := c.reader.readBuffer()
@@ -267,11 +267,16 @@ func (c *conn) postpone() {
 // moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
+	cmds := c.preloading
+	c.preloading = nil
 	if c.server.draining.Load() {
-		c.unpark(nil)
+		c.unpark(cmds)
 		return
 	}
-	cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
+	var err error
+	if cmds == nil {
+		cmds, err = c.reader.Next(c.trusted || c.session.Authenticated())
+	}
 	switch {
 	case errors.Is(err, errReadLimit): // Only part of a command has arrived.
 		c.session.Touch(now)
@@ -303,22 +308,38 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		return
 	}
 	c.session.Touch(now)
+	w.offer(c, cmds, ready)
+}
+
+// offer adds a connection's commands to the iteration's batches. If they have to wait for the disk, it requeues the connection
+// once their rows are in memory.
+func (w *worker) offer(c *conn, cmds []redcon.Command, ready bool) {
 	c.busy.Store(true)
-	switch {
-	case c.mem.evicted.Load():
+	if c.mem.evicted.Load() {
 		c.busy.Store(false)
 		c.trySendError(errMemory)
 		// The connection was evicted to free memory. Its buffers may no longer be counted, so it must not execute
 		// commands.
 		c.drop()
-	case ready && w.batcher.Add(c.session, cmds):
-		c.cost = connCost + len(cmds)
-		w.commands += len(cmds)
-		w.conns = append(w.conns, c)
-		c.barrier.setMarked(false)
-	default:
-		c.unpark(cmds)
+		return
 	}
+	verdict := command.Refused
+	if ready {
+		verdict = w.batcher.Offer(c.session, cmds)
+	}
+	if verdict == command.Refused {
+		c.unpark(cmds)
+		return
+	}
+	c.cost = connCost + len(cmds)
+	c.barrier.setMarked(false)
+	if verdict == command.OnDisk {
+		c.preloading = cmds
+		w.batcher.Preload(func() { c.loop.requeue(c) })
+		return
+	}
+	w.commands += len(cmds)
+	w.conns = append(w.conns, c)
 }
 
 // recoverPanic is deferred by event loop code that serves one connection, so that a panic closes only that connection.

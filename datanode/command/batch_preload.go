@@ -1,0 +1,92 @@
+package command
+
+import (
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// preloadRoundsMax limits how often rows are preloaded for the same commands. The first round loads the keys, and the second
+// the members of large collections, whose rows can only be found through their key. The third is for rows that a flush has
+// invalidated meanwhile.
+const preloadRoundsMax = 3
+
+// preloader finds the rows that a session's commands name and that aren't in memory, so that they can be read in parallel
+// and without locks before the commands run (see store.Preload).
+type preloader struct {
+	store.Preload
+	positions []int
+}
+
+// collect fills the Preload for a session's planned commands, and reports whether any rows should be read. round is the
+// number of earlier rounds for the same commands.
+func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round int) bool {
+	if round >= preloadRoundsMax || !st.DiskActive() || !usesData(part.plan) {
+		return false
+	}
+	s := part.session
+	p.Reset(s.namespaceIn(st))
+	db := s.DB
+	for i := range part.plan {
+		if call, args := &part.plan[i], part.cmds[i].Args; call.kind == kindData {
+			p.addCall(db, call, args)
+		} else {
+			db = part.dbAfter(call, db, args)
+		}
+	}
+	if p.Rows() == 0 || round == 0 && !e.mayPreload(part) {
+		p.Reset(nil)
+		return false
+	}
+	return true
+}
+
+// addCall adds the rows of one command's keys and members.
+func (p *preloader) addCall(db int, call *planned, args [][]byte) {
+	cmd := call.cmd
+	metaOnly := cmd.discardsValues(args)
+	p.positions = cmd.Keys.Positions(args, p.positions[:0])
+	for _, at := range p.positions {
+		p.Key(db, args[at], metaOnly)
+	}
+	if p.positions = cmd.Members.Positions(args, p.positions[:0]); len(p.positions) > 0 {
+		datatype.PreloadMembers(&p.Preload, db, args[1], args, p.positions, call.flags&family.FlagWrite != 0)
+	}
+}
+
+// wait preloads the rows of one session's commands on the calling goroutine, which must hold no locks.
+func (p *preloader) wait(e *Executor, part *batchPart, st *store.Store) {
+	for round := 0; p.collect(e, part, st, round); round++ {
+		p.Wait()
+		p.Reset(nil)
+	}
+}
+
+// discardsValues reports whether a call overwrites or removes all its keys without reading their values, according to Redis'
+// key flags.
+func (c *command) discardsValues(args [][]byte) bool {
+	if c.UsesOf != nil {
+		return strings.HasPrefix(c.UsesOf(args), "OW")
+	}
+	uses := c.Keys.Uses
+	return len(uses) == 1 && len(uses[0].Flags) > 0 && (uses[0].Flags[0] == "OW" || uses[0].Flags[0] == "RM")
+}
+
+// mayPreload reports whether the namespace's rate limits allow preloading for a session's planned commands. The limits are only
+// checked when the commands run, so a tenant could otherwise keep the disk busy with commands that are then refused. Preloads
+// are charged to separate buckets with the same rates.
+func (e *Executor) mayPreload(part *batchPart) bool {
+	s := part.session
+	if s.ns.rules == nil {
+		return true
+	}
+	limits, rates, now, bytes := &s.ns.rules.limits, &s.ns.state.rates, e.env.Clock().UnixNano(), 0
+	for i := range part.plan {
+		bytes += len(part.cmds[i].Raw)
+	}
+	return (limits.OutBytes.Hard == 0 || rates.outBytes.open(now)) &&
+		(limits.Commands.Hard == 0 || rates.preloadCommands.take(len(part.plan), limits.Commands.Hard, now)) &&
+		(limits.InBytes.Hard == 0 || rates.preloadBytes.take(bytes, limits.InBytes.Hard, now))
+}

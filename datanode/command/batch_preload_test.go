@@ -1,0 +1,86 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"pgregory.net/rapid"
+)
+
+// openCold returns a node whose namespace a has the given number of keys on disk, each in a block of its own.
+func openCold(t *testing.T, keys int) (*commandtest.Bench, *storetest.SlowDisk) {
+	data, disk := storetest.OpenCold(t, func(s *store.Store) {
+		b := commandtest.NewOver(t, s)
+		session := b.Session(t, commandtest.AWriteSecret)
+		for i := range keys {
+			b.Pipeline(t, session, []string{"SET", fmt.Sprint("k", i), strings.Repeat("v", 7000)})
+		}
+	})
+	return commandtest.NewOver(t, data), disk
+}
+
+// An overwrite reads its key once, although both the preload and the transaction need it, and the counters stay exact.
+func TestOverwriteReadsOnce(t *testing.T) {
+	const keys = 50
+	b, disk := openCold(t, keys+1)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, fmt.Sprint("STRLEN k", keys), ":7000") // This opens the sstable.
+	before := disk.Reads.Load()
+	for i := range keys {
+		expect(t, b, s, fmt.Sprint("SET k", i, " new"), "+OK")
+	}
+	if reads := disk.Reads.Load() - before; reads > keys {
+		t.Errorf("%d disk reads for %d overwrites", reads, keys)
+	}
+	if total := b.Node.Data.Total(); total.Keys != keys+1 || total.Bytes > 7000+100*keys {
+		t.Errorf("the counters are %+v", total)
+	}
+}
+
+// Commands that a rate limit refuses must not keep the disk busy.
+func TestRefusedCommandsAreNotPreloaded(t *testing.T) {
+	const keys, limit = 200, 10
+	b, disk := openCold(t, keys)
+	now, view := time.Now(), commandtest.FullView(101)
+	b.Env.Clock = func() time.Time { return now }
+	view.Namespaces[1].Limits = &atollpb.Limits{CommandsPerSecond: &atollpb.Limit{Hard: limit}}
+	b.Install(t, view)
+	s, before, refused := b.Session(t, commandtest.AWriteSecret), disk.Reads.Load(), 0
+	for i := range keys {
+		if strings.HasPrefix(b.Pipeline(t, s, []string{"STRLEN", fmt.Sprint("k", i)}), "-") {
+			refused++
+		}
+	}
+	if reads := disk.Reads.Load() - before; reads > 3*limit || refused < keys-2*limit {
+		t.Errorf("%d disk reads, and %d of %d commands were refused", reads, refused, keys)
+	}
+}
+
+// TestOracleOnDisk is like TestOracle, with a store that preloads, has next to no row cache, and flushes after random pipelines.
+func TestOracleOnDisk(t *testing.T) {
+	dial := compare.Redis(t, oneNode...)
+	setChecks(t, 2, 8)
+	b, _ := openCold(t, 1)
+	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
+	o := &oracle{redis: dial(), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 3}
+	o.afterPipeline = func(rt *rapid.T, _ []step) {
+		if !rapid.Bool().Draw(rt, "flush") {
+			return
+		}
+		if _, err := b.Node.Data.Flush(t.Context()); err != nil {
+			rt.Fatal(err)
+		}
+	}
+	rapid.Check(t, func(t *rapid.T) { o.check(t, mixedStep) })
+	if !b.Node.Data.DiskActive() {
+		t.Error("nothing was preloaded")
+	}
+}
