@@ -81,6 +81,7 @@ func (n *Node) storeMetrics() prometheus.Collector {
 		of("atoll_pebble_block_cache_bytes", "Memory used by the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Size) }),
 		of("atoll_pebble_block_cache_hits_total", "Block reads served from the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Hits) }),
 		of("atoll_pebble_block_cache_misses_total", "Block reads that missed the block cache.", func(r store.Stats) float64 { return float64(r.BlockCache.Misses) }),
+		of("atoll_pebble_disk_reads_total", "Block reads that waited for the disk, except those of compactions and long scans.", func(r store.Stats) float64 { return float64(r.DiskReads) }),
 		of("atoll_pebble_compactions_total", "Compactions that have finished.", func(r store.Stats) float64 { return float64(r.Compact.Count) }),
 		of("atoll_pebble_compactions_failed_total", "Compactions that failed.", func(r store.Stats) float64 { return float64(r.Compact.FailedCount) }),
 		of("atoll_pebble_compactions", "Compactions in progress.", func(r store.Stats) float64 { return float64(r.Compact.NumInProgress) }),

@@ -46,13 +46,13 @@ func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round
 // addCall adds the rows of one command's keys and members.
 func (p *preloader) addCall(db int, call *planned, args [][]byte) {
 	cmd := call.cmd
-	metaOnly := cmd.discardsValues(args)
+	metaOnly := cmd.ignoresKeyValues(args)
 	p.positions = cmd.Keys.Positions(args, p.positions[:0])
 	for _, at := range p.positions {
 		p.Key(db, args[at], metaOnly)
 	}
 	if p.positions = cmd.Members.Positions(args, p.positions[:0]); len(p.positions) > 0 {
-		datatype.PreloadMembers(&p.Preload, db, args[1], args, p.positions, call.flags&family.FlagWrite != 0)
+		datatype.PreloadMembers(&p.Preload, db, args[1], args, p.positions, cmd.Flags&family.FlagMetaOnly != 0)
 	}
 }
 
@@ -64,11 +64,13 @@ func (p *preloader) wait(e *Executor, part *batchPart, st *store.Store) {
 	}
 }
 
-// discardsValues reports whether a call overwrites or removes all its keys without reading their values, according to Redis'
-// key flags.
-func (c *command) discardsValues(args [][]byte) bool {
-	if c.UsesOf != nil {
-		return strings.HasPrefix(c.UsesOf(args), "OW")
+// ignoresKeyValues reports whether a call needs only the metadata of its keys, according to FlagMetaOnly and Redis' key flags.
+func (c *command) ignoresKeyValues(args [][]byte) bool {
+	switch {
+	case c.Flags&family.FlagMetaOnly != 0:
+		return c.Members.First == 0
+	case c.UsesOf != nil:
+		return !strings.Contains(c.UsesOf(args), "access")
 	}
 	uses := c.Keys.Uses
 	return len(uses) == 1 && len(uses[0].Flags) > 0 && (uses[0].Flags[0] == "OW" || uses[0].Flags[0] == "RM")

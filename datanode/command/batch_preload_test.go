@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -82,5 +83,29 @@ func TestOracleOnDisk(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { o.check(t, mixedStep) })
 	if !b.Node.Data.DiskActive() {
 		t.Error("nothing was preloaded")
+	}
+}
+
+// A command that needs only a row's metadata reads nothing if the row cache has that.
+func TestMetadataSavesThePreload(t *testing.T) {
+	b, _ := openCold(t, 2)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "STRLEN k1", ":7000")
+	b.Pipeline(t, s, []string{"SET", "k0", strings.Repeat("v", 200_000)}) // The row cache doesn't hold a value of this size.
+	if _, err := b.Node.Data.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	j := b.Executor.NewJoint()
+	for line, want := range map[string]command.Verdict{
+		"EXISTS k0": command.Added, "DEL k0": command.Added, "SET k0 v": command.Added, "SET k0 v NX": command.Added,
+		"SET k0 v GET": command.OnDisk, "STRLEN k0": command.OnDisk,
+	} {
+		if !j.Begin() {
+			t.Fatal("the node doesn't serve")
+		}
+		if got := j.Offer(b.Session(t, commandtest.AWriteSecret), pipelineOf(line)); got != want {
+			t.Errorf("%s: verdict %d, want %d", line, got, want)
+		}
+		j.End()
 	}
 }

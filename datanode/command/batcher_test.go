@@ -37,7 +37,7 @@ func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session
 	}
 	for i, s := range sessions {
 		s.Out.Reset(1 << 20)
-		if !j.Add(s, pipelines[i]) {
+		if !added(j, s, pipelines[i]) {
 			t.Fatalf("session %d's %q don't join", i, pipelines[i][0].Raw)
 		}
 	}
@@ -65,7 +65,7 @@ func TestShortBatchesFirst(t *testing.T) {
 	}
 	for i, secret := range secrets {
 		s := x.Session(t, secret)
-		if !j.Add(s, pipelineOf(slices.Repeat([]string{"GET k"}, lengths[i])...)) {
+		if !added(j, s, pipelineOf(slices.Repeat([]string{"GET k"}, lengths[i])...)) {
 			t.Fatal("it doesn't join")
 		}
 	}
@@ -215,7 +215,7 @@ func TestRepliesWaitForCommit(t *testing.T) {
 		if !j.Begin() {
 			t.Fatal("no lease")
 		}
-		if !j.Add(b.Session(t, commandtest.AWriteSecret), pipelineOf(line)) {
+		if !added(j, b.Session(t, commandtest.AWriteSecret), pipelineOf(line)) {
 			t.Errorf("%s doesn't join", line)
 		}
 		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { unsettled = r.Unsettled })
@@ -263,7 +263,7 @@ func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 			t.Fatal("no lease")
 		}
 		defer j.End()
-		if j.Add(s, pipelineOf(lines...)) {
+		if added(j, s, pipelineOf(lines...)) {
 			t.Errorf("%s joins", what)
 		}
 		j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) { t.Errorf("%s is executed", what) })
@@ -317,7 +317,7 @@ func TestSharedBatchRepliesAreBounded(t *testing.T) {
 		lines[i] = "GET k"
 	}
 	cmds := pipelineOf(lines...)
-	if !j.Begin() || !j.Add(large, cmds) || !j.Add(small, pipelineOf("STRLEN k", "PING")) {
+	if !j.Begin() || !added(j, large, cmds) || !added(j, small, pipelineOf("STRLEN k", "PING")) {
 		t.Fatal("they don't join")
 	}
 	left := -1
@@ -393,7 +393,7 @@ func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 	}
 	defer j.End()
 	for i, s := range sessions {
-		if s.Out.Reset(1 << 20); !j.Add(s, pipelines[i]) {
+		if s.Out.Reset(1 << 20); !added(j, s, pipelines[i]) {
 			t.Fatal("it doesn't join")
 		}
 	}
@@ -408,4 +408,9 @@ func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 			t.Errorf("session %d has another reply", i)
 		}
 	}
+}
+
+// added offers commands to a Batcher, and reports whether it has added them.
+func added(b *command.Batcher, s *command.Session, cmds []redcon.Command) bool {
+	return b.Offer(s, cmds) == command.Added
 }

@@ -30,7 +30,7 @@ func TestNoOpWritesNeedTheLease(t *testing.T) {
 	b.Node.Data.KeptBy(unleased{})
 	for _, line := range []string{"DEL nothing", "GET k"} {
 		j, session := b.Executor.NewJoint(), b.Session(t, commandtest.AWriteSecret)
-		if !j.Begin() || !j.Add(session, pipelineOf(line)) {
+		if !j.Begin() || !added(j, session, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
 		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) {

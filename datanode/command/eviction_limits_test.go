@@ -41,7 +41,7 @@ func TestEvictionMeasuresLargeWrites(t *testing.T) {
 	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewJoint()
 	s.Out.Reset(1 << 20)
 	other.Out.Reset(1 << 20)
-	if !j.Begin() || !j.Add(s, pipelineOf("INCR a", "APPEND new "+large[:41_000], "INCR a")) || !j.Add(other, pipelineOf("INCR a")) {
+	if !j.Begin() || !added(j, s, pipelineOf("INCR a", "APPEND new "+large[:41_000], "INCR a")) || !added(j, other, pipelineOf("INCR a")) {
 		t.Fatal("the commands don't join the batch")
 	}
 	var rest []redcon.Command

@@ -289,7 +289,7 @@ func TestEvictionLeavesSharedBatch(t *testing.T) {
 	other, j := b.Session(t, commandtest.AWriteSecret), b.Executor.NewJoint()
 	s.Out.Reset(1 << 20)
 	other.Out.Reset(1 << 20)
-	if !j.Begin() || !j.Add(s, pipelineOf("INCR b", "SET c 1", "INCR b")) || !j.Add(other, pipelineOf("INCR b")) {
+	if !j.Begin() || !added(j, s, pipelineOf("INCR b", "SET c 1", "INCR b")) || !added(j, other, pipelineOf("INCR b")) {
 		t.Fatal("the commands don't join the batch")
 	}
 	var rest []redcon.Command

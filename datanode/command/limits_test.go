@@ -461,7 +461,7 @@ func TestBatcherRequiresNewestView(t *testing.T) {
 	}
 	v := b.Node.Views.Current()
 	b.Install(t, &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true, RemovedTokens: []string{"t-a-rw"}})
-	if j.Add(s, pipelineOf("SET k v")) {
+	if added(j, s, pipelineOf("SET k v")) {
 		t.Error("a revoked session's command joined")
 	}
 	j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
@@ -480,7 +480,7 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 		t.Fatal("no lease")
 	}
 	for range 2 {
-		if j.Add(s, pipelineOf("SET k v")) {
+		if added(j, s, pipelineOf("SET k v")) {
 			t.Error("a revoked session's command joined")
 		}
 	}

@@ -95,7 +95,7 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 	const keyBytes, writes = 8 << 10, 3000
 	for range writes {
 		j := b.Executor.NewJoint()
-		if !j.Begin() || !j.Add(s, pipelineOf("SET "+strings.Repeat("k", keyBytes)+" 1")) {
+		if !j.Begin() || !added(j, s, pipelineOf("SET "+strings.Repeat("k", keyBytes)+" 1")) {
 			t.Fatal("the write doesn't join")
 		}
 		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })

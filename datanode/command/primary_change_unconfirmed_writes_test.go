@@ -106,7 +106,7 @@ func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) string {
 	s.Out.Reset(0)
 	j := b.Executor.NewJoint()
-	if !j.Begin() || !j.Add(s, pipelineOf(lines...)) {
+	if !j.Begin() || !added(j, s, pipelineOf(lines...)) {
 		t.Fatal("the commands don't join")
 	}
 	var u *command.PendingCommit

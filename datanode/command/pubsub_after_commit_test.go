@@ -56,7 +56,7 @@ func TestEventsWaitForCommit(t *testing.T) {
 	write := func(line string) (index uint64) {
 		t.Helper()
 		j := b.Executor.NewJoint()
-		if !j.Begin() || !j.Add(s, pipelineOf(line)) {
+		if !j.Begin() || !added(j, s, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
 		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })

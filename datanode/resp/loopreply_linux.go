@@ -86,7 +86,10 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || closing || r.cold || len(r.rest) > 0 {
+	if c.coldBatches++; !r.cold {
+		c.coldBatches = 0
+	}
+	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.coldBatches >= coldBatchesMax || len(r.rest) > 0 {
 		out.Skip(n)
 		c.unpark(r.rest)
 		return

@@ -288,15 +288,25 @@ func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64
 // TuneReads adapts the way of reading, which the store otherwise does every few seconds.
 func (s *Store) TuneReads() { s.tuneReads() }
 
-// TakePreloads removes the next n rows from the loaders' queues, and returns their namespaces. Their Preloads never end.
-func (s *Store) TakePreloads(n int) (namespaces []uint64) {
+// TakePreloads removes the next n rows from the loaders' queues, and returns the names of their queues. Their Preloads never end.
+func (s *Store) TakePreloads(n int) (queues []string) {
 	s.reads.pool.mu.Lock()
 	defer s.reads.pool.mu.Unlock()
 	for range n {
 		r, _ := s.reads.pool.take()
-		namespaces = append(namespaces, r.ns.id)
+		name := fmt.Sprint(r.queue.ns.id)
+		if r.queue.sweeper {
+			name += " sweeper"
+		}
+		queues = append(queues, name)
 	}
-	return namespaces
+	return queues
+}
+
+// ForSweeper makes the Preload use the sweeper's queue.
+func (p *Preload) ForSweeper() *Preload {
+	p.sweeper = true
+	return p
 }
 
 // BlockLookups returns the number of lookups in the block cache.

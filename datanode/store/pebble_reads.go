@@ -12,7 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// tuneEvery is the interval at which the way of reading is adapted to the size of the data.
+// tuneEvery is the interval at which the read mode and the use of filters are adapted to the size of the data.
 const tuneEvery = 5 * time.Second
 
 // pebbleReads is the state of the point reads that go to Pebble.
@@ -74,13 +74,13 @@ func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
 // block that it saves, so Pebble ignores them by default. The store uses them if the share of recent reads that found
 // nothing is larger than the share of the block cache that the filters take.
 type bottomFilters struct {
-	// Both shares are fractions of wholeShare.
+	// Both shares are fractions of shareScale.
 	absentShare atomic.Int64 // A moving average over about absentWindow reads. Concurrent updates may be lost.
 	cacheShare  atomic.Int64
 }
 
 const (
-	wholeShare   = 1 << 20
+	shareScale   = 1 << 20
 	absentWindow = 256
 )
 
@@ -93,20 +93,20 @@ func (b *bottomFilters) record(key []byte, exists bool) {
 	}
 	share := b.absentShare.Load()
 	if share -= (share + absentWindow - 1) / absentWindow; !exists {
-		share += wholeShare / absentWindow
+		share += shareScale / absentWindow
 	}
 	b.absentShare.Store(share)
 }
 
-// tuneReads adapts the way of reading to the size of the data.
+// tuneReads adapts the read mode and the use of filters to the size of the data.
 func (s *Store) tuneReads() {
 	limit := s.opts.DirectReadsAbove
 	s.reads.files.SetDirect(limit > 0 && s.db.Metrics().Total().TablesSize > limit)
-	share := int64(wholeShare) // Never use the bottom level's filters while the key filter does their job.
+	share := int64(shareScale) // Never use the bottom level's filters while the key filter does their job.
 	if s.filter.current.Load() == nil {
 		total := s.Total()
 		filterBytes := (total.Keys + total.Expires) * int64(bloomPolicy) / 8 // A key that expires has a second row.
-		share = int64(float64(filterBytes) / float64(s.opts.BlockCache.MaxSize()) * wholeShare)
+		share = int64(float64(filterBytes) / float64(s.opts.BlockCache.MaxSize()) * shareScale)
 	}
 	s.reads.bottom.cacheShare.Store(share)
 }

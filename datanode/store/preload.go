@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"runtime/debug"
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
@@ -24,20 +25,26 @@ import (
 //   - A preloaded row is never stale. It replaces only the read of Pebble, which comes after the write buffers. Pebble's
 //     rows change only when a write buffer is flushed, and that buffer stays in the list until then. So if the oldest
 //     buffer is still the one from before the row was loaded, every later write is found in the buffers.
-//   - Memory is bounded: the table by preloadedBytesMax, and a request by the number and length of its keys.
+//   - Memory is bounded: the table by tableBytesMax, a request by requestKeyBytesMax, and the blocks that are being read
+//     by loadersMax.
 
 const (
-	// preloadRowsMax limits the rows of one Preload. The transaction reads any further rows itself.
-	preloadRowsMax = 2048
 	// preloadKeyMax is the length, in bytes, of the longest row key that is preloaded.
 	preloadKeyMax = 1 << 10
-	// preloadedBytesMax limits the table of preloaded rows. A row only has to stay until its command has run.
-	preloadedBytesMax = 8 << 20
-	// preloadBytesMax is the size of the results after which the rest of a Preload is skipped. They would otherwise push
-	// its first rows out of the table.
-	preloadBytesMax = preloadedBytesMax / 4
-	// preloadedRowBytes is the approximate memory of a row in the table, without its key and value.
-	preloadedRowBytes = 96
+	// preloadValueMax is the size of the largest value that the table holds. A larger one is only read into the block cache.
+	preloadValueMax = 16 << 10
+	// preloadMemberMax is the average size of a collection's members above which they aren't preloaded. Pebble reads a
+	// whole value at once, outside the memory budget, and a member has no size limit.
+	preloadMemberMax = 256 << 10
+	// requestKeyBytesMax limits the memory of the keys in one Preload. The memory budget doesn't count this little.
+	requestKeyBytesMax = 64 << 10
+	// requestValueBytesMax is the size of the values after which the rest of a Preload is skipped. They would otherwise
+	// push its first rows out of the table.
+	requestValueBytesMax = tableBytesMax / 8
+	// tableBytesMax limits the table of preloaded rows. A row only has to stay until its command has run.
+	tableBytesMax = 8 << 20
+	// The approximate memory of a key in a Preload and of a row in the table, without the bytes of the key and the value.
+	requestKeyOverhead, tableRowOverhead = 32, 96
 )
 
 // DiskActive reports whether a read of rows has had to wait for the disk in the last second. If not, a Preload isn't worth
@@ -52,10 +59,12 @@ type Preload struct {
 	ns      *Namespace
 	key     []byte   // Scratch space.
 	missing [][]byte // The keys of the rows to read.
+	bytes   int      // The memory of missing.
+	sweeper bool     // The rows wait in a separate queue from those of the namespace's clients.
 }
 
 // Reset empties the Preload, and binds it to a namespace, which may be nil.
-func (p *Preload) Reset(ns *Namespace) { p.ns, p.missing = ns, nil }
+func (p *Preload) Reset(ns *Namespace) { p.ns, p.missing, p.bytes = ns, nil, 0 }
 
 // Rows returns the number of rows that have to be read.
 func (p *Preload) Rows() int { return len(p.missing) }
@@ -79,16 +88,17 @@ func (p *Preload) Member(db int, key []byte, version uint64, name []byte, metaOn
 
 func (p *Preload) add(row []byte, member, metaOnly bool) {
 	s, hash := p.ns.store, xxhash.Sum64(row)
-	if len(p.missing) == preloadRowsMax || s.rowCache.Has(p.ns.cacheID(hash, row), metaOnly) || s.filter.absent(hash, member) {
+	if p.bytes >= requestKeyBytesMax || s.rowCache.Has(p.ns.cacheID(hash, row), metaOnly) || s.filter.absent(hash, member) {
 		return
 	}
-	if !s.peekUncached(row, func([]byte) {}) {
+	if !s.peekBuffered(row, func([]byte) {}) {
 		p.missing = append(p.missing, bytes.Clone(row))
+		p.bytes += len(row) + requestKeyOverhead
 	}
 }
 
 // Version returns the version number in the row keys of a large collection's members. It returns false if the key holds
-// no such collection, or if its main row isn't in memory.
+// no such collection, if its main row isn't in memory, or if its members are too large to preload.
 func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
 	if len(key) > preloadKeyMax {
 		return 0, false
@@ -96,11 +106,11 @@ func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
 	decode := func(value []byte) {
 		var r Row
 		err := r.decode(value)
-		version, ok = r.Version, err == nil && r.Spread
+		version, ok = r.Version, err == nil && r.Spread && r.Bytes <= r.Count*preloadMemberMax
 	}
 	p.key = appendKeyRow(p.key[:0], p.ns.database(db).prefix, key)
 	if p.ns.store.rowCache.PeekWholeKeyRow(p.ns.cacheID(xxhash.Sum64(p.key), p.key), decode); !ok {
-		p.ns.store.peekUncached(p.key, decode)
+		p.ns.store.peekBuffered(p.key, decode)
 	}
 	return version, ok
 }
@@ -108,61 +118,75 @@ func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
 // Start reads the rows in the background, and then calls done, which must not block. There must be at least one row. The
 // Preload can be reset at once.
 func (p *Preload) Start(done func()) {
-	p.ns.store.reads.pool.submit(&preloadRequest{ns: p.ns, rows: p.missing, left: len(p.missing), done: done})
+	p.ns.store.reads.pool.submit(&preloadRequest{queue: preloadQueue{p.ns, p.sweeper}, rows: p.missing, left: len(p.missing), done: done})
 }
 
 // Wait reads the rows, and returns when they are in memory.
 func (p *Preload) Wait() {
-	switch len(p.missing) {
-	case 0:
-	case 1:
-		p.ns.store.preloadRow(p.missing[0])
-	default:
+	if len(p.missing) > 0 {
 		done := make(chan struct{})
 		p.Start(func() { close(done) })
 		<-done
 	}
 }
 
-// peekUncached reports whether the write buffers or the preloaded rows know a row, and calls f with its value if it exists.
-func (s *Store) peekUncached(key []byte, f func(value []byte)) bool {
+// peekBuffered calls f with a row's value if the write buffers or the preloaded rows have it. It returns false if the row
+// still has to be preloaded.
+func (s *Store) peekBuffered(key []byte, f func(value []byte)) bool {
 	buffers := *s.buffers.pinAll()
 	defer buffers.unpin()
-	value, exists, known := s.readMemory(buffers, key)
-	if exists {
+	value, state := s.readMemory(buffers, key)
+	if state == rowPresent {
 		f(value)
 	}
-	return known
+	return state != rowUnread
 }
 
-// readMemory looks a row up in the given write buffers, which must be pinned, and then among the preloaded rows. If known is
-// false, the caller must read Pebble.
-func (s *Store) readMemory(buffers writeBuffers, key []byte) (value []byte, exists, known bool) {
-	if value, exists, known = buffers.get(key); known {
-		return value, exists, true
+// rowState says what the write buffers or the preloaded rows know about a row.
+type rowState uint8
+
+const (
+	rowUnread  rowState = iota // Only Pebble has the row.
+	rowSkipped                 // A preload has failed, or has found the value too large. Another one wouldn't help.
+	rowAbsent
+	rowPresent
+)
+
+// readMemory looks a row up in the given write buffers, which must be pinned, and then among the preloaded rows.
+func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) {
+	switch value, exists, known := buffers.get(key); {
+	case exists:
+		return value, rowPresent
+	case known:
+		return nil, rowAbsent
 	}
 	return s.reads.preloaded.get(key, buffers.flushes())
 }
 
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
 func (s *Store) preloadRow(key []byte) (size int) {
-	defer func() { _ = recover() }() // The transaction repeats a read that has failed, and reports the failure.
-	row := preloadedRow{flushes: s.buffers.load().flushes()}
+	row := preloadedRow{state: rowAbsent, flushes: s.buffers.load().flushes()}
+	defer func() {
+		if failure := recover(); failure != nil {
+			row.state = rowSkipped
+			if _, ok := failure.(Damage); !ok { // The transaction repeats the read, and reports a Damage.
+				s.opts.Logger.Error("preloading a row panicked", "panic", failure, "stack", string(debug.Stack()))
+			}
+		}
+		s.reads.preloaded.put(key, row)
+	}()
 	s.readPebble(key, func(value []byte) {
-		if size, row.exists = len(value), true; size <= preloadBytesMax {
-			row.value = bytes.Clone(value)
+		if size, row.state = len(value), rowSkipped; size <= preloadValueMax {
+			row.value, row.state = bytes.Clone(value), rowPresent
 		}
 	})
-	if size <= preloadBytesMax {
-		s.reads.preloaded.put(key, row)
-	}
 	return size
 }
 
 // preloadedRow is what Pebble had for a key. It is valid until the next write buffer has been flushed.
 type preloadedRow struct {
 	value   []byte
-	exists  bool
+	state   rowState
 	flushes uint64 // The result of writeBuffers.flushes before the read.
 }
 
@@ -176,15 +200,15 @@ type preloadedRows struct {
 func (t *preloadedRows) put(key []byte, row preloadedRow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.newer == nil || t.newerBytes >= preloadedBytesMax/2 {
+	if t.newer == nil || t.newerBytes >= tableBytesMax/2 {
 		t.newer, t.older, t.newerBytes = make(map[string]preloadedRow, len(t.newer)), t.newer, 0
 	}
 	t.newer[string(key)] = row
-	t.newerBytes += len(key) + len(row.value) + preloadedRowBytes
+	t.newerBytes += len(key) + len(row.value) + tableRowOverhead
 }
 
-// get returns a row if it was preloaded after the given number of flushes. The value must not be modified.
-func (t *preloadedRows) get(key []byte, flushes uint64) (value []byte, exists, known bool) {
+// get returns a row if the number of flushes is still the same as when it was preloaded. The value must not be modified.
+func (t *preloadedRows) get(key []byte, flushes uint64) ([]byte, rowState) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	row, ok := t.newer[string(key)]
@@ -192,7 +216,7 @@ func (t *preloadedRows) get(key []byte, flushes uint64) (value []byte, exists, k
 		row, ok = t.older[string(key)]
 	}
 	if !ok || row.flushes != flushes {
-		return nil, false, false
+		return nil, rowUnread
 	}
-	return row.value, row.exists, true
+	return row.value, row.state
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -108,18 +109,48 @@ func TestPreloadedRowIsNeverStale(t *testing.T) {
 	}
 }
 
-// A tenant's single read doesn't wait for another tenant's long queue.
-func TestPreloadsTakeTurns(t *testing.T) {
+// Neither another tenant nor the sweeper waits for a tenant's long queue.
+func TestPreloadsAreServedRoundRobin(t *testing.T) {
 	const keys = 4 * store.LoadersMax
 	s, disk := openCold(t, keys)
 	release := disk.Hold(t)
 	preloadOf(s, tenant, 0, keys).Start(func() {})
 	eventually(t, "all loaders are busy", func() bool { return disk.Waiting.Load() == store.LoadersMax })
 	preloadOf(s, otherTenant, 0, 1).Start(func() {})
-	if order := s.TakePreloads(3); !slices.Equal(order, []uint64{tenant, otherTenant, tenant}) {
-		t.Errorf("the next rows belong to the namespaces %v", order)
+	preloadOf(s, tenant, keys-1, keys).ForSweeper().Start(func() {})
+	if order := s.TakePreloads(4); !slices.Equal(order, []string{"7", "8", "7 sweeper", "7"}) {
+		t.Errorf("the next rows are from the queues %q", order)
 	}
 	release()
+}
+
+// A large value is read once, and doesn't push other rows out of the table. A Preload holds a bounded number of keys.
+func TestPreloadMemoryIsBounded(t *testing.T) {
+	const keys = 100
+	large := strings.Repeat("v", 200<<10)
+	s, _ := storetest.OpenCold(t, func(s *store.Store) {
+		write(t, s, tenant, func(tx *store.Tx) {
+			for i := range keys {
+				tx.Put(tx.DB(0), coldKey(i), str(large))
+			}
+		})
+	})
+	for i := range keys {
+		preloadOf(s, tenant, i, i+1).Wait()
+	}
+	if n := preloadOf(s, tenant, 0, keys).Rows(); n != 0 {
+		t.Errorf("%d rows would be preloaded again", n)
+	}
+	if value, _ := getCold(s, 0); value != large {
+		t.Errorf("the value has %d bytes", len(value))
+	}
+	p, long := preloadOf(s, tenant, 0, 0), make([]byte, 1000)
+	for range 1000 {
+		p.Key(0, long, false)
+	}
+	if p.Rows()*len(long) > 64<<10 {
+		t.Errorf("a Preload holds %d keys of %d bytes", p.Rows(), len(long))
+	}
 }
 
 // A failed preload must not be mistaken for a missing key.
@@ -128,6 +159,9 @@ func TestFailedPreloadIsReadAgain(t *testing.T) {
 	failure := errors.New("injected read error")
 	disk.Failure.Store(&failure)
 	preloadOf(s, tenant, 0, 2).Wait()
+	if n := preloadOf(s, tenant, 0, 2).Rows(); n != 0 {
+		t.Errorf("%d rows would be preloaded again", n)
+	}
 	disk.Failure.Store(nil)
 	if value, _ := getCold(s, 0); value != coldValue(0) {
 		t.Errorf("the value has %d bytes", len(value))

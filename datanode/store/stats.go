@@ -9,8 +9,9 @@ type Stats struct {
 	AsideBytes       int64  // Bytes of data that FLUSHDB has removed, but that are kept for a grace period.
 	RowHits          uint64 // Reads that the row cache answered.
 	RowMisses        uint64
-	RowBytes         int64 // Memory of the row cache's slots and values.
-	WriteBuffers     int   // Number of write buffers, including those that are being flushed.
+	RowBytes         int64  // Memory of the row cache's slots and values.
+	DiskReads        uint64 // Reads of blocks that waited for the disk, except those of compactions and long scans.
+	WriteBuffers     int    // Number of write buffers, including those that are being flushed.
 	WriteBufferBytes int
 	DiskFull         bool
 	Damaged          bool
@@ -29,6 +30,7 @@ func (s *Store) Read() (r Stats, ok bool) {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()
 	}
+	r.DiskReads = s.reads.files.Waits()
 	r.RowHits, r.RowMisses, r.RowBytes = s.rowCache.Stats()
 	return r, true
 }

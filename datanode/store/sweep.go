@@ -372,7 +372,7 @@ func (s *Store) preloadDue(db DB, list []dueRow) {
 		return
 	}
 	defer in.Leave()
-	p := Preload{ns: db.ks.ns}
+	p := Preload{ns: db.ks.ns, sweeper: true}
 	for i := range list {
 		p.Key(db.i, list[i].key, true)
 	}

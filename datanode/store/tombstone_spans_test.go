@@ -166,7 +166,14 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 		if _, err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		before := s.Metrics().BlockCache
+		blocks := func() int64 { c := s.Metrics().BlockCache; return c.Hits + c.Misses }
+		start := blocks()
+		read(s, tenant, func(tx *store.Tx) {
+			for range tx.Subs(tx.DB(0), rankedKey, rankedVersion, store.SubScore, store.Bounds{}) {
+				continue
+			}
+		})
+		before := blocks()
 		for i := 0; i < rows-part; i += part {
 			write(t, s, tenant, func(tx *store.Tx) {
 				check(tx, name(i))
@@ -175,9 +182,8 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 				}
 			})
 		}
-		after := s.Metrics().BlockCache
-		if n := after.Hits + after.Misses - before.Hits - before.Misses; n > 500 {
-			t.Errorf("reverse %v: %d blocks are looked at to find the first rows", reverse, n)
+		if n, all := blocks()-before, before-start; n > 2*all {
+			t.Errorf("reverse %v: %d blocks are looked at to find the first rows, and %d to scan all rows", reverse, n, all)
 		}
 		left := slices.Clone(m.names)
 		writeAndAbort(s, func(tx *store.Tx) {

@@ -192,8 +192,8 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 	if tx.reader.buffers == nil {
 		tx.reader.buffers = *tx.store.buffers.pinAll()
 	}
-	if v, ok, known := tx.store.readMemory(tx.reader.buffers, key); known {
-		if ok {
+	if v, state := tx.store.readMemory(tx.reader.buffers, key); state >= rowAbsent {
+		if state == rowPresent {
 			found(v)
 		}
 		return value, exists

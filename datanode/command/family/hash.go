@@ -10,7 +10,7 @@ import (
 
 func hashSpecs() []Spec {
 	return []Spec{
-		{Name: "hdel", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "2.0.0", Summary: "Removes fields from a hash, and deletes the key if none remain.", Run: onData(hdelCommand)},
+		{Name: "hdel", Arity: -3, Flags: flagsWriteFast | FlagMetaOnly, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "2.0.0", Summary: "Removes fields from a hash, and deletes the key if none remain.", Run: onData(hdelCommand)},
 		{Name: "hexists", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO"), Members: At("2"), Since: "2.0.0", Summary: "Checks whether a hash has a field.", Run: onData(hexistsCommand)},
 		{Name: "hget", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2"), Since: "2.0.0", Summary: "Reads one field of a hash.", Run: onData(hgetCommand)},
 		{Name: "hgetall", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists all fields with their values.", Run: onData(hgetallCommand)},
@@ -19,10 +19,10 @@ func hashSpecs() []Spec {
 		{Name: "hkeys", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists the fields without their values.", Run: onData(hkeysCommand)},
 		{Name: "hlen", Arity: 2, Flags: flagsReadWalk, Keys: At("1 RO"), Since: "2.0.0", Summary: "Counts the fields of a hash.", Run: onData(hlenCommand)},
 		{Name: "hmget", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2..-1"), Since: "2.0.0", Summary: "Reads several fields, with nil for each missing field.", Run: onData(hmgetCommand)},
-		{Name: "hmset", Arity: -4, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Old form of HSET that replies OK.", Run: onData(hmsetCommand)},
+		{Name: "hmset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Old form of HSET that replies OK.", Run: onData(hmsetCommand)},
 		{Name: "hrandfield", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Picks fields at random, optionally with their values.", Run: onData(hrandfieldCommand)},
 		{Name: "hscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists a hash's fields and values incrementally, with a cursor.", Run: onData(hscanCommand)},
-		{Name: "hset", Arity: -4, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Writes fields and counts the new ones.", Run: onData(hsetCommand)},
+		{Name: "hset", Arity: -4, Flags: flagsGrowFast | FlagMetaOnly, Keys: At("1 RW update"), Names: At("2..-1%2"), Members: At("2..-1%2"), Since: "2.0.0", Summary: "Writes fields and counts the new ones.", Run: onData(hsetCommand)},
 		{Name: "hsetnx", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW insert"), Names: At("2"), Members: At("2"), Since: "2.0.0", Summary: "Writes a field unless it already exists.", Run: onData(hsetnxCommand)},
 		{Name: "hstrlen", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO"), Since: "3.2.0", Summary: "Returns the length of a field's value in bytes.", Run: onData(hstrlenCommand)},
 		{Name: "hvals", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists the values without their fields.", Run: onData(hvalsCommand)},

@@ -9,7 +9,7 @@ func keySpecs() []Spec {
 	return []Spec{
 		{Name: "copy", Arity: -3, Flags: flagsGrow, Keys: At("1 RO access; 2 OW update"), Since: "6.2.0", Summary: "Copies a key, optionally to another database.", Run: onData(copyCommand), Unsent: copyUnsent, CountsKeys: true, Other: copyTarget},
 		{Name: "del", Arity: -2, Flags: flagsWrite | FlagShort, Keys: At("1..-1 RM delete"), Since: "1.0.0", Summary: "Deletes keys and counts those that existed.", Run: onData(delCommand)},
-		{Name: "exists", Arity: -2, Flags: flagsReadFast, Keys: At("1..-1 RO"), Since: "1.0.0", Summary: "Counts how many of the given keys exist.", Run: onData(existsCommand)},
+		{Name: "exists", Arity: -2, Flags: flagsReadFast | FlagMetaOnly, Keys: At("1..-1 RO"), Since: "1.0.0", Summary: "Counts how many of the given keys exist.", Run: onData(existsCommand)},
 		{Name: "expire", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "1.0.0", Summary: "Sets a key to expire after a number of seconds.", Run: onData(expireCommand)},
 		{Name: "expireat", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW update"), Since: "1.2.0", Summary: "Sets a key to expire at a Unix time in seconds.", Run: onData(expireatCommand)},
 		{Name: "expiretime", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "7.0.0", Summary: "Returns when a key expires, as a Unix time in seconds.", Run: onData(expiretimeCommand)},
@@ -22,7 +22,7 @@ func keySpecs() []Spec {
 		{Name: "pttl", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "2.6.0", Summary: "Returns the milliseconds left until a key expires.", Run: onData(pttlCommand)},
 		{Name: "rename", Arity: 3, Flags: flagsWrite, Keys: At("1 RW access delete; 2 OW update"), Since: "1.0.0", Summary: "Renames a key, replacing any key that has the new name.", Run: onData(renameCommand), Grows: renameGrows},
 		{Name: "renamenx", Arity: 3, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 OW insert"), Since: "1.0.0", Summary: "Renames a key, unless the new name is in use.", Run: onData(renamenxCommand), Grows: renamenxGrows},
-		{Name: "touch", Arity: -2, Flags: flagsReadFast, Keys: At("1..-1 RO"), Since: "3.2.1", Summary: "Counts the given keys that exist, and records an access to them for eviction.", Run: onData(existsCommand)},
+		{Name: "touch", Arity: -2, Flags: flagsReadFast | FlagMetaOnly, Keys: At("1..-1 RO"), Since: "3.2.1", Summary: "Counts the given keys that exist, and records an access to them for eviction.", Run: onData(existsCommand)},
 		{Name: "ttl", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Returns the seconds left until a key expires.", Run: onData(ttlCommand)},
 		{Name: "type", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "1.0.0", Summary: "Returns the type of a key's value.", Run: onData(typeCommand)},
 		{Name: "unlink", Arity: -2, Flags: flagsWriteFast, Keys: At("1..-1 RM delete"), Since: "4.0.0", Summary: "Deletes keys as DEL does.", Run: onData(delCommand)},

@@ -67,6 +67,9 @@ const (
 	FlagCounts
 	// FlagStreams marks a command that sends its reply while it runs. Earlier replies are sent before it starts.
 	FlagStreams
+	// FlagMetaOnly marks a command that doesn't need the values of the members that it names, or of its keys if it names no
+	// members. It is a hint that saves disk reads, and is implied for keys that are overwritten or removed.
+	FlagMetaOnly
 )
 
 // Scope says which sessions may call a command. The zero value allows none.

@@ -25,7 +25,7 @@ type directReader struct {
 	mu       sync.Mutex    // Serializes changes of a file's mode, and guards queue until a file is direct.
 	queue    *queue        // Opened for the first direct file.
 	failed   atomic.Bool   // Direct reads don't work here.
-	switches atomic.Uint64 // Counts the changes of a file's mode.
+	switches atomic.Uint64 // Counts the switches back to buffered reads.
 	// largeSectors is set once a read that was aligned to smallSector has been rejected.
 	largeSectors atomic.Bool
 	buffers      sync.Pool // Of *[pooledBytes]byte, aligned to largeSector.
@@ -49,7 +49,7 @@ func (d *directReader) enable(f *nativeFile) bool {
 	}
 	if err != nil {
 		f.direct.Store(false)
-		d.giveUp(f.reader, err)
+		d.markUnsupported(f.reader, err)
 	}
 	return err == nil
 }
@@ -58,7 +58,7 @@ func (d *directReader) enable(f *nativeFile) bool {
 func (d *directReader) disable(f *nativeFile, why error) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.giveUp(f.reader, why)
+	d.markUnsupported(f.reader, why)
 	if _, err := unix.FcntlInt(uintptr(f.fd), unix.F_SETFL, 0); err != nil {
 		return fmt.Errorf("clear O_DIRECT: %w", err)
 	}
@@ -67,7 +67,7 @@ func (d *directReader) disable(f *nativeFile, why error) error {
 	return errRetry
 }
 
-func (d *directReader) giveUp(r *Reader, why error) {
+func (d *directReader) markUnsupported(r *Reader, why error) {
 	if !d.failed.Swap(true) {
 		r.log.Warn("direct reads aren't available; reading through the page cache, which is slower if the data doesn't fit", "err", why)
 	}
@@ -92,7 +92,7 @@ func (d *directReader) read(f *nativeFile, p []byte, offset int64) (int, error) 
 	case errors.Is(err, syscall.EINVAL) && sector == smallSector:
 		d.largeSectors.Store(true)
 		return 0, errRetry
-	case errors.Is(err, syscall.EINVAL) || errors.Is(err, errSubmit):
+	case errors.Is(err, syscall.EINVAL):
 		return 0, d.disable(f, err)
 	case err != nil:
 		return 0, err

@@ -116,13 +116,26 @@ func TestModes(t *testing.T) {
 	}
 }
 
-// If the kernel refuses direct reads, the file returns to buffered reads, and that is logged once.
-func TestRefusedDirectReads(t *testing.T) {
+// A refused submission may be temporary, so the read is made synchronously, and the file stays direct.
+func TestRefusedSubmission(t *testing.T) {
 	f := newFixture(t)
 	f.needDirect(t)
 	q := f.direct.queue
 	defer func(valid aio.Context) { q.context = valid }(q.context)
 	q.context = 0
+	if f.readAll(t, func() {}); !f.file.direct.Load() {
+		t.Errorf("the file is no longer direct: %s", &f.log)
+	}
+}
+
+// If the filesystem rejects the alignment of direct reads, the file returns to buffered reads, and that is logged once.
+func TestRejectedAlignment(t *testing.T) {
+	f := newFixture(t)
+	f.needDirect(t)
+	if _, err := blockingRead(f.file.fd, make([]byte, largeSector+1)[1:], 0); err == nil {
+		t.Skip("this filesystem accepts any alignment")
+	}
+	f.direct.buffers = sync.Pool{New: func() any { return (*[pooledBytes]byte)(make([]byte, pooledBytes+1)[1:]) }}
 	f.readAll(t, func() {})
 	if n := strings.Count(f.log.String(), "direct reads aren't available"); n != 1 || f.file.direct.Load() {
 		t.Errorf("direct is %v, and the log has: %s", f.file.direct.Load(), &f.log)

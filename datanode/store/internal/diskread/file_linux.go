@@ -74,9 +74,14 @@ func (f *nativeFile) readBuffered(p []byte, offset int64) (int, error) {
 	}
 	// Linux 5.9 and 5.10 may return 0 instead of EAGAIN, so only a blocking read can find the end of the file.
 	f.reader.noteWait()
+	return blockingRead(f.fd, p, offset)
+}
+
+// blockingRead is pread for data that is not in the page cache.
+func blockingRead(fd int, p []byte, offset int64) (int, error) {
 	iov := iovec(p)
 	low, high := splitOffset(offset)
-	return blockingSyscall(unix.SYS_PREADV, uintptr(f.fd), uintptr(unsafe.Pointer(&iov)), 1, low, high)
+	return blockingSyscall(unix.SYS_PREADV, uintptr(fd), uintptr(unsafe.Pointer(&iov)), 1, low, high)
 }
 
 // readCached reads the prefix of p that is in the page cache. It fails with EAGAIN if there is none.

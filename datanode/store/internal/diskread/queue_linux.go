@@ -83,6 +83,9 @@ func (q *queue) read(fd int, b []byte, offset int64) (int, error) {
 	c := <-s.done
 	s.buffer = nil
 	q.free <- s
+	if errors.Is(c.err, errSubmit) { // For example for lack of memory. The read will report any error that is permanent.
+		return blockingRead(fd, b, offset)
+	}
 	return c.n, c.err
 }
 
@@ -96,7 +99,7 @@ func (q *queue) submit() {
 	for len(requests) > 0 {
 		n, err := result(syscall.Syscall(unix.SYS_IO_SUBMIT, uintptr(q.context), uintptr(len(requests)), uintptr(unsafe.Pointer(&requests[0]))))
 		if err != nil { // The error is that of the first request.
-			q.slots[requests[0].ID()].done <- completion{err: fmt.Errorf("%w: %w", errSubmit, err)}
+			q.slots[requests[0].ID()].done <- completion{err: errSubmit}
 			requests = requests[1:]
 			continue
 		}
