@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -74,6 +75,7 @@ type loop struct {
 	reads, writes *aioBatcher
 
 	lastIteration atomic.Int64 // Start of the last iteration, in nanoseconds since Server.started.
+	preloads      atomic.Int64 // Number of connections that wait for a preload.
 	mu            sync.Mutex
 	conns         []*conn // Indexed by file descriptor.
 	tenants       map[uint64]*loopTenant
@@ -393,6 +395,13 @@ func (l *loop) poll(w *worker) bool {
 
 // wait calls epoll_wait and returns the number of events. It blocks only if wait is true.
 func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
+	if wait && l.preloads.Load() > 0 {
+		if n := l.wait(events, false); n > 0 {
+			return n
+		}
+		// Run the loaders that this goroutine has woken. It keeps its P while it blocks in epoll_wait.
+		runtime.Gosched()
+	}
 	timeout := 0
 	if wait {
 		timeout = -1

@@ -335,7 +335,11 @@ func (w *worker) offer(c *conn, cmds []redcon.Command, ready bool) {
 	c.barrier.setMarked(false)
 	if verdict == command.OnDisk {
 		c.preloading = cmds
-		w.batcher.Preload(func() { c.loop.requeue(c) })
+		c.loop.preloads.Add(1)
+		w.batcher.Preload(func() {
+			c.loop.preloads.Add(-1)
+			c.loop.requeue(c)
+		})
 		return
 	}
 	w.commands += len(cmds)
