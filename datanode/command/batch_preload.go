@@ -23,10 +23,10 @@ type preloader struct {
 // collect fills the Preload for a session's planned commands, and reports whether any rows should be read. round is the
 // number of earlier rounds for the same commands.
 func (p *preloader) collect(e *Executor, part *batchPart, st *store.Store, round int) bool {
-	if round >= preloadRoundsMax || !st.DiskActive() || !usesData(part.plan) {
+	s := part.session
+	if round >= preloadRoundsMax || !usesData(part.plan) || !s.namespaceIn(st).WantsPreload() {
 		return false
 	}
-	s := part.session
 	p.Reset(s.namespaceIn(st))
 	db := s.DB
 	for i := range part.plan {

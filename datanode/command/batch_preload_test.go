@@ -81,8 +81,8 @@ func TestOracleOnDisk(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) { o.check(t, mixedStep) })
-	if !b.Node.Data.DiskActive() {
-		t.Error("nothing was preloaded")
+	if stats, _ := b.Node.Data.Read(); stats.DiskReads == 0 {
+		t.Error("nothing was read from the disk")
 	}
 }
 

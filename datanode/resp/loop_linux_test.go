@@ -191,7 +191,7 @@ func (r *rig) parkAgain(t *testing.T, n int, clients ...*client) {
 // A client that doesn't read delays no other client, eventually gets all its replies, and is parked again.
 func TestSlowReaderOfALoop(t *testing.T) {
 	r := start(t, true, Limits{})
-	const n, size = 1200, 20_000 // This size fits the row cache. A read from Pebble could count as a cold batch.
+	const n, size = 1200, 20_000 // This size fits the row cache. A read from Pebble could move the connection off the loop.
 	slow, other := r.dial(t), r.dial(t)
 	slow.say("SET k "+strings.Repeat("v", size)+"\r\n", 1)
 	other.say("PING\r\n", 1)

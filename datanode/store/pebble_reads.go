@@ -32,6 +32,7 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) {
 		return
 	}
 	value, closer, err := s.db.Get(key)
+	s.reads.files.CountLookup()
 	if s.reads.bottom.record(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
 		return
 	}
@@ -54,6 +55,7 @@ func (s *Store) newPointIterator() *pebble.Iterator {
 // seekRow is like readPebble, but uses an iterator, which is faster for several rows.
 func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
 	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
+	s.reads.files.CountLookup()
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
 	}

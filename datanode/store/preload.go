@@ -36,6 +36,9 @@ const (
 	// preloadMemberMax is the average size of a collection's members above which they aren't preloaded. Pebble reads a
 	// whole value at once, outside the memory budget, and a member has no size limit.
 	preloadMemberMax = 256 << 10
+	// preloadHitsMax is the number of consecutive rows in memory after which a namespace's commands are no longer preloaded.
+	// The lookups would cost a cached pipeline a third of its rate. The next transaction that reads Pebble ends this.
+	preloadHitsMax = 4096
 	// requestKeyBytesMax limits the memory of the keys in one Preload. The memory budget doesn't count this little.
 	requestKeyBytesMax = 64 << 10
 	// requestValueBytesMax is the size of the values after which the rest of a Preload is skipped. They would otherwise
@@ -47,9 +50,18 @@ const (
 	requestKeyOverhead, tableRowOverhead = 32, 96
 )
 
-// DiskActive reports whether a read of rows has had to wait for the disk in the last second. If not, a Preload isn't worth
-// its lookups.
-func (s *Store) DiskActive() bool { return s.reads.files.Active() }
+// WantsPreload reports whether a Preload is worth its lookups: reads often wait for the disk, and the namespace has
+// recently needed a row that wasn't in memory.
+func (n *Namespace) WantsPreload() bool {
+	return n.store.reads.files.Busy() && n.preloadHits.Load() < preloadHitsMax
+}
+
+// noteMiss records that the namespace needs a row from Pebble.
+func (n *Namespace) noteMiss() {
+	if n.preloadHits.Load() != 0 {
+		n.preloadHits.Store(0)
+	}
+}
 
 // Preload collects the rows that a transaction will need and that aren't in memory, and reads them in parallel. Call
 // Reset, then Key and Member, then Start or Wait. It is not safe for concurrent use.
@@ -60,11 +72,19 @@ type Preload struct {
 	key     []byte   // Scratch space.
 	missing [][]byte // The keys of the rows to read.
 	bytes   int      // The memory of missing.
+	checked int64    // Number of rows that were looked up.
 	sweeper bool     // The rows wait in a separate queue from those of the namespace's clients.
 }
 
 // Reset empties the Preload, and binds it to a namespace, which may be nil.
-func (p *Preload) Reset(ns *Namespace) { p.ns, p.missing, p.bytes = ns, nil, 0 }
+func (p *Preload) Reset(ns *Namespace) {
+	if len(p.missing) > 0 {
+		p.ns.noteMiss()
+	} else if p.checked > 0 {
+		p.ns.preloadHits.Add(p.checked)
+	}
+	p.ns, p.missing, p.bytes, p.checked = ns, nil, 0, 0
+}
 
 // Rows returns the number of rows that have to be read.
 func (p *Preload) Rows() int { return len(p.missing) }
@@ -88,6 +108,7 @@ func (p *Preload) Member(db int, key []byte, version uint64, name []byte, metaOn
 
 func (p *Preload) add(row []byte, member, metaOnly bool) {
 	s, hash := p.ns.store, xxhash.Sum64(row)
+	p.checked++
 	if p.bytes >= requestKeyBytesMax || s.rowCache.Has(p.ns.cacheID(hash, row), metaOnly) || s.filter.absent(hash, member) {
 		return
 	}

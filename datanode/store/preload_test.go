@@ -153,6 +153,21 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 	}
 }
 
+// A tenant whose rows are all in memory doesn't pay for preloading, until it misses one.
+func TestCachedTenantIsNotPreloaded(t *testing.T) {
+	s, _ := openCold(t, 2)
+	preloadOf(s, tenant, 0, 1).Wait()
+	for range 5000 {
+		preloadOf(s, tenant, 0, 1).Reset(nil)
+	}
+	if s.Namespace(tenant).WantsPreload() || !s.Namespace(otherTenant).WantsPreload() {
+		t.Error("only the tenant with cached rows should have stopped preloading")
+	}
+	if getCold(s, 1); !s.Namespace(tenant).WantsPreload() {
+		t.Error("preloading hasn't resumed after a miss")
+	}
+}
+
 // A failed preload must not be mistaken for a missing key.
 func TestFailedPreloadIsReadAgain(t *testing.T) {
 	s, disk := openCold(t, 2)

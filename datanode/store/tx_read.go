@@ -198,6 +198,7 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 		}
 		return value, exists
 	}
+	tx.ns.noteMiss()
 	defer tx.endRead(tx.beginRead())
 	if tx.reader.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		tx.store.readPebble(key, found)
@@ -213,7 +214,7 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 // beginRead must be called before a read of Pebble, and its result passed to endRead. It calls TxOptions.Waits if the read is
 // likely to wait for the disk.
 func (tx *Tx) beginRead() time.Time {
-	if tx.store.DiskActive() {
+	if tx.store.reads.files.Active() {
 		tx.opts.beforeWait()
 	}
 	return time.Now()
@@ -221,7 +222,7 @@ func (tx *Tx) beginRead() time.Time {
 
 // endRead counts a read as slow, and calls TxOptions.Waits, if the read has probably waited for the disk.
 func (tx *Tx) endRead(began time.Time) {
-	if time.Since(began) > slowReadTime && tx.store.DiskActive() {
+	if time.Since(began) > slowReadTime && tx.store.reads.files.Active() {
 		tx.reader.slowReads++
 		tx.opts.beforeWait()
 	}
