@@ -1,46 +1,272 @@
 package speed
 
 import (
-	"flag"
 	"fmt"
+	"io"
+	"runtime"
+	"slices"
 	"strconv"
-	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var speedDiskKeys = flag.Int("speed.disk-keys", 50_000_000, "the most keys of a server that has 1 GiB of memory")
+const (
+	diskValueBytes = 250
+	// diskKeysPerMiB is the number of keys that fill one MiB, with their names and values.
+	diskKeysPerMiB = 3906
+	// redisMultiple limits the keys of redis-server, which needs half as much memory again as the data's size.
+	redisMultiple = 5
+)
 
-// testSpeedDisk fills a server in a 1 GiB container with more and more keys, and reports the disk reads and writes per
-// command. The container's limit includes the page cache.
+// testSpeedDisk measures a server whose data is 5 and 25 times as large as its container's memory, and one whose files the kernel caches.
 func testSpeedDisk(t *testing.T) {
-	name, p := cluster.BuildImage(t), cluster.NewProcess(t, "server")
-	cluster.MustDocker(t, "run", "-d", "--name", name, "--memory", "1g", "--memory-swap", "1g", "--network", "host", name+":test",
-		"server", "--memory", "1GiB", "--resp-addr", p.RESPAddr, "--http-addr", p.HTTPAddr, "--cluster-addr", p.ClusterAddr)
-	client := p.Redis("")
-	cluster.WaitFor(t, func() bool { return client.Do(t.Context(), "WRITABLE").Err() == nil })
-	pid := strings.TrimSpace(cluster.MustDocker(t, "inspect", "--format", "{{.State.Pid}}", name))
-	w := table(t, "keys of 200 bytes\tcommand\tcommands/s\tp99 us\tbytes read from the disk\tbytes written to it\tmost memory, MiB")
-	for _, keys := range []int{*speedDiskKeys / 50, *speedDiskKeys / 5, *speedDiskKeys} {
-		load := []string{"--a", p.RESPAddr, "--keys", strconv.Itoa(keys), "--size", "200", "--distinct", "--pipelines", "1", "--rounds", "1", "--warm=false"}
-		bench(p, append(load, "--workloads", "get", "--duration", speedRun.String())...)
-		for _, workload := range []string{"get", "set"} {
-			const commands = 400_000 // enough to overflow a write buffer
-			read, written := kernelCount(t, pid, "io", "read_bytes:"), kernelCount(t, pid, "io", "write_bytes:")
-			l := bench(p, append(load, "--workloads", workload, "--fill=false", "--requests", strconv.Itoa(commands))...)[0]
-			read, written = kernelCount(t, pid, "io", "read_bytes:")-read, kernelCount(t, pid, "io", "write_bytes:")-written
-			fmt.Fprintf(w, "%d\t%s\t%.0f\t%.0f\t%d\t%d\t%d\n", keys, workload, l.A.Rate, l.A.P99, read/commands, written/commands, kernelCount(t, pid, "status", "VmHWM:")>>10)
-		}
+	image := cluster.BuildImage(t) + ":test"
+	redis := diskTarget{keys: redisMultiple * *speedMemory * diskKeysPerMiB}
+	redis.addr, _ = cluster.StartRedis(t, *speedRedis)
+	b := &diskBench{t: t, cli: cluster.NewProcess(t, "server")}
+	b.fill(redis)
+	for _, multiple := range []int{5, 25} {
+		t.Run(fmt.Sprint(multiple, "x"), func(t *testing.T) { testSpeedOnDisk(t, image, multiple**speedMemory*diskKeysPerMiB, redis) })
 	}
+	t.Run("page cache", func(t *testing.T) {
+		p := cluster.StartServer(t)
+		atoll := diskTarget{addr: p.RESPAddr, pid: p.Cmd.Process.Pid, keys: redis.keys}
+		b := newDiskBench(t, p, atoll.keys)
+		b.fill(atoll)
+		measure := func(rival string, workloads ...string) {
+			for _, workload := range workloads {
+				b.run(atoll, workload, "--duration", (15 * *speedRun).String())
+				b.compare(atoll, workload, diskRival{rival, redis, "0.8"})
+			}
+		}
+		measure("redis-server", "get", "zipf", "set")
+		p.Stop()
+		p.Args = append(p.Args, "--io-threads", strconv.Itoa(runtime.NumCPU()))
+		p.Start()
+		p.WaitReady()
+		atoll.pid = p.Cmd.Process.Pid
+		measure("redis-server; Atoll has an event loop for each CPU", "get")
+	})
 }
 
-// kernelCount returns the number that follows a field name in /proc/PID/FILE.
-func kernelCount(t testing.TB, pid, file, field string) (n int64) {
-	t.Helper()
-	_, rest, _ := strings.Cut("\n"+cluster.ReadText("/proc/"+pid+"/"+file), "\n"+field)
-	if _, err := fmt.Sscan(rest, &n); err != nil {
-		t.Fatalf("%s in %s of process %s, which the kernel may have killed: %v", field, file, pid, err)
+func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
+	server, p := startAtollContainer(t, image)
+	b, atoll := newDiskBench(t, p, keys), diskTarget{addr: server.addr, pid: server.pid, keys: keys}
+	b.fill(atoll)
+	var kvrocks []diskRival
+	if *speedKvrocks != "" {
+		c := startKvrocksContainer(t, image)
+		kvrocks = append(kvrocks, diskRival{"Kvrocks", diskTarget{addr: c.addr, pid: c.pid, keys: keys}, "1"})
+		b.fill(kvrocks[0].diskTarget)
+	} else {
+		t.Log("Kvrocks isn't measured: -speed.kvrocks is not set")
 	}
-	return n
+	warm := func(workload string, runs time.Duration) {
+		for _, k := range kvrocks {
+			b.run(k.diskTarget, workload, "--duration", (runs * *speedRun).String())
+		}
+		b.run(atoll, workload, "--duration", (runs * *speedRun).String())
+	}
+
+	// The writes come first, so that the reads meet more than the single level that the fill has left.
+	for _, workload := range []string{"set", "set-new"} {
+		warm(workload, 5)
+		b.compare(atoll, workload, kvrocks...)
+	}
+	warm("get", 5)
+	floor, stop := startReadFloor(t, server.tables())
+	b.compare(atoll, "get", append(kvrocks, diskRival{"floor server", diskTarget{addr: floor, keys: keys}, "0.5"})...)
+	stop()
+	b.compareMGET(atoll)
+	b.compareNeighbour(atoll, p)
+
+	warm("zipf", 20)
+	steady := b.compare(atoll, "zipf", append(kvrocks, diskRival{"redis-server", redis, "0.6"})...)
+	peak := server.count("status", "VmHWM:")
+	server.restart()
+	atoll.pid = server.pid
+	b.timeWarmUp(atoll, steady)
+
+	fmt.Fprintf(b.w, "peak memory, MiB\t%d\t\t\t\t\t`memory`\t%d\n", max(peak, server.count("status", "VmHWM:"))>>10, *speedMemory)
+}
+
+// diskTarget is a server that has, or will have, a number of keys.
+type diskTarget struct {
+	addr string
+	pid  int // 0 if the process isn't observed.
+	keys int
+}
+
+// diskRival is a server that Atoll is compared with.
+type diskRival struct {
+	name string
+	diskTarget
+	goal string // For the ratio of the rates.
+}
+
+// diskBench runs loads and prints their table.
+type diskBench struct {
+	t    *testing.T
+	cli  *cluster.Process
+	w    io.Writer
+	runs int // Seeds each run differently, so that it doesn't find the last run's keys in the caches.
+}
+
+func newDiskBench(t *testing.T, cli *cluster.Process, keys int) *diskBench {
+	head := fmt.Sprint(keys, " keys\tatoll\tp99 us\tcpu us\tbytes read\tbytes written\tbeside\tits figure\tratio (least-most)\tgoal")
+	return &diskBench{t: t, cli: cli, w: table(t, head)}
+}
+
+// diskRun holds the results of a load. cpu, read and written are for one command, and include the background work that it has caused.
+type diskRun struct{ rate, p99, cpu, read, written float64 }
+
+// run sends one load, of 50 connections without pipelining unless args say otherwise, and then waits until the server is idle.
+func (b *diskBench) run(to diskTarget, workload string, args ...string) diskRun {
+	usage := func() (u diskRun) {
+		if pid := strconv.Itoa(to.pid); to.pid != 0 {
+			u.cpu = microseconds(processorTime(b.t, to.pid))
+			u.read, u.written = float64(kernelCount(b.t, pid, "io", "read_bytes:")), float64(kernelCount(b.t, pid, "io", "write_bytes:"))
+		}
+		return u
+	}
+	before := usage()
+	l := b.send(to, workload, args...)
+	if to.pid != 0 {
+		awaitIdle(b.t, to.pid)
+	}
+	after, n := usage(), float64(l.A.Commands)
+	return diskRun{l.A.Rate, l.A.P99, (after.cpu - before.cpu) / n, (after.read - before.read) / n, (after.written - before.written) / n}
+}
+
+// send is like run, but doesn't wait.
+func (b *diskBench) send(to diskTarget, workload string, args ...string) benchLine {
+	if b.runs++; !slices.Contains(args, "--pipelines") { // Repeating this flag would add a second load.
+		args = append(args, "--pipelines", "1")
+	}
+	return bench(b.cli, append([]string{
+		"--a", to.addr, "--keys", strconv.Itoa(to.keys), "--size", strconv.Itoa(diskValueBytes), "--distinct", "--fill=false", "--warm=false",
+		"--rounds", "1", "--duration", speedRun.String(), "--seed", strconv.Itoa(b.runs), "--workloads", workload,
+	}, args...)...)[0]
+}
+
+func (b *diskBench) fill(to diskTarget) {
+	r := b.run(to, "fill", "--connections", "1", "--pipelines", "1024", "--requests", strconv.Itoa(to.keys))
+	b.t.Logf("filled %s with %d keys at %.0f a second", to.addr, to.keys, r.rate)
+}
+
+// compare alternates between Atoll and its rivals, prints a line for each rival, and returns Atoll's rate.
+func (b *diskBench) compare(atoll diskTarget, workload string, rivals ...diskRival) float64 {
+	var ours []diskRun
+	theirs := make([][]diskRun, len(rivals))
+	for range *speedRounds {
+		ours = append(ours, b.run(atoll, workload))
+		for i, rival := range rivals {
+			theirs[i] = append(theirs[i], b.run(rival.diskTarget, workload))
+		}
+	}
+	if len(rivals) == 0 {
+		b.print(workload, ours, "", nil, "")
+	}
+	for i, rival := range rivals {
+		b.print(workload, ours, rival.name, theirs[i], rival.goal)
+	}
+	return medianOf(ours, func(r diskRun) float64 { return r.rate })
+}
+
+// compareMGET compares the keys per second of MGET and GET on one connection.
+func (b *diskBench) compareMGET(atoll diskTarget) {
+	const keys = 16
+	var mget, get []diskRun
+	for range *speedRounds {
+		r := b.run(atoll, "mget", "--connections", "1")
+		mget = append(mget, diskRun{r.rate * keys, r.p99, r.cpu / keys, r.read / keys, r.written / keys})
+		get = append(get, b.run(atoll, "get", "--connections", "1"))
+	}
+	b.print("keys of mget, 1 connection", mget, "get, 1 connection", get, "4")
+}
+
+func (b *diskBench) print(name string, ours []diskRun, rival string, theirs []diskRun, goal string) {
+	rate := func(r diskRun) float64 { return r.rate }
+	fmt.Fprintf(b.w, "%s\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%s", name, medianOf(ours, rate), medianOf(ours, func(r diskRun) float64 { return r.p99 }),
+		medianOf(ours, func(r diskRun) float64 { return r.cpu }), medianOf(ours, func(r diskRun) float64 { return r.read }),
+		medianOf(ours, func(r diskRun) float64 { return r.written }), rival)
+	if len(theirs) > 0 {
+		var ratios []float64
+		for i := range ours {
+			ratios = append(ratios, ours[i].rate/theirs[i].rate)
+		}
+		fmt.Fprintf(b.w, "\t%.0f\t%s\tat least %s", medianOf(theirs, rate), spread(ratios), goal)
+	}
+	fmt.Fprintln(b.w)
+}
+
+func medianOf(runs []diskRun, field func(diskRun) float64) float64 {
+	var values []float64
+	for _, r := range runs {
+		values = append(values, field(r))
+	}
+	return median(values)
+}
+
+// compareNeighbour measures another tenant's GET of one cached key: alone, beside GETs from the disk, and beside GETs of cached keys at the
+// same rate.
+func (b *diskBench) compareNeighbour(atoll diskTarget, p *cluster.Process) {
+	conn := dialTenant(b.t, p, p.CreateNamespace("neighbour"))
+	defer conn.Close()
+	expectReply(b.t, conn, "SET", "k", "v")
+	beside := func(load func()) []time.Duration {
+		var done atomic.Bool
+		var loading sync.WaitGroup
+		defer loading.Wait()
+		loading.Go(func() {
+			defer done.Store(true)
+			load()
+		})
+		return latencies(b.t, conn.Conn, respOf("GET", "k"), "$1\r\nv\r\n", &done)
+	}
+	cachedKeys := atoll
+	cachedKeys.keys = 1000
+	var idle, cold, cached [][]time.Duration
+	for range *speedRounds {
+		var rate float64
+		idle = append(idle, beside(func() { time.Sleep(*speedRun) }))
+		cold = append(cold, beside(func() { rate = b.send(atoll, "get").A.Rate }))
+		b.send(cachedKeys, "get", "--requests", "50000")
+		cached = append(cached, beside(func() { b.send(cachedKeys, "get", "--rate", strconv.Itoa(int(rate))) }))
+	}
+	b.printNeighbour("a neighbour's p99, us", idle, cold, cached, slices.Clone)
+	b.printNeighbour("the same with omitted requests", idle, cold, cached, withOmitted)
+}
+
+func (b *diskBench) printNeighbour(name string, idle, cold, cached [][]time.Duration, samples func([]time.Duration) []time.Duration) {
+	p99s := func(rounds [][]time.Duration) (all []float64) {
+		for _, took := range rounds {
+			all = append(all, microseconds(percentile(samples(took), 99)))
+		}
+		return all
+	}
+	ours, theirs := p99s(cold), p99s(cached)
+	var ratios []float64
+	for i := range ours {
+		ratios = append(ratios, ours[i]/theirs[i])
+	}
+	fmt.Fprintf(b.w, "%s\t%.0f (idle %.0f)\t\t\t\t\tcached keys, same rate\t%.0f\t%s\tat most 3\n", name, median(ours), median(p99s(idle)), median(theirs), spread(ratios))
+}
+
+// timeWarmUp reports how long the Zipf load takes to reach 0.9 of its steady rate in two consecutive seconds.
+func (b *diskBench) timeWarmUp(atoll diskTarget, steady float64) {
+	const limit = 300
+	var rates []float64
+	for n := 0; n < 2 || min(rates[n-1], rates[n-2]) < 0.9*steady; n++ {
+		if n == limit {
+			fmt.Fprintf(b.w, "zipf after a restart: seconds to 0.9\tover %d\t\t\t\t\t\n", limit)
+			return
+		}
+		rates = append(rates, b.send(atoll, "zipf", "--duration", "1s").A.Rate)
+	}
+	fmt.Fprintf(b.w, "zipf after a restart: seconds to 0.9\t%d\t\t\t\t\tits first second\t%.0f\t%.2f\n", len(rates)-2, rates[0], rates[0]/steady)
 }

@@ -123,6 +123,8 @@ type benchLine struct {
 		Rate float64 `json:"commands_per_second"`
 		P99  float64 `json:"p99_us"`
 		CPU  float64 `json:"cpu_us"`
+
+		Commands int64
 	}
 	Ratio    struct{ Median, Least, Most float64 }
 	P99Ratio struct{ Median float64 } `json:"p99_ratio"`
