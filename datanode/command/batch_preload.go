@@ -70,10 +70,15 @@ func (c *command) ignoresKeyValues(args [][]byte) bool {
 	case c.Flags&family.FlagMetaOnly != 0:
 		return c.Members.First == 0
 	case c.UsesOf != nil:
-		return !strings.Contains(c.UsesOf(args), "access")
+		return discardsValue(c.UsesOf(args))
 	}
 	uses := c.Keys.Uses
-	return len(uses) == 1 && len(uses[0].Flags) > 0 && (uses[0].Flags[0] == "OW" || uses[0].Flags[0] == "RM")
+	return len(uses) == 1 && len(uses[0].Flags) > 0 && discardsValue(uses[0].Flags[0])
+}
+
+// discardsValue reports whether Redis' key flags begin with the one for overwriting or removing a key.
+func discardsValue(flags string) bool {
+	return strings.HasPrefix(flags, "OW") || strings.HasPrefix(flags, "RM")
 }
 
 // mayPreload reports whether the namespace's rate limits allow preloading for a session's planned commands. The limits are only

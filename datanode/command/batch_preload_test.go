@@ -72,7 +72,11 @@ func TestOracleOnDisk(t *testing.T) {
 	b, _ := openCold(t, 1)
 	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 	o := &oracle{redis: dial(), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 3}
+	pipelines, preloaded := 0, 0
 	o.afterPipeline = func(rt *rapid.T, _ []step) {
+		if pipelines++; b.Node.Data.Namespace(commandtest.AID).WantsPreload() {
+			preloaded++
+		}
 		if !rapid.Bool().Draw(rt, "flush") {
 			return
 		}
@@ -81,8 +85,8 @@ func TestOracleOnDisk(t *testing.T) {
 		}
 	}
 	rapid.Check(t, func(t *rapid.T) { o.check(t, mixedStep) })
-	if stats, _ := b.Node.Data.Read(); stats.DiskReads == 0 {
-		t.Error("nothing was read from the disk")
+	if preloaded < pipelines/2 {
+		t.Errorf("preloading was on for %d of %d pipelines", preloaded, pipelines)
 	}
 }
 
@@ -98,7 +102,7 @@ func TestMetadataSavesThePreload(t *testing.T) {
 	j := b.Executor.NewJoint()
 	for line, want := range map[string]command.Verdict{
 		"EXISTS k0": command.Added, "DEL k0": command.Added, "SET k0 v": command.Added, "SET k0 v NX": command.Added,
-		"SET k0 v GET": command.OnDisk, "STRLEN k0": command.OnDisk,
+		"SET k0 v GET": command.OnDisk, "STRLEN k0": command.OnDisk, "SET k0 v IFEQ w": command.OnDisk, "DELEX k0 IFEQ w": command.OnDisk,
 	} {
 		if !j.Begin() {
 			t.Fatal("the node doesn't serve")

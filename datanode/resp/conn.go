@@ -53,7 +53,7 @@ type conn struct {
 	hup             atomic.Bool      // Epoll has reported that the client closed the connection or its sending side.
 	shrinkRequested atomic.Bool      // The server's periodic check has asked the connection to shrink its buffers.
 	preloading      []redcon.Command // Commands that were read, and wait for their rows to be read from the disk.
-	coldBatches     int              // Number of consecutive batches that waited for the disk although they were preloaded.
+	coldScore       int              // Grows with each batch that waits for the disk, and shrinks with each other batch.
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 
 	in     socketReader

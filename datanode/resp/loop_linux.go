@@ -32,9 +32,6 @@ const (
 	stallAfter = 500 * time.Microsecond
 	// yieldEvery is the number of iterations after which a worker lets other goroutines run.
 	yieldEvery = 8
-	// After coldBatchesMax consecutive batches that waited for the disk, a connection gets its own goroutine. A single such
-	// batch may just have been preempted.
-	coldBatchesMax = 3
 	// sparesMax is the number of idle workers that are kept for reuse. Under load, extra workers start and end all the
 	// time, and a new one would have to grow all its buffers again.
 	sparesMax = 4

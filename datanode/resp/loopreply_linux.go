@@ -86,10 +86,7 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if c.coldBatches++; !r.cold {
-		c.coldBatches = 0
-	}
-	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.coldBatches >= coldBatchesMax || len(r.rest) > 0 {
+	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.oftenCold(r.cold) || len(r.rest) > 0 {
 		out.Skip(n)
 		c.unpark(r.rest)
 		return
@@ -103,4 +100,19 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 		p.Release()
 	}
 	l.unclaim(c)
+}
+
+// oftenCold records whether a batch has waited for the disk, and reports whether enough recent batches have that the
+// connection should get its own goroutine. A single slow batch may just have been preempted.
+func (c *conn) oftenCold(cold bool) bool {
+	const perBatch, limit = 8, 3 * 8 // Three cold batches in a row, or more than one in nine for longer.
+	if !cold {
+		c.coldScore = max(c.coldScore-1, 0)
+		return false
+	}
+	if c.coldScore += perBatch; c.coldScore < limit {
+		return false
+	}
+	c.coldScore = 0
+	return true
 }

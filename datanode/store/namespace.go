@@ -44,7 +44,7 @@ type Namespace struct {
 	hugeSlot            chan struct{} // Semaphore for the one transaction that may hold the most memory.
 	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
-	preloadHits         atomic.Int64  // Rows that Preloads have found in memory since the namespace last had to read one.
+	preloadWaste        preloadWaste
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.
 	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine

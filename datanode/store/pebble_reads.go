@@ -15,12 +15,21 @@ import (
 // tuneEvery is the interval at which the read mode and the use of filters are adapted to the size of the data.
 const tuneEvery = 5 * time.Second
 
+// slowReadTime is the duration above which a read is assumed to have gone to the disk, if any recent read has. Reads of
+// cached blocks are faster.
+const slowReadTime = 50 * time.Microsecond
+
 // pebbleReads is the state of the point reads that go to Pebble.
 type pebbleReads struct {
 	files     *diskread.Reader
 	pool      loaderPool
 	preloaded preloadedRows
 	bottom    bottomFilters
+}
+
+// waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk.
+func (r *pebbleReads) waitedSince(began time.Time) bool {
+	return time.Since(began) > slowReadTime && r.files.Active()
 }
 
 // readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.
@@ -32,7 +41,6 @@ func (s *Store) readPebble(key []byte, f func(value []byte)) {
 		return
 	}
 	value, closer, err := s.db.Get(key)
-	s.reads.files.CountLookup()
 	if s.reads.bottom.record(key, err == nil); errors.Is(err, pebble.ErrNotFound) {
 		return
 	}
@@ -55,7 +63,6 @@ func (s *Store) newPointIterator() *pebble.Iterator {
 // seekRow is like readPebble, but uses an iterator, which is faster for several rows.
 func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
 	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
-	s.reads.files.CountLookup()
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
 	}

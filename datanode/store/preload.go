@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"runtime/debug"
 	"sync"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -36,9 +37,6 @@ const (
 	// preloadMemberMax is the average size of a collection's members above which they aren't preloaded. Pebble reads a
 	// whole value at once, outside the memory budget, and a member has no size limit.
 	preloadMemberMax = 256 << 10
-	// preloadHitsMax is the number of consecutive rows in memory after which a namespace's commands are no longer preloaded.
-	// The lookups would cost a cached pipeline a third of its rate. The next transaction that reads Pebble ends this.
-	preloadHitsMax = 4096
 	// requestKeyBytesMax limits the memory of the keys in one Preload. The memory budget doesn't count this little.
 	requestKeyBytesMax = 64 << 10
 	// requestValueBytesMax is the size of the values after which the rest of a Preload is skipped. They would otherwise
@@ -49,19 +47,6 @@ const (
 	// The approximate memory of a key in a Preload and of a row in the table, without the bytes of the key and the value.
 	requestKeyOverhead, tableRowOverhead = 32, 96
 )
-
-// WantsPreload reports whether a Preload is worth its lookups: reads often wait for the disk, and the namespace has
-// recently needed a row that wasn't in memory.
-func (n *Namespace) WantsPreload() bool {
-	return n.store.reads.files.Busy() && n.preloadHits.Load() < preloadHitsMax
-}
-
-// noteMiss records that the namespace needs a row from Pebble.
-func (n *Namespace) noteMiss() {
-	if n.preloadHits.Load() != 0 {
-		n.preloadHits.Store(0)
-	}
-}
 
 // Preload collects the rows that a transaction will need and that aren't in memory, and reads them in parallel. Call
 // Reset, then Key and Member, then Start or Wait. It is not safe for concurrent use.
@@ -78,10 +63,8 @@ type Preload struct {
 
 // Reset empties the Preload, and binds it to a namespace, which may be nil.
 func (p *Preload) Reset(ns *Namespace) {
-	if len(p.missing) > 0 {
-		p.ns.noteMiss()
-	} else if p.checked > 0 {
-		p.ns.preloadHits.Add(p.checked)
+	if p.checked > 0 {
+		p.ns.preloadWaste.add(p.checked * wastePerCheck)
 	}
 	p.ns, p.missing, p.bytes, p.checked = ns, nil, 0, 0
 }
@@ -185,7 +168,8 @@ func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) 
 }
 
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
-func (s *Store) preloadRow(key []byte) (size int) {
+func (n *Namespace) preloadRow(key []byte) (size int) {
+	s, began := n.store, time.Now()
 	row := preloadedRow{state: rowAbsent, flushes: s.buffers.load().flushes()}
 	defer func() {
 		if failure := recover(); failure != nil {
@@ -194,6 +178,7 @@ func (s *Store) preloadRow(key []byte) (size int) {
 				s.opts.Logger.Error("preloading a row panicked", "panic", failure, "stack", string(debug.Stack()))
 			}
 		}
+		n.preloadWaste.addLookup(s.reads.waitedSince(began))
 		s.reads.preloaded.put(key, row)
 	}()
 	s.readPebble(key, func(value []byte) {

@@ -76,7 +76,7 @@ func (p *loaderPool) load() {
 		r, key := p.take()
 		if r.bytes < requestValueBytesMax && !r.queue.ns.store.Awaited() {
 			p.mu.Unlock()
-			size := r.queue.ns.store.preloadRow(key)
+			size := r.queue.ns.preloadRow(key)
 			p.mu.Lock()
 			r.bytes += size
 		}

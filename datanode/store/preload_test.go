@@ -124,7 +124,7 @@ func TestPreloadsAreServedRoundRobin(t *testing.T) {
 	release()
 }
 
-// A large value is read once, and doesn't push other rows out of the table. A Preload holds a bounded number of keys.
+// A large value is preloaded once, and doesn't push other rows out of the table. A Preload holds a bounded number of keys.
 func TestPreloadMemoryIsBounded(t *testing.T) {
 	const keys = 100
 	large := strings.Repeat("v", 200<<10)
@@ -153,18 +153,26 @@ func TestPreloadMemoryIsBounded(t *testing.T) {
 	}
 }
 
-// A tenant whose rows are all in memory doesn't pay for preloading, until it misses one.
+// A tenant whose rows are in memory or in the block cache stops preloading until it waits for the disk. Other tenants aren't affected.
 func TestCachedTenantIsNotPreloaded(t *testing.T) {
-	s, _ := openCold(t, 2)
-	preloadOf(s, tenant, 0, 1).Wait()
-	for range 5000 {
-		preloadOf(s, tenant, 0, 1).Reset(nil)
-	}
-	if s.Namespace(tenant).WantsPreload() || !s.Namespace(otherTenant).WantsPreload() {
-		t.Error("only the tenant with cached rows should have stopped preloading")
-	}
-	if getCold(s, 1); !s.Namespace(tenant).WantsPreload() {
-		t.Error("preloading hasn't resumed after a miss")
+	s, _ := openCold(t, 3)
+	ns := s.Namespace(tenant)
+	for i, cached := range []func(){
+		func() { preloadOf(s, tenant, 3, 4).Reset(nil) },
+		func() { getCold(s, 1000) }, // Only Pebble knows that the key doesn't exist.
+	} {
+		eventually(t, "preloading stops", func() bool {
+			for range 10_000 {
+				cached()
+			}
+			return !ns.WantsPreload()
+		})
+		if !s.Namespace(otherTenant).WantsPreload() {
+			t.Error("the other tenant has stopped preloading too")
+		}
+		if getCold(s, i); !ns.WantsPreload() {
+			t.Error("preloading hasn't resumed after a wait for the disk")
+		}
 	}
 }
 

@@ -364,7 +364,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 
 // preloadDue reads the keys that are about to be deleted, so that their locks aren't held during one disk read after another.
 func (s *Store) preloadDue(db DB, list []dueRow) {
-	if !s.reads.files.Busy() {
+	if !db.ks.ns.WantsPreload() {
 		return
 	}
 	in := s.Enter()

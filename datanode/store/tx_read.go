@@ -9,10 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// slowReadTime is the duration above which a read is assumed to have gone to the disk, if any recent read has. Reads of
-// cached blocks are faster.
-const slowReadTime = 50 * time.Microsecond
-
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
 	buffers     writeBuffers     // The write buffers for point reads. They are pinned before Pebble is read.
@@ -198,8 +194,8 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 		}
 		return value, exists
 	}
-	tx.ns.noteMiss()
-	defer tx.endRead(tx.beginRead())
+	began := tx.beginRead()
+	defer func() { tx.ns.preloadWaste.addLookup(tx.endRead(began)) }()
 	if tx.reader.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		tx.store.readPebble(key, found)
 		return value, exists
@@ -220,12 +216,13 @@ func (tx *Tx) beginRead() time.Time {
 	return time.Now()
 }
 
-// endRead counts a read as slow, and calls TxOptions.Waits, if the read has probably waited for the disk.
-func (tx *Tx) endRead(began time.Time) {
-	if time.Since(began) > slowReadTime && tx.store.reads.files.Active() {
+// endRead reports whether a read has probably waited for the disk. If so, it counts the read and calls TxOptions.Waits.
+func (tx *Tx) endRead(began time.Time) (waited bool) {
+	if waited = tx.store.reads.waitedSince(began); waited {
 		tx.reader.slowReads++
 		tx.opts.beforeWait()
 	}
+	return waited
 }
 
 // close releases the iterators and write buffers that the transaction's reads have pinned.

@@ -22,7 +22,7 @@ type SlowDisk struct {
 }
 
 // OpenCold returns a store on a SlowDisk that has the rows that fill has written, and has cached none of them. It has no key
-// filter, and its row cache holds only a few rows. Its clock is frozen, so the disk always counts as busy, and its sweeper is paused.
+// filter, and its row cache holds only a few rows. Its clock is frozen, so the disk always counts as active, and its sweeper is paused.
 func OpenCold(tb testing.TB, fill func(*store.Store)) (*store.Store, *SlowDisk) {
 	tb.Helper()
 	disk, now := &SlowDisk{FS: vfs.NewMem()}, time.Now()

@@ -29,9 +29,6 @@ const (
 	slowRead = 100 * time.Microsecond
 	// activeFor is how long Active stays true after a read has waited for the disk.
 	activeFor = time.Second
-	// A Reader is busy while at least one in lookupsPerWait lookups waits for the disk. Each wait adds that much credit, up
-	// to about creditMax, and each lookup uses one.
-	lookupsPerWait, creditMax = 16, 512
 )
 
 // Reader reads the files that Wrap returns. It is safe for concurrent use.
@@ -43,7 +40,6 @@ type Reader struct {
 
 	wantDirect  atomic.Bool
 	waits       atomic.Uint64
-	credit      atomic.Int64
 	activeUntil atomic.Int64 // In nanoseconds since started, or 0 once that time has passed.
 	direct      directReader
 }
@@ -78,22 +74,9 @@ func (r *Reader) Active() bool {
 	return int64(r.now().Sub(r.started)) < until || !r.activeUntil.CompareAndSwap(until, 0)
 }
 
-// Busy is like Active, but is false if nearly all recent lookups were answered from some cache.
-func (r *Reader) Busy() bool { return r.credit.Load() > 0 && r.Active() }
-
-// CountLookup records a finished lookup of one row, which may or may not have read a file.
-func (r *Reader) CountLookup() {
-	if r.credit.Load() > 0 {
-		r.credit.Add(-1)
-	}
-}
-
 // noteWait records a read that waits for the disk, or has just waited.
 func (r *Reader) noteWait() {
 	r.waits.Add(1)
-	if r.credit.Load() < creditMax {
-		r.credit.Add(lookupsPerWait)
-	}
 	r.activeUntil.Store(int64(r.now().Sub(r.started) + activeFor))
 }
 

@@ -156,21 +156,6 @@ func TestActiveFollowsWaits(t *testing.T) {
 	}
 }
 
-// A rare wait among many lookups leaves the Reader active, but not busy.
-func TestLookupsEndBusy(t *testing.T) {
-	f := newFixture(t)
-	f.noteWait()
-	for i := range lookupsPerWait {
-		if !f.Busy() {
-			t.Fatalf("not busy after %d lookups", i)
-		}
-		f.CountLookup()
-	}
-	if f.Busy() || !f.Active() {
-		t.Errorf("busy is %v, and active is %v", f.Busy(), f.Active())
-	}
-}
-
 // The kernel doesn't read ahead for a direct file, so Prefetch must save a scan's reads.
 func TestDirectPrefetch(t *testing.T) {
 	f := newFixture(t)
