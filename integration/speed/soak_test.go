@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,22 +21,24 @@ import (
 
 var (
 	soakFor      = flag.Duration("soak", 0, "how long TestSoak runs; a key lives for a sixth of it")
-	soakMultiple = flag.Int("soak.multiple", 10, "size of the soak's live keys and values, in times of -speed.memory")
+	soakMultiple = flag.Int("soak.multiple", 10, "size of the soak's live keys and values, as a multiple of -speed.memory")
 )
 
 const (
 	soakLifetimes = 6  // Number of key lifetimes in a soak.
 	soakSamples   = 24 // Number of lines in its table.
 	soakPipeline  = 16
-	// soakGrowthMax bounds the keys and the disk use in the last third of a soak, in times of those in its middle third.
+	// soakGrowthMax bounds the disk use and the compaction debt in the last third of a soak, as a multiple of those in its middle third.
 	soakGrowthMax = 1.25
+	// soakKeysMax bounds the stored keys, which include expired keys that are not yet deleted, as a multiple of the live keys.
+	soakKeysMax = 1.1
 )
 
 // TestSoak inserts keys in the order of their names at a fixed rate, and each key expires after the same time. Meanwhile other clients read
 // and overwrite random live keys as fast as they can. The oldest end of the keyspace so turns into tombstones, and the newest end grows.
 //
-// The test fails if a command fails or times out, a live key is missing or wrong, the process exceeds its memory, or the keys or the disk use
-// keep growing. The rates are printed, and not asserted.
+// The test fails if a command fails or times out, a live key is missing or wrong, the process exceeds its memory, expired keys pile up, or the disk
+// use or the compaction debt keeps growing. The rates are printed, and not asserted.
 func TestSoak(t *testing.T) {
 	if *soakFor == 0 {
 		t.Skip("needs -soak: it runs for that long")
@@ -58,7 +61,7 @@ func TestSoak(t *testing.T) {
 		})
 	}
 
-	var keys, disk, rates []float64
+	var keys, disk, debt, rates []float64
 	var inserted, mixed int64
 	interval := *soakFor / soakSamples
 	t.Log("minute      keys  inserts/s  others/s  slowest ms  memory MiB  data MiB  log MiB  debt MiB  L0 sublevels")
@@ -69,26 +72,31 @@ func TestSoak(t *testing.T) {
 		newInserts, newMixed := s.inserted.Load()-inserted, s.mixed.Load()-mixed
 		inserted, mixed = inserted+newInserts, mixed+newMixed
 		keys, disk, rates = append(keys, metricValue(t, text, "atoll_store_keys")), append(disk, data+log), append(rates, float64(newMixed)/interval.Seconds())
+		debt = append(debt, metricValue(t, text, "atoll_pebble_compaction_debt_bytes")/(1<<20))
 		t.Logf("%6.1f %9.0f %10.0f %9.0f %11d %11d %9.0f %8.0f %9.0f %13.0f", time.Since(s.began).Minutes(), keys[len(keys)-1],
 			float64(newInserts)/interval.Seconds(), rates[len(rates)-1], s.slowestMS.Swap(0), server.count("status", "VmRSS:")>>10, data, log,
-			metricValue(t, text, "atoll_pebble_compaction_debt_bytes")/(1<<20), metricValue(t, text, "atoll_pebble_l0_sublevels"))
+			debt[len(debt)-1], metricValue(t, text, "atoll_pebble_l0_sublevels"))
 		if len(keys) == soakSamples {
-			checkSoak(t, server, keys, disk, rates)
+			if most := slices.Max(keys); most > soakKeysMax*float64(s.live) {
+				t.Errorf("up to %.0f keys were stored, of which %d were live", most, s.live)
+			}
+			checkSoak(t, server, disk, debt, rates)
 			return
 		}
 	}
 }
 
 // checkSoak compares the last third of a soak's samples with the middle third.
-func checkSoak(t *testing.T, server *container, keys, disk, rates []float64) {
-	growth := func(samples []float64) float64 {
+func checkSoak(t *testing.T, server *container, disk, debt, rates []float64) {
+	// growth doesn't divide by less than least, because small figures vary too much for a ratio.
+	growth := func(samples []float64, least float64) float64 {
 		const third = soakSamples / 3
-		return median(samples[2*third:]) / median(samples[third:2*third])
+		return median(samples[2*third:]) / max(median(samples[third:2*third]), least)
 	}
-	keysGrowth, diskGrowth, peak := growth(keys), growth(disk), server.count("status", "VmHWM:")>>10
-	t.Logf("the last third, in times of the middle one: keys %.2f, disk use %.2f, rate %.2f; peak memory %d MiB", keysGrowth, diskGrowth, growth(rates), peak)
-	if max(keysGrowth, diskGrowth) > soakGrowthMax {
-		t.Errorf("the keys or the disk use have grown more than %.2f times", soakGrowthMax)
+	diskGrowth, debtGrowth, peak := growth(disk, 1), growth(debt, slices.Max(disk)/4), server.count("status", "VmHWM:")>>10
+	t.Logf("the last third as a multiple of the middle one: disk use %.2f, debt %.2f, rate %.2f; peak memory %d MiB", diskGrowth, debtGrowth, growth(rates, 1), peak)
+	if max(diskGrowth, debtGrowth) > soakGrowthMax {
+		t.Errorf("the disk use or the compaction debt has grown more than %.2f times", soakGrowthMax)
 	}
 	if peak > int64(*speedMemory) {
 		t.Errorf("the process has taken more than %d MiB", *speedMemory)

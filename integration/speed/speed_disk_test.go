@@ -85,7 +85,7 @@ func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
 	b.compareNeighbour(atoll, p)
 
 	warm("zipf", 20)
-	steady := b.compare(atoll, "zipf", append(kvrocks, diskRival{"redis-server", redis, "0.6"})...)
+	steady := b.compare(atoll, "zipf", append(kvrocks, diskRival{fmt.Sprintf("redis-server, %d keys", redis.keys), redis, "0.6"})...)
 	peak := server.count("status", "VmHWM:")
 	server.restart()
 	atoll.pid = server.pid
@@ -158,7 +158,8 @@ func (b *diskBench) fill(to diskTarget) {
 	b.t.Logf("filled %s with %d keys at %.0f a second", to.addr, to.keys, r.rate)
 }
 
-// compare alternates between Atoll and its rivals, prints a line for each rival, and returns Atoll's rate.
+// compare alternates between Atoll and its rivals, prints a line for each rival, and returns Atoll's rate. Each run starts on an idle server,
+// so the rates of writes are those of a burst.
 func (b *diskBench) compare(atoll diskTarget, workload string, rivals ...diskRival) float64 {
 	var ours []diskRun
 	theirs := make([][]diskRun, len(rivals))
