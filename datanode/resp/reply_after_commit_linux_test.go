@@ -33,7 +33,7 @@ func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	s, l := new(commitWaiter), new(loop)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.BWriteSecret} {
 		get := redcon.Command{Raw: []byte("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"), Args: [][]byte{[]byte("GET"), []byte("k")}}
-		if !j.Add(b.Session(t, secret), []redcon.Command{get}) {
+		if j.Offer(b.Session(t, secret), []redcon.Command{get}) != command.Added {
 			t.Fatal("GET doesn't join")
 		}
 	}
