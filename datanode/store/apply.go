@@ -91,11 +91,9 @@ func (s *Store) applyDelta(d *replog.Delta) {
 		s.removed.bytes.Add(-d.Bytes)
 		ks.removed.Add(-d.Bytes)
 	} else if ks.ns.tracker.Load() != nil {
-		// A full cache writes as much as it evicts, and ordinary flushes and compactions then free the space. Counting
-		// its deletions would make every tenant's write buffer flush early.
-		refilled := min(d.Bytes, ks.removed.Load())
-		ks.removed.Add(-refilled)
-		s.removed.bytes.Add(-min(refilled, max(s.removed.bytes.Load(), 0)))
+		// A full cache writes as much as it evicts, so its writes cause a flush soon enough. Counting its deletions
+		// would make every tenant's write buffer flush early.
+		s.removed.bytes.Add(-min(d.Bytes, max(s.removed.bytes.Load(), 0)))
 	}
 	ks.expires.Add(d.Expires)
 	ks.timed.Add(d.Timed)

@@ -172,7 +172,8 @@ func (s *Store) compactEdges(ctx context.Context, r *removal) error {
 
 // compactEmptied compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
 // cache expired. Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
-// in L0 until more writes arrive. A keyspace qualifies only if the compaction frees at least as much as it rewrites.
+// in L0 until later writes overlap it, which they never do if keys increase over time. A keyspace qualifies once as
+// many bytes were deleted as are left, so these compactions write no more than the deleted rows once took.
 func (s *Store) compactEmptied(ctx context.Context) error {
 	m := s.db.Metrics()
 	least := int64(s.opts.WriteBufferBytes / flushShare)

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/internal/evict"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -60,6 +61,23 @@ func TestRemovedRowsGiveSpaceBack(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A cache whose keys increase over time deletes old rows that no later sstable overlaps. Their space is freed although new writes have
+// replaced the deleted bytes.
+func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
+	const live, turnovers, valueBytes = 256, 12, 4 << 10
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.WriteBufferBytes = 256 << 10
+	s := storetest.OpenWith(t, o)
+	s.Namespace(tenant).Track(evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0))
+	for i := range live * turnovers {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), name(i)) })
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i+live), str(noise(rng, valueBytes))) })
+	}
+	eventually(t, "the space", func() bool { return s.DiskBytes(tenant) < 3*live*valueBytes })
 }
 
 func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {
