@@ -82,7 +82,10 @@ func testSpeedOnDisk(t *testing.T, image string, keys int, redis diskTarget) {
 	b.compare(atoll, "get", append(kvrocks, diskRival{"floor server", diskTarget{addr: floor, keys: keys}, "0.5"})...)
 	stop()
 	b.compareMGET(atoll)
-	b.compareNeighbour(atoll, p)
+	b.compareNeighbour(atoll, "another tenant", dialTenant(t, p, p.CreateNamespace("neighbour")))
+	apart, err := cluster.DialRaw(redis.addr) // It shares only the processors with the load, so it is the floor for another tenant.
+	cluster.Must(t, err)
+	b.compareNeighbour(atoll, "a separate redis-server", apart)
 
 	warm("zipf", 20)
 	steady := b.compare(atoll, "zipf", append(kvrocks, diskRival{fmt.Sprintf("redis-server, %d keys", redis.keys), redis, "0.6"})...)
@@ -213,13 +216,13 @@ func medianOf(runs []diskRun, field func(diskRun) float64) float64 {
 	return median(values)
 }
 
-// compareNeighbour measures another tenant's GET of one cached key: alone, beside GETs from the disk, and beside GETs of cached keys at the
+// compareNeighbour measures a neighbour's GET of one cached key: alone, beside GETs from the disk, and beside GETs of cached keys at the
 // same rate.
-func (b *diskBench) compareNeighbour(atoll diskTarget, p *cluster.Process) {
-	conn := dialTenant(b.t, p, p.CreateNamespace("neighbour"))
+func (b *diskBench) compareNeighbour(atoll diskTarget, name string, conn *cluster.RawClient) {
 	defer conn.Close()
 	expectReply(b.t, conn, "SET", "k", "v")
 	beside := func(load func()) []time.Duration {
+		cluster.Must(b.t, conn.Conn.SetDeadline(time.Now().Add(*speedRun+time.Minute)))
 		var done atomic.Bool
 		var loading sync.WaitGroup
 		defer loading.Wait()
@@ -239,7 +242,7 @@ func (b *diskBench) compareNeighbour(atoll diskTarget, p *cluster.Process) {
 		b.send(cachedKeys, "get", "--requests", "50000")
 		cached = append(cached, beside(func() { b.send(cachedKeys, "get", "--rate", strconv.Itoa(int(rate))) }))
 	}
-	b.printNeighbour("a neighbour's p99, us", idle, cold, cached, slices.Clone)
+	b.printNeighbour(name+": p99, us", idle, cold, cached, slices.Clone)
 	b.printNeighbour("the same with omitted requests", idle, cold, cached, withOmitted)
 }
 
