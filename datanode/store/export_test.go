@@ -303,6 +303,13 @@ func (s *Store) TakePreloads(n int) (queues []string) {
 	return queues
 }
 
+// LoadersClosed reports whether Close has told the loaders to end.
+func (s *Store) LoadersClosed() bool {
+	s.reads.pool.mu.Lock()
+	defer s.reads.pool.mu.Unlock()
+	return s.reads.pool.closed
+}
+
 // ForSweeper makes the Preload use the sweeper's queue.
 func (p *Preload) ForSweeper() *Preload {
 	p.sweeper = true

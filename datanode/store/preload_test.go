@@ -200,8 +200,10 @@ func TestCloseEndsPreloads(t *testing.T) {
 	for i := range keys {
 		preloadOf(s, tenant, i, i+1).Start(func() { finished.Add(1) })
 	}
+	eventually(t, "all loaders are busy", func() bool { return disk.Waiting.Load() == store.LoadersMax })
 	closed := make(chan error)
-	go func() { closed <- s.Close() }()
+	go func() { closed <- s.CloseUnflushed() }() // A flush would wait for the disk first.
+	eventually(t, "Close waits for the loaders", s.LoadersClosed)
 	release()
 	if err := <-closed; err != nil || finished.Load() != keys {
 		t.Errorf("%d of %d preloads have ended: %v", finished.Load(), keys, err)
