@@ -15,8 +15,8 @@ import (
 // tuneEvery is the interval at which the read mode and the use of filters are adapted to the size of the data.
 const tuneEvery = 5 * time.Second
 
-// slowReadTime is the duration above which a read is assumed to have gone to the disk, if any recent read has. Reads of
-// cached blocks are faster.
+// slowReadTime is the duration above which a read is assumed to have gone to the disk, if any read has meanwhile. Reads
+// of cached blocks are faster.
 const slowReadTime = 50 * time.Microsecond
 
 // pebbleReads is the state of the point reads that go to Pebble.
@@ -27,9 +27,17 @@ type pebbleReads struct {
 	bottom    bottomFilters
 }
 
+// readStart is the state at the beginning of a read of Pebble.
+type readStart struct {
+	time  time.Time
+	waits uint64 // Number of file reads that had waited for the disk.
+}
+
+func (r *pebbleReads) start() readStart { return readStart{time.Now(), r.files.Waits()} }
+
 // waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk.
-func (r *pebbleReads) waitedSince(began time.Time) bool {
-	return time.Since(began) > slowReadTime && r.files.Active()
+func (r *pebbleReads) waitedSince(began readStart) bool {
+	return r.files.Waits() != began.waits && time.Since(began.time) > slowReadTime
 }
 
 // readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"runtime/debug"
 	"sync"
-	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -169,7 +168,7 @@ func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) 
 
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
 func (n *Namespace) preloadRow(key []byte) (size int) {
-	s, began := n.store, time.Now()
+	s, began := n.store, n.store.reads.start()
 	row := preloadedRow{state: rowAbsent, flushes: s.buffers.load().flushes()}
 	defer func() {
 		if failure := recover(); failure != nil {

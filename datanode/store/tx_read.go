@@ -1,8 +1,6 @@
 package store
 
 import (
-	"time"
-
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
@@ -209,15 +207,15 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 
 // beginRead must be called before a read of Pebble, and its result passed to endRead. It calls TxOptions.Waits if the read is
 // likely to wait for the disk.
-func (tx *Tx) beginRead() time.Time {
+func (tx *Tx) beginRead() readStart {
 	if tx.store.reads.files.Active() {
 		tx.opts.beforeWait()
 	}
-	return time.Now()
+	return tx.store.reads.start()
 }
 
 // endRead reports whether a read has probably waited for the disk. If so, it counts the read and calls TxOptions.Waits.
-func (tx *Tx) endRead(began time.Time) (waited bool) {
+func (tx *Tx) endRead(began readStart) (waited bool) {
 	if waited = tx.store.reads.waitedSince(began); waited {
 		tx.reader.slowReads++
 		tx.opts.beforeWait()
