@@ -90,10 +90,13 @@ func (s *Store) applyDelta(d *replog.Delta) {
 	if d.Bytes < 0 {
 		s.removed.bytes.Add(-d.Bytes)
 		ks.removed.Add(-d.Bytes)
+		ks.unreplaced -= d.Bytes
 	} else if ks.ns.tracker.Load() != nil {
 		// A full cache writes as much as it evicts, so its writes cause a flush soon enough. Counting its deletions
 		// would make every tenant's write buffer flush early.
-		s.removed.bytes.Add(-min(d.Bytes, max(s.removed.bytes.Load(), 0)))
+		replaced := min(d.Bytes, ks.unreplaced)
+		ks.unreplaced -= replaced
+		s.removed.bytes.Add(-min(replaced, max(s.removed.bytes.Load(), 0)))
 	}
 	ks.expires.Add(d.Expires)
 	ks.timed.Add(d.Timed)

@@ -68,6 +68,7 @@ func (s *Store) queuePurge(id uint64) {
 func (s *Store) reclaimLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
+	var compacting atomic.Bool
 	for {
 		select {
 		case <-ctx.Done():
@@ -76,16 +77,26 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 		case <-tick.C:
 		}
 		err := s.reclaim(ctx)
-		if err == nil {
-			err = s.compactEmptied(ctx)
+		// The compaction of a large keyspace takes minutes, and other tenants' flushes and purges must not wait for it.
+		// It starts after reclaim, which has flushed its tombstones.
+		if err == nil && compacting.CompareAndSwap(false, true) {
+			s.life.workers.Go(func() {
+				defer compacting.Store(false)
+				s.backOffReclaim(ctx, s.compactEmptied(ctx))
+			})
 		}
 		if err == nil {
 			err = s.compactL0Chain(ctx)
 		}
-		if err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("reclaim the space of deleted rows", "err", err, "retry_in", sweepRetryDelay)
-			retry.Sleep(ctx, sweepRetryDelay)
-		}
+		s.backOffReclaim(ctx, err)
+	}
+}
+
+// backOffReclaim logs err, if there is one, and waits before the next attempt.
+func (s *Store) backOffReclaim(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
+		s.opts.Logger.Error("reclaim the space of deleted rows", "err", err, "retry_in", sweepRetryDelay)
+		retry.Sleep(ctx, sweepRetryDelay)
 	}
 }
 
@@ -173,7 +184,7 @@ func (s *Store) compactEdges(ctx context.Context, r *removal) error {
 // compactEmptied compacts the keyspaces in which most rows were deleted one by one, for example because the keys of a
 // cache expired. Pebble schedules L0 compactions only by the number of sstables, so an sstable of tombstones would stay
 // in L0 until later writes overlap it, which they never do if keys increase over time. A keyspace qualifies once as
-// many bytes were deleted as are left, so these compactions write no more than the deleted rows once took.
+// many bytes were deleted as are left, so a full cache is compacted at most once per turnover.
 func (s *Store) compactEmptied(ctx context.Context) error {
 	m := s.db.Metrics()
 	least := int64(s.opts.WriteBufferBytes / flushShare)

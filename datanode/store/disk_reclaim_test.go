@@ -3,6 +3,7 @@ package store_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/internal/evict"
@@ -78,6 +79,65 @@ func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
 		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i+live), str(noise(rng, valueBytes))) })
 	}
 	eventually(t, "the space", func() bool { return s.DiskBytes(tenant) < 3*live*valueBytes })
+}
+
+// A cache's writes cancel only its own deletions. Another tenant's deletions are flushed, and their space can then be freed.
+func TestGrowingCacheDoesNotCancelOthersDeletions(t *testing.T) {
+	const keys = 100
+	name, value := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }, str(strings.Repeat("v", 1000))
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.WriteBufferBytes = 256 << 10
+	s := storetest.OpenWith(t, o)
+	s.Namespace(otherTenant).Track(evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0))
+	for i := range keys {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), value) })
+	}
+	if err := s.FlushBuffers(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	before := s.FlushedIndex()
+	for i := range keys {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), name(i)) })
+		write(t, s, otherTenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), value) })
+	}
+	eventually(t, "a flush", func() bool { return s.FlushedIndex() > before })
+}
+
+// heldCompactionsFS makes compactions wait until release is closed.
+type heldCompactionsFS struct {
+	vfs.FS
+	release chan struct{}
+}
+
+func (fs heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	if category == "pebble-compaction" {
+		<-fs.release
+	}
+	return fs.FS.Create(name, category)
+}
+
+// The compaction of a large keyspace takes minutes. The deletion of another namespace completes meanwhile.
+func TestKeyspaceCompactionDoesNotDelayPurges(t *testing.T) {
+	const keys = 200
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
+	fs := heldCompactionsFS{vfs.NewMem(), make(chan struct{})}
+	defer close(fs.release)
+	o := storetest.Options(t, fs, "data")
+	o.WriteBufferBytes = 256 << 10
+	s := storetest.OpenWith(t, o)
+	for i := range keys {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), str(noise(rng, 1000))) })
+	}
+	if err := s.FlushBuffers(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	write(t, s, tenant, func(tx *store.Tx) { removeKeys(tx, keys*3/4, name) })
+	eventually(t, "the start of the compaction", func() bool { return s.UncompactedDeletions(tenant, 0) == 0 })
+	if err := s.PurgeNamespace(otherTenant, 0); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "the purge", func() bool { return len(s.Purged()) == 1 })
 }
 
 func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {

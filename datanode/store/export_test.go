@@ -371,6 +371,14 @@ func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx)
 // RetireLog deletes old log segments, which the store otherwise does every second.
 func (s *Store) RetireLog() error { return s.retireLog() }
 
+// FlushedIndex returns the index of the last log entry that is in Pebble.
+func (s *Store) FlushedIndex() uint64 { return s.flusher.position.Load().Index }
+
+// UncompactedDeletions returns the bytes that were deleted from a database since compactEmptied last started on it.
+func (s *Store) UncompactedDeletions(ns uint64, db int) int64 {
+	return s.Namespace(ns).database(db).removed.Load()
+}
+
 // BlockFlushes blocks flushes until release is called.
 func (s *Store) BlockFlushes() (release func()) {
 	s.flusher.sem <- struct{}{}
