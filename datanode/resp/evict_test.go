@@ -58,13 +58,13 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 		handle.Release()
 	})
 	defer end()
-	before := live()
-	for range sizetest.Pick(t, 8, 30) {
+	before, m, lingers := live(), &r.server.memory, false
+	// The connections are equally large, so an eviction may pick the one that is still reading instead of one that waits.
+	for i := 0; i < sizetest.Pick(t, 8, 30) || !lingers && i < 100; i++ {
 		c := r.as(t, commandtest.AWriteSecret)
 		s := r.conn(c)
 		// The connection may be evicted during this write.
 		_, _ = fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size))
-		m := &r.server.memory
 		until(t, "end or start of the command", func() bool {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -74,9 +74,9 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 		if sum := m.total + m.lingering; sum > bound+size {
 			t.Errorf("%d bytes are held, %d by those that were cut", sum, m.lingering)
 		}
+		lingers = m.lingering > 0
 		m.mu.Unlock()
 	}
-	m := &r.server.memory
 	m.mu.Lock()
 	if m.lingering < size/2 {
 		t.Errorf("%d bytes are held by connections that were cut and wait for the lock", m.lingering)
