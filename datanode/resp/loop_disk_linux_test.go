@@ -120,3 +120,26 @@ func TestConnectionEndsDuringPreload(t *testing.T) {
 		t.Errorf("during the shutdown, got %.60q", got)
 	}
 }
+
+// Each letter is a batch: c has waited for the disk, and w hasn't.
+func TestConnectionLeavesLoopAfterFrequentColdBatches(t *testing.T) {
+	for batches, want := range map[string]int{
+		"cc":                             0,
+		"ccc":                            1,
+		"ccccc":                          1,
+		"cwcwcwc":                        1,
+		strings.Repeat("cwwwwwww", 20):   1,
+		strings.Repeat("cwwwwwwww", 100): 0,
+		strings.Repeat("w", 100) + "ccc": 1,
+	} {
+		c, left := new(conn), 0
+		for _, batch := range batches {
+			if c.recordCold(batch == 'c') {
+				left++
+			}
+		}
+		if left != want {
+			t.Errorf("%s: the connection has left %d times, want %d", batches, left, want)
+		}
+	}
+}

@@ -86,7 +86,7 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.session.Touch(now)
 	out, n := c.session.Out, max(n, 0)
-	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.oftenCold(r.cold) || len(r.rest) > 0 {
+	if closing, _ := c.session.Closing(); n < out.Len() || closing || c.recordCold(r.cold) || len(r.rest) > 0 {
 		out.Skip(n)
 		c.unpark(r.rest)
 		return
@@ -102,9 +102,9 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	l.unclaim(c)
 }
 
-// oftenCold records whether a batch has waited for the disk, and reports whether enough recent batches have that the
+// recordCold records whether a batch has waited for the disk, and reports whether enough recent batches have that the
 // connection should get its own goroutine. A single slow batch may just have been preempted.
-func (c *conn) oftenCold(cold bool) bool {
+func (c *conn) recordCold(cold bool) (leave bool) {
 	const perBatch, limit = 8, 3 * 8 // Three cold batches in a row, or more than one in nine for longer.
 	if !cold {
 		c.coldScore = max(c.coldScore-1, 0)
