@@ -6,10 +6,10 @@ import "sync/atomic"
 // rows up to a third of its rate, so it stops when the score reaches wasteMax, and resumes with the next wait for the disk.
 type preloadWaste struct{ score atomic.Int64 }
 
-// With these weights, preloading stays on while one in 16 lookups in Pebble, and one in 4,096 rows, waits for the disk.
+// One wait for the disk offsets 128 lookups that Pebble answers from its caches, or 4,096 checks of rows in memory.
 const (
 	wastePerCheck  = 1     // A Preload has checked whether a row is in memory.
-	wastePerLookup = 256   // Pebble has answered without the disk.
+	wastePerLookup = 32    // Pebble has answered without the disk.
 	wastePerWait   = -4096 // Pebble has waited for the disk.
 	wasteMax       = -32 * wastePerWait
 )

@@ -176,6 +176,21 @@ func TestCachedTenantIsNotPreloaded(t *testing.T) {
 	}
 }
 
+// A tenant keeps preloading if one in a hundred of its lookups waits for the disk. These waits would otherwise block an event loop.
+func TestMostlyCachedTenantIsPreloaded(t *testing.T) {
+	const waits = 50
+	s, _ := openCold(t, waits)
+	for i := range waits {
+		for range 100 {
+			getCold(s, 1000) // Only Pebble knows that the key doesn't exist.
+		}
+		if !s.Namespace(tenant).WantsPreload() {
+			t.Fatalf("preloading has stopped before wait %d", i)
+		}
+		getCold(s, i)
+	}
+}
+
 // A failed preload must not be mistaken for a missing key.
 func TestFailedPreloadIsReadAgain(t *testing.T) {
 	s, disk := openCold(t, 2)
