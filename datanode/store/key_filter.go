@@ -104,7 +104,7 @@ func (b *filterBits) has(hash uint64) bool {
 }
 
 // absent reports whether the row with this hash definitely doesn't exist. The caller must hold the lock of the Redis
-// key that the row belongs to.
+// key that the row belongs to, or treat the result as a hint.
 func (f *keyFilter) absent(hash uint64, member bool) bool {
 	b := f.current.Load()
 	return b != nil && (b.members || !member) && !b.has(hash)

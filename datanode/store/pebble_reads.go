@@ -35,7 +35,8 @@ type readStart struct {
 
 func (r *pebbleReads) start() readStart { return readStart{time.Now(), r.files.Waits()} }
 
-// waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk.
+// waitedSince reports whether a read of Pebble that has just ended has probably waited for the disk. It can err
+// both ways: all namespaces share the count of waits, and a read that joins another's read of the same block adds none.
 func (r *pebbleReads) waitedSince(began readStart) bool {
 	return r.files.Waits() != began.waits && time.Since(began.time) > slowReadTime
 }

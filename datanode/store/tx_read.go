@@ -18,7 +18,7 @@ type txReader struct {
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
 	skipped       int  // Deleted rows that scans have skipped.
 	writesScanned int  // Rows of the write set that scans have examined.
-	slowReads     int  // Reads that took longer than slowReadTime.
+	slowReads     int  // Reads that have probably waited for the disk.
 }
 
 // peek returns the main row of a Redis key, with the metadata that is needed to overwrite or delete the key. The row's
