@@ -91,9 +91,9 @@ func (s *Store) applyDelta(d *replog.Delta) {
 		s.removed.bytes.Add(-d.Bytes)
 		ks.removed.Add(-d.Bytes)
 		ks.unreplaced -= d.Bytes
-	} else if ks.ns.tracker.Load() != nil {
-		// A full cache writes as much as it evicts, so its writes cause a flush soon enough. Counting its deletions
-		// would make every tenant's write buffer flush early.
+	} else {
+		// A tenant whose keys expire or are evicted as fast as it writes new ones fills the write buffer soon enough.
+		// Counting its deletions would cause many small flushes, and so multiply the work of compactions.
 		replaced := min(d.Bytes, ks.unreplaced)
 		ks.unreplaced -= replaced
 		s.removed.bytes.Add(-min(replaced, max(s.removed.bytes.Load(), 0)))
@@ -177,7 +177,7 @@ func (a *applyState) positionBatch(st *Applied) []byte {
 	b := make([]byte, batchHeader)
 	count := uint32(1)
 	for _, ks := range a.dirty {
-		ks.dirty = false
+		ks.dirty, ks.unreplaced = false, 0
 		count++
 		key := systemRow(sysCounters, ks.ns.id, ks.number)
 		if row := ks.encodeCounters(); row == nil || ks.ns.purgedNow() {

@@ -14,7 +14,7 @@ import (
 // reclaimQueue tracks the deleted rows that still take disk space. It also lists the deleted namespaces whose space has
 // been freed.
 type reclaimQueue struct {
-	bytes atomic.Int64 // Estimated size of the rows deleted since the active write buffer was started.
+	bytes atomic.Int64 // Estimated size of the rows deleted, and not replaced, since the active write buffer was started.
 	wake  signal
 
 	mu     sync.Mutex

@@ -81,26 +81,33 @@ func TestCacheOfOrderedKeysGivesSpaceBack(t *testing.T) {
 	eventually(t, "the space", func() bool { return s.DiskBytes(tenant) < 3*live*valueBytes })
 }
 
-// A cache's writes cancel only its own deletions. Another tenant's deletions are flushed, and their space can then be freed.
-func TestGrowingCacheDoesNotCancelOthersDeletions(t *testing.T) {
+// Deletions cause an early flush unless the same tenant's writes replace them, as they do if keys expire at a steady rate.
+func TestOnlyUnreplacedDeletionsCauseAFlush(t *testing.T) {
 	const keys = 100
 	name, value := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }, str(strings.Repeat("v", 1000))
-	o := storetest.Options(t, vfs.NewMem(), "data")
-	o.WriteBufferBytes = 256 << 10
-	s := storetest.OpenWith(t, o)
-	s.Namespace(otherTenant).Track(evict.NewPool(1<<20).NewTracker(evict.Policy{Order: evict.LRU}, 1, 0))
-	for i := range keys {
-		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), value) })
+	for writer, want := range map[uint64]bool{tenant: false, otherTenant: true} {
+		o := storetest.Options(t, vfs.NewMem(), "data")
+		o.WriteBufferBytes = 512 << 10
+		s := storetest.OpenWith(t, o)
+		s.EndWorkers()
+		for _, ns := range []uint64{tenant, otherTenant} {
+			for i := range keys {
+				write(t, s, ns, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), value) })
+			}
+		}
+		// These deletions are flushed, so they don't let the other tenant's later writes cancel any.
+		write(t, s, otherTenant, func(tx *store.Tx) { removeKeys(tx, keys, name) })
+		if err := s.FlushBuffers(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		for i := range keys {
+			write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), name(i)) })
+			write(t, s, writer, func(tx *store.Tx) { tx.Put(tx.DB(0), name(keys+i), value) })
+		}
+		if got, err := s.WorthFlush(); got != want || err != nil {
+			t.Errorf("after writes by namespace %d, the need for a flush is %v, want %v: %v", writer, got, want, err)
+		}
 	}
-	if err := s.FlushBuffers(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	before := s.FlushedIndex()
-	for i := range keys {
-		write(t, s, tenant, func(tx *store.Tx) { tx.Delete(tx.DB(0), name(i)) })
-		write(t, s, otherTenant, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), value) })
-	}
-	eventually(t, "a flush", func() bool { return s.FlushedIndex() > before })
 }
 
 // heldCompactionsFS makes compactions wait until release is closed.

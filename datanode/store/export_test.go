@@ -371,8 +371,8 @@ func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx)
 // RetireLog deletes old log segments, which the store otherwise does every second.
 func (s *Store) RetireLog() error { return s.retireLog() }
 
-// FlushedIndex returns the index of the last log entry that is in Pebble.
-func (s *Store) FlushedIndex() uint64 { return s.flusher.position.Load().Index }
+// WorthFlush reports whether the rows that were deleted one by one justify a flush.
+func (s *Store) WorthFlush() (bool, error) { return s.worthFlush(nil) }
 
 // UncompactedDeletions returns the bytes that were deleted from a database since compactEmptied last started on it.
 func (s *Store) UncompactedDeletions(ns uint64, db int) int64 {

@@ -96,7 +96,7 @@ type keyspace struct {
 	detachedUntilMS atomic.Int64               // When that retention ends, in Unix milliseconds.
 	// The counters changed since the active write buffer was started. Guarded by applyState.mu.
 	dirty bool
-	// Deleted bytes that a cache's writes haven't replaced yet. Guarded by applyState.mu.
+	// Bytes deleted in the active write buffer that later writes haven't replaced. Guarded by applyState.mu.
 	unreplaced int64
 	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
 	// Only that goroutine accesses the field.
