@@ -71,7 +71,7 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 	}
 	file, err := f.FS.Create(name, c)
 	if number, ok := pebblecheck.ManifestNumber(f.PathBase(name)); ok && err == nil && f.PathDir(name) == f.dir {
-		return &manifestFile{logFirstFile{file, f}, number, 0}, nil
+		return &manifestFile{logFirstFile{File: file, fs: f}, number, 0}, nil
 	}
 	return f.wrap(file, err)
 }
@@ -175,13 +175,18 @@ func (f *logFirstFS) logFirst(sync func() error) (err error) {
 // MANIFEST's fsync does fsync the log first.
 type logFirstFile struct {
 	vfs.File
-	fs *logFirstFS
+	fs        *logFirstFS
+	unyielded int // Bytes written since the last yield.
 }
 
-// Write implements vfs.File. It yields the CPU after each write, so that flushes and compactions don't delay clients.
+// Write implements vfs.File. It yields the CPU once per yieldBytes, so that flushes and compactions don't delay clients.
+// Yielding after each block would starve them, because every runnable goroutine runs first.
 func (f *logFirstFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
-	f.fs.yield()
+	if f.unyielded += n; f.unyielded >= yieldBytes {
+		f.unyielded = 0
+		f.fs.yield()
+	}
 	return n, err
 }
 
@@ -191,7 +196,7 @@ func (f *logFirstFile) Sync() error { return f.fs.logFirst(f.File.Sync) }
 // SyncData implements vfs.File.
 func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) }
 
-// yieldBytes is the number of sstable bytes that are built between two calls of Options.Yield.
+// yieldBytes is the number of sstable bytes that are built, or written, between two calls of Options.Yield.
 const yieldBytes = 64 << 10
 
 // yieldReads is the number of sequential block reads between two calls of Options.Yield.

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"errors"
+	"math/rand/v2"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -41,6 +43,23 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 	}
 	if n := yields.Load() - before; n < int64(rows/32) {
 		t.Errorf("%d yields for %d blocks", n, rows)
+	}
+}
+
+// Every runnable goroutine runs before one that has yielded. A flush or compaction that yielded after each block would fall behind.
+func TestFlushYieldsByBytes(t *testing.T) {
+	const rows, rowBytes, yieldBytes = 4096, 1 << 10, 64 << 10
+	var yields atomic.Int64
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.WriteBufferBytes, o.Yield = 64<<20, func() { yields.Add(1) }
+	s, rng := storetest.OpenWith(t, o), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	for i := range rows {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), coldKey(i), str(noise(rng, rowBytes))) })
+	}
+	before := yields.Load()
+	flushBuffers(t, s)
+	if n, least := yields.Load()-before, int64(rows*rowBytes/yieldBytes); n < least || n > 4*least {
+		t.Errorf("%d yields, want %d to %d", n, least, 4*least)
 	}
 }
 
