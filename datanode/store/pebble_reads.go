@@ -41,6 +41,28 @@ func (r *pebbleReads) waitedSince(began readStart) bool {
 	return r.files.Waits() != began.waits && time.Since(began.time) > slowReadTime
 }
 
+// pointReader reads single rows from Pebble. Once it has an iterator, it doesn't see later flushes.
+type pointReader struct{ iter *pebble.Iterator }
+
+// read is like readPebble. several means that more reads are likely to follow, which then share one iterator.
+func (r *pointReader) read(s *Store, key []byte, several bool, f func(value []byte)) {
+	if r.iter == nil {
+		if !several {
+			s.readPebble(key, f)
+			return
+		}
+		r.iter = s.newPointIterator()
+	}
+	s.seekRow(r.iter, key, f)
+}
+
+func (r *pointReader) close() {
+	if r.iter != nil {
+		_ = r.iter.Close() // Any error was already reported by seekRow.
+		r.iter = nil
+	}
+}
+
 // readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.
 func (s *Store) readPebble(key []byte, f func(value []byte)) {
 	if s.reads.bottom.useful() && splitKey(key) == len(key) {

@@ -121,7 +121,7 @@ func (p *Preload) Version(db int, key []byte) (version uint64, ok bool) {
 // Start reads the rows in the background, and then calls done, which must not block. There must be at least one row. The
 // Preload can be reset at once.
 func (p *Preload) Start(done func()) {
-	p.ns.store.reads.pool.submit(&preloadRequest{queue: preloadQueue{p.ns, p.sweeper}, rows: p.missing, left: len(p.missing), done: done})
+	p.ns.store.reads.pool.submit(&preloadRequest{queue: preloadQueue{p.ns, p.sweeper}, rows: p.missing, done: done})
 }
 
 // Wait reads the rows, and returns when they are in memory.
@@ -166,10 +166,24 @@ func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) 
 	return s.reads.preloaded.get(key, buffers.flushes())
 }
 
+// read preloads a chunk of the request's rows. It skips them while a role change or Close waits for the request to end.
+func (r *preloadRequest) read(chunk [][]byte) {
+	s := r.queue.ns.store
+	// The flushes are counted before the iterator is opened, because it doesn't see later ones.
+	flushes, reader := s.buffers.load().flushes(), pointReader{}
+	defer reader.close()
+	for _, key := range chunk {
+		if r.bytes.Load() >= requestValueBytesMax || s.Awaited() {
+			return
+		}
+		r.bytes.Add(int64(r.queue.ns.preloadRow(&reader, key, flushes, len(chunk) > 1)))
+	}
+}
+
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
-func (n *Namespace) preloadRow(key []byte) (size int) {
+func (n *Namespace) preloadRow(reader *pointReader, key []byte, flushes uint64, several bool) (size int) {
 	s, began := n.store, n.store.reads.start()
-	row := preloadedRow{state: rowAbsent, flushes: s.buffers.load().flushes()}
+	row := preloadedRow{state: rowAbsent, flushes: flushes}
 	defer func() {
 		if failure := recover(); failure != nil {
 			row.state = rowSkipped
@@ -180,7 +194,7 @@ func (n *Namespace) preloadRow(key []byte) (size int) {
 		n.preloadWaste.addLookup(s.reads.waitedSince(began))
 		s.reads.preloaded.put(key, row)
 	}()
-	s.readPebble(key, func(value []byte) {
+	reader.read(s, key, several, func(value []byte) {
 		if size, row.state = len(value), rowSkipped; size <= preloadValueMax {
 			row.value, row.state = bytes.Clone(value), rowPresent
 		}

@@ -1,9 +1,18 @@
 package store
 
-import "sync"
+import (
+	"sync"
+	"sync/atomic"
+)
 
-// loadersMax is the number of rows that are preloaded at a time. An SSD reaches its full rate at 32 to 128 reads in flight.
-const loadersMax = 64
+const (
+	// loadersMax is the number of rows that are preloaded at a time. An SSD reaches its full rate at 32 to 128 reads in flight.
+	loadersMax = 64
+	// A large request is divided into at least chunksMin chunks of up to chunkRowsMax consecutive rows, and one loader reads a
+	// chunk with one iterator. That takes far less processor time than separate lookups. If the keys are in order, it also
+	// keeps the loaders from all waiting for the same few blocks.
+	chunksMin, chunkRowsMax = 32, 8
+)
 
 // preloadQueue identifies one queue of requests. The sweeper serves all namespaces, so it must not wait behind the backlog of
 // one namespace's clients.
@@ -12,23 +21,24 @@ type preloadQueue struct {
 	sweeper bool
 }
 
-// preloadRequest is a started Preload. The pool's mutex guards it.
+// preloadRequest is a started Preload.
 type preloadRequest struct {
-	queue preloadQueue
-	rows  [][]byte // The keys of the rows that no loader has taken yet.
-	left  int      // Number of rows that aren't finished.
-	bytes int      // Size of the values that have been read.
-	done  func()
+	queue     preloadQueue
+	rows      [][]byte     // The keys of the rows that no loader has taken yet. Guarded by the pool's mutex.
+	chunkRows int          // Number of rows that a loader takes at a time.
+	left      atomic.Int64 // Number of rows that aren't finished.
+	bytes     atomic.Int64 // Size of the values that have been read.
+	done      func()
 }
 
-// loaderPool runs the reads of all Preloads. It takes one row from each queue in round-robin order, so a tenant with
-// thousands of queued reads delays another tenant's read by one read at most. Within a queue, requests are served in order.
+// loaderPool runs the reads of all Preloads. It takes one chunk from each queue in round-robin order, so a tenant with
+// thousands of queued reads delays another tenant's read by one chunk at most. Within a queue, requests are served in order.
 //
 // Loaders start on demand, and then stay until the store is closed, because a new goroutine would have to grow its stack for
 // Pebble again.
 type loaderPool struct {
 	mu         sync.Mutex
-	work       sync.Cond // Signaled for each queued row.
+	work       sync.Cond // Signaled for each queued chunk.
 	queues     map[preloadQueue][]*preloadRequest
 	roundRobin []preloadQueue // The queues that aren't empty, starting with the next to be served.
 	started    int
@@ -43,13 +53,15 @@ func (p *loaderPool) init() {
 
 // submit queues a request. The pool must not be closed.
 func (p *loaderPool) submit(r *preloadRequest) {
+	r.chunkRows = min(max(len(r.rows)/chunksMin, 1), chunkRowsMax)
+	r.left.Store(int64(len(r.rows)))
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.queues[r.queue]) == 0 {
 		p.roundRobin = append(p.roundRobin, r.queue)
 	}
 	p.queues[r.queue] = append(p.queues[r.queue], r)
-	for range r.rows {
+	for i := 0; i < len(r.rows); i += r.chunkRows {
 		switch {
 		case p.idle > 0:
 			p.idle--
@@ -63,7 +75,7 @@ func (p *loaderPool) submit(r *preloadRequest) {
 	}
 }
 
-// load is the body of a loader. It skips all rows while a role change or Close waits for their requests to end.
+// load is the body of a loader.
 func (p *loaderPool) load() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -73,27 +85,22 @@ func (p *loaderPool) load() {
 			p.work.Wait()
 			continue
 		}
-		r, key := p.take()
-		if r.bytes < requestValueBytesMax && !r.queue.ns.store.Awaited() {
-			p.mu.Unlock()
-			size := r.queue.ns.preloadRow(key)
-			p.mu.Lock()
-			r.bytes += size
-		}
-		if r.left--; r.left == 0 {
-			p.mu.Unlock()
+		r, chunk := p.take()
+		p.mu.Unlock()
+		if r.read(chunk); r.left.Add(-int64(len(chunk))) == 0 {
 			r.done()
-			p.mu.Lock()
 		}
+		p.mu.Lock()
 	}
 }
 
-// take removes the next row from the queues. p.mu must be held.
-func (p *loaderPool) take() (r *preloadRequest, key []byte) {
+// take removes the next chunk from the queues. p.mu must be held.
+func (p *loaderPool) take() (r *preloadRequest, chunk [][]byte) {
 	id := p.roundRobin[0]
 	queue := p.queues[id]
 	r = queue[0]
-	if key, r.rows = r.rows[0], r.rows[1:]; len(r.rows) == 0 {
+	n := min(r.chunkRows, len(r.rows))
+	if chunk, r.rows = r.rows[:n], r.rows[n:]; len(r.rows) == 0 {
 		queue[0], queue = nil, queue[1:]
 	}
 	if p.roundRobin = p.roundRobin[1:]; len(queue) == 0 {
@@ -101,7 +108,7 @@ func (p *loaderPool) take() (r *preloadRequest, key []byte) {
 	} else {
 		p.queues[id], p.roundRobin = queue, append(p.roundRobin, id)
 	}
-	return r, key
+	return r, chunk
 }
 
 // close waits until the queued requests and the loaders have ended.

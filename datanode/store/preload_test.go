@@ -109,12 +109,57 @@ func TestPreloadedRowIsNeverStale(t *testing.T) {
 	}
 }
 
+// The rows of a large Preload share iterators, so keys that are in order don't look up the same blocks again and again.
+func TestLargePreloadSharesIterators(t *testing.T) {
+	const keys = 256
+	s, _ := storetest.OpenCold(t, func(s *store.Store) {
+		write(t, s, tenant, func(tx *store.Tx) {
+			for i := range keys {
+				tx.Put(tx.DB(0), coldKey(i), str(coldValue(i)[:100]))
+			}
+		})
+	})
+	before := s.BlockLookups()
+	preloadOf(s, tenant, 0, keys).Wait()
+	if n := s.BlockLookups() - before; n > keys {
+		t.Errorf("%d block lookups for %d keys", n, keys)
+	}
+	for i := range keys {
+		if value, _ := getCold(s, i); value != coldValue(i)[:100] {
+			t.Errorf("key %d has a wrong value", i)
+		}
+	}
+}
+
+// A loader's iterator doesn't see a flush, so the rows that it reads after one must not be used.
+func TestFlushDuringPreloadLeavesNoStaleRow(t *testing.T) {
+	const keys = 64 // Each chunk has an even key and an odd one.
+	s, disk := openCold(t, keys)
+	p := preloadOf(s, tenant, 0, keys)
+	for i := 1; i < keys; i += 2 {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), coldKey(i), str(coldValue(i+keys))) })
+	}
+	disk.DuringNextRead.Store(new(func() {
+		if err := s.FlushBuffers(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}))
+	p.Wait()
+	for i := 1; i < keys; i += 2 {
+		if value, _ := getCold(s, i); value != coldValue(i+keys) {
+			t.Errorf("key %d has its old value", i)
+		}
+	}
+}
+
 // Neither another tenant nor the sweeper waits for a tenant's long queue.
 func TestPreloadsAreServedRoundRobin(t *testing.T) {
 	const keys = 4 * store.LoadersMax
 	s, disk := openCold(t, keys)
 	release := disk.Hold(t)
-	preloadOf(s, tenant, 0, keys).Start(func() {})
+	for from := 0; from < keys; from += store.LoadersMax {
+		preloadOf(s, tenant, from, from+store.LoadersMax).Start(func() {})
+	}
 	eventually(t, "all loaders are busy", func() bool { return disk.Waiting.Load() == store.LoadersMax })
 	preloadOf(s, otherTenant, 0, 1).Start(func() {})
 	preloadOf(s, tenant, keys-1, keys).ForSweeper().Start(func() {})

@@ -4,15 +4,14 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
-	buffers     writeBuffers     // The write buffers for point reads. They are pinned before Pebble is read.
-	iter        *pebble.Iterator // For point reads.
-	snapshot    *snapshot        // Left by the last scan, for reuse.
-	writeCursor *writeCursor     // Left by the last scan, for reuse.
+	buffers     writeBuffers // The write buffers for point reads. They are pinned before Pebble is read.
+	points      pointReader
+	snapshot    *snapshot    // Left by the last scan, for reuse.
+	writeCursor *writeCursor // Left by the last scan, for reuse.
 	spans       []txTombstoneSpans
 
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
@@ -194,14 +193,8 @@ func (tx *Tx) fetch(s *rowSet, key []byte) (value []byte, exists bool) {
 	}
 	began := tx.beginRead()
 	defer func() { tx.ns.preloadWaste.addLookup(tx.endRead(began)) }()
-	if tx.reader.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
-		tx.store.readPebble(key, found)
-		return value, exists
-	}
-	if tx.reader.iter == nil {
-		tx.reader.iter = tx.store.newPointIterator()
-	}
-	tx.store.seekRow(tx.reader.iter, key, found)
+	several := len(tx.opts.Hashes) > 1 || len(tx.keys.rows)+len(tx.others.rows) > 1
+	tx.reader.points.read(tx.store, key, several, found)
 	return value, exists
 }
 
@@ -225,10 +218,7 @@ func (tx *Tx) endRead(began readStart) (waited bool) {
 
 // close releases the iterators and write buffers that the transaction's reads have pinned.
 func (r *txReader) close() {
-	if r.iter != nil {
-		_ = r.iter.Close() // Any error was already reported by the read that caused it.
-		r.iter = nil
-	}
+	r.points.close()
 	if r.snapshot != nil {
 		r.snapshot.close()
 		r.snapshot = nil

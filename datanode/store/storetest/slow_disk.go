@@ -17,6 +17,8 @@ type SlowDisk struct {
 	Reads   atomic.Int64 // Reads that have started.
 	Waiting atomic.Int64 // Reads that Hold is holding up.
 	Failure atomic.Pointer[error]
+	// DuringNextRead, if set, is cleared and called by the next read.
+	DuringNextRead atomic.Pointer[func()]
 
 	gate sync.RWMutex
 }
@@ -69,6 +71,9 @@ type slowFile struct {
 func (f *slowFile) ReadAt(p []byte, offset int64) (int, error) {
 	d := f.disk
 	d.Reads.Add(1)
+	if during := d.DuringNextRead.Swap(nil); during != nil {
+		(*during)()
+	}
 	if !d.gate.TryRLock() {
 		d.Waiting.Add(1)
 		d.gate.RLock()
