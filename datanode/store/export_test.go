@@ -22,6 +22,9 @@ const (
 	SublevelsMax     = sublevelsMax
 )
 
+// PaceYields exports paceYields.
+func PaceYields(yield func()) func() { return paceYields(yield) }
+
 // L0Full exports l0Full.
 func L0Full(m *pebble.Metrics) bool { return l0Full(m) }
 

@@ -199,6 +199,26 @@ func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) 
 // yieldBytes is the number of sstable bytes that are built, or written, between two calls of Options.Yield.
 const yieldBytes = 64 << 10
 
+// unyieldedMax bounds the time for which paceYields skips yields.
+const unyieldedMax = time.Millisecond
+
+// paceYields returns a function that calls yield, and then does nothing for as long as that call took, up to unyieldedMax.
+// A yield lets all runnable goroutines go first. Beside many busy loaders, compactions would otherwise hardly run, and the
+// growing L0 would slow the loaders further.
+func paceYields(yield func()) func() {
+	start := time.Now()
+	var next atomic.Int64 // Time since start.
+	return func() {
+		began := time.Since(start)
+		if began < time.Duration(next.Load()) {
+			return
+		}
+		yield()
+		now := time.Since(start)
+		next.Store(int64(now + min(now-began, unyieldedMax)))
+	}
+}
+
 // yieldReads is the number of sequential block reads between two calls of Options.Yield.
 const yieldReads = 16
 

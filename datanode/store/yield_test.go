@@ -8,10 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -60,6 +62,28 @@ func TestFlushYieldsByBytes(t *testing.T) {
 	flushBuffers(t, s)
 	if n, least := yields.Load()-before, int64(rows*rowBytes/yieldBytes); n < least || n > 4*least {
 		t.Errorf("%d yields, want %d to %d", n, least, 4*least)
+	}
+}
+
+// After a yield that took long, the caller runs for as long, but for no more than a millisecond.
+func TestSlowYieldSkipsTheNextOnes(t *testing.T) {
+	for took, skipped := range map[time.Duration]time.Duration{300 * time.Microsecond: 300 * time.Microsecond, time.Second: time.Millisecond} {
+		bubbletest.Run(t, func(t *testing.T) {
+			yields := 0
+			yield := store.PaceYields(func() {
+				yields++
+				time.Sleep(took)
+			})
+			yield()
+			time.Sleep(skipped - 1)
+			if yield(); yields != 1 {
+				t.Errorf("has yielded again before %s", skipped)
+			}
+			time.Sleep(1)
+			if yield(); yields != 2 {
+				t.Errorf("hasn't yielded again after %s", skipped)
+			}
+		})
 	}
 }
 
