@@ -77,8 +77,8 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 		case <-tick.C:
 		}
 		err := s.reclaim(ctx)
-		// The compaction of a large keyspace takes minutes, and other tenants' flushes and purges must not wait for it.
-		// It starts after reclaim, which has flushed its tombstones.
+		// The compaction of a large keyspace takes minutes, and must not keep this loop from flushing other tenants'
+		// deletions. It starts after reclaim, so that a flush that was due has happened.
 		if err == nil && compacting.CompareAndSwap(false, true) {
 			s.life.workers.Go(func() {
 				defer compacting.Store(false)

@@ -169,21 +169,33 @@ func (s *Store) readMemory(buffers writeBuffers, key []byte) ([]byte, rowState) 
 // read preloads a chunk of the request's rows. It skips them while a role change or Close waits for the request to end.
 func (r *preloadRequest) read(chunk [][]byte) {
 	s := r.queue.ns.store
-	// The flushes are counted before the iterator is opened, because it doesn't see later ones.
-	flushes, reader := s.buffers.load().flushes(), pointReader{}
-	defer reader.close()
+	c := chunkReader{ns: r.queue.ns, flushes: s.buffers.load().flushes(), shared: len(chunk) > 1}
+	defer c.points.close()
 	for _, key := range chunk {
 		if r.bytes.Load() >= requestValueBytesMax || s.Awaited() {
 			return
 		}
-		r.bytes.Add(int64(r.queue.ns.preloadRow(&reader, key, flushes, len(chunk) > 1)))
+		r.bytes.Add(int64(c.preloadRow(key)))
 	}
 }
 
+// chunkWaitsMax is the number of disk reads after which a chunk's rows no longer share an iterator. They are then far
+// apart, and Pebble might take a third read for a scan and read ahead.
+const chunkWaitsMax = 2
+
+// chunkReader reads the rows of one chunk.
+type chunkReader struct {
+	ns      *Namespace
+	flushes uint64 // Counted before the iterator is opened, because it doesn't see later flushes.
+	points  pointReader
+	shared  bool // The rows share an iterator.
+	waits   int  // Number of rows that have waited for the disk.
+}
+
 // preloadRow reads a row from Pebble into the table of preloaded rows, and returns the size of its value.
-func (n *Namespace) preloadRow(reader *pointReader, key []byte, flushes uint64, several bool) (size int) {
-	s, began := n.store, n.store.reads.start()
-	row := preloadedRow{state: rowAbsent, flushes: flushes}
+func (c *chunkReader) preloadRow(key []byte) (size int) {
+	s, began := c.ns.store, c.ns.store.reads.start()
+	row := preloadedRow{state: rowAbsent, flushes: c.flushes}
 	defer func() {
 		if failure := recover(); failure != nil {
 			row.state = rowSkipped
@@ -191,15 +203,26 @@ func (n *Namespace) preloadRow(reader *pointReader, key []byte, flushes uint64, 
 				s.opts.Logger.Error("preloading a row panicked", "panic", failure, "stack", string(debug.Stack()))
 			}
 		}
-		n.preloadWaste.addLookup(s.reads.waitedSince(began))
+		c.recordLookup(s.reads.waitedSince(began))
 		s.reads.preloaded.put(key, row)
 	}()
-	reader.read(s, key, several, func(value []byte) {
+	c.points.read(s, key, c.shared, func(value []byte) {
 		if size, row.state = len(value), rowSkipped; size <= preloadValueMax {
 			row.value, row.state = bytes.Clone(value), rowPresent
 		}
 	})
 	return size
+}
+
+func (c *chunkReader) recordLookup(waited bool) {
+	c.ns.preloadWaste.addLookup(waited)
+	if !waited {
+		return
+	}
+	if c.waits++; c.waits == chunkWaitsMax {
+		c.points.close()
+		c.shared = false
+	}
 }
 
 // preloadedRow is what Pebble had for a key. It is valid until the next write buffer has been flushed.

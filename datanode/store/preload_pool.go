@@ -8,7 +8,7 @@ import (
 const (
 	// loadersMax is the number of rows that are preloaded at a time. An SSD reaches its full rate at 32 to 128 reads in flight.
 	loadersMax = 64
-	// A large request is divided into at least chunksMin chunks of up to chunkRowsMax consecutive rows, and one loader reads a
+	// A request of 64 rows or more is divided into at least chunksMin chunks of up to chunkRowsMax consecutive rows, and one loader reads a
 	// chunk with one iterator. That takes far less processor time than separate lookups. If the keys are in order, it also
 	// keeps the loaders from all waiting for the same few blocks.
 	chunksMin, chunkRowsMax = 32, 8
@@ -31,8 +31,8 @@ type preloadRequest struct {
 	done      func()
 }
 
-// loaderPool runs the reads of all Preloads. It takes one chunk from each queue in round-robin order, so a tenant with
-// thousands of queued reads delays another tenant's read by one chunk at most. Within a queue, requests are served in order.
+// loaderPool runs the reads of all Preloads. It takes about chunkRowsMax rows from each queue in round-robin order, so
+// tenants get equal shares, however many reads each has queued. Within a queue, requests are served in order.
 //
 // Loaders start on demand, and then stay until the store is closed, because a new goroutine would have to grow its stack for
 // Pebble again.
@@ -41,6 +41,7 @@ type loaderPool struct {
 	work       sync.Cond // Signaled for each queued chunk.
 	queues     map[preloadQueue][]*preloadRequest
 	roundRobin []preloadQueue // The queues that aren't empty, starting with the next to be served.
+	turnRows   int            // Number of rows taken from roundRobin[0] since its turn began.
 	started    int
 	idle       int // Loaders that wait for work and haven't been signaled.
 	closed     bool
@@ -87,7 +88,8 @@ func (p *loaderPool) load() {
 		}
 		r, chunk := p.take()
 		p.mu.Unlock()
-		if r.read(chunk); r.left.Add(-int64(len(chunk))) == 0 {
+		r.read(chunk)
+		if r.left.Add(-int64(len(chunk))) == 0 {
 			r.done()
 		}
 		p.mu.Lock()
@@ -103,10 +105,13 @@ func (p *loaderPool) take() (r *preloadRequest, chunk [][]byte) {
 	if chunk, r.rows = r.rows[:n], r.rows[n:]; len(r.rows) == 0 {
 		queue[0], queue = nil, queue[1:]
 	}
-	if p.roundRobin = p.roundRobin[1:]; len(queue) == 0 {
+	p.queues[id] = queue
+	switch p.turnRows += n; {
+	case len(queue) == 0:
 		delete(p.queues, id)
-	} else {
-		p.queues[id], p.roundRobin = queue, append(p.roundRobin, id)
+		p.roundRobin, p.turnRows = p.roundRobin[1:], 0
+	case p.turnRows >= chunkRowsMax:
+		p.roundRobin, p.turnRows = append(p.roundRobin[1:], id), 0
 	}
 	return r, chunk
 }

@@ -131,6 +131,17 @@ func TestLargePreloadSharesIterators(t *testing.T) {
 	}
 }
 
+// Pebble takes ascending reads of one iterator for a scan. Keys that are in order but in different blocks must not cause read-ahead.
+func TestPreloadDoesNotReadAhead(t *testing.T) {
+	const keys = 256
+	s, disk := openCold(t, keys)
+	before := disk.ReadAheads.Load()
+	preloadOf(s, tenant, 0, keys).Wait()
+	if n := disk.ReadAheads.Load() - before; n != 0 {
+		t.Errorf("Pebble has read ahead %d times", n)
+	}
+}
+
 // A loader's iterator doesn't see a flush, so the rows that it reads after one must not be used.
 func TestFlushDuringPreloadLeavesNoStaleRow(t *testing.T) {
 	const keys = 64 // Each chunk has an even key and an odd one.
@@ -152,7 +163,7 @@ func TestFlushDuringPreloadLeavesNoStaleRow(t *testing.T) {
 	}
 }
 
-// Neither another tenant nor the sweeper waits for a tenant's long queue.
+// Neither another tenant nor the sweeper waits for a tenant's long queue. Small requests get as many rows per turn as large ones.
 func TestPreloadsAreServedRoundRobin(t *testing.T) {
 	const keys = 4 * store.LoadersMax
 	s, disk := openCold(t, keys)
@@ -161,10 +172,14 @@ func TestPreloadsAreServedRoundRobin(t *testing.T) {
 		preloadOf(s, tenant, from, from+store.LoadersMax).Start(func() {})
 	}
 	eventually(t, "all loaders are busy", func() bool { return disk.Waiting.Load() == store.LoadersMax })
-	preloadOf(s, otherTenant, 0, 1).Start(func() {})
+	for i := range 9 {
+		preloadOf(s, otherTenant, i, i+1).Start(func() {})
+	}
 	preloadOf(s, tenant, keys-1, keys).ForSweeper().Start(func() {})
-	if order := s.TakePreloads(4); !slices.Equal(order, []string{"7", "8", "7 sweeper", "7"}) {
-		t.Errorf("the next rows are from the queues %q", order)
+	large, small := slices.Repeat([]string{"7"}, 4), slices.Repeat([]string{"8"}, 8) // A chunk of the large requests has two rows.
+	want := slices.Concat(large, small, []string{"7 sweeper"}, large, []string{"8"})
+	if order := s.TakePreloads(len(want)); !slices.Equal(order, want) {
+		t.Errorf("the next chunks are from the queues %q", order)
 	}
 	release()
 }
@@ -223,7 +238,7 @@ func TestCachedTenantIsNotPreloaded(t *testing.T) {
 
 // A tenant keeps preloading if one in a hundred of its lookups waits for the disk. These waits would otherwise block an event loop.
 func TestMostlyCachedTenantIsPreloaded(t *testing.T) {
-	const waits = 50
+	const waits = 200
 	s, _ := openCold(t, waits)
 	for i := range waits {
 		for range 100 {

@@ -14,9 +14,10 @@ import (
 // hold them up, and make them fail.
 type SlowDisk struct {
 	vfs.FS
-	Reads   atomic.Int64 // Reads that have started.
-	Waiting atomic.Int64 // Reads that Hold is holding up.
-	Failure atomic.Pointer[error]
+	Reads      atomic.Int64 // Reads that have started.
+	Waiting    atomic.Int64 // Reads that Hold is holding up.
+	ReadAheads atomic.Int64
+	Failure    atomic.Pointer[error]
 	// DuringNextRead, if set, is cleared and called by the next read.
 	DuringNextRead atomic.Pointer[func()]
 
@@ -66,6 +67,11 @@ func (d *SlowDisk) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 type slowFile struct {
 	vfs.File
 	disk *SlowDisk
+}
+
+func (f *slowFile) Prefetch(_, _ int64) error {
+	f.disk.ReadAheads.Add(1)
+	return nil
 }
 
 func (f *slowFile) ReadAt(p []byte, offset int64) (int, error) {
