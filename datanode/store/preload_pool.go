@@ -1,6 +1,8 @@
 package store
 
 import (
+	"bytes"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -8,9 +10,9 @@ import (
 const (
 	// loadersMax is the number of rows that are preloaded at a time. An SSD reaches its full rate at 32 to 128 reads in flight.
 	loadersMax = 64
-	// A request of 64 rows or more is divided into at least chunksMin chunks of up to chunkRowsMax consecutive rows, and one loader reads a
-	// chunk with one iterator. That takes far less processor time than separate lookups. If the keys are in order, it also
-	// keeps the loaders from all waiting for the same few blocks.
+	// A request of 64 rows or more whose keys are in order is divided into at least chunksMin chunks of up to chunkRowsMax rows,
+	// and one loader reads a chunk with one iterator. That takes far less processor time than separate lookups, and keeps the
+	// loaders from all waiting for the same few blocks. In other requests, each row is a chunk.
 	chunksMin, chunkRowsMax = 32, 8
 )
 
@@ -54,7 +56,9 @@ func (p *loaderPool) init() {
 
 // submit queues a request. The pool must not be closed.
 func (p *loaderPool) submit(r *preloadRequest) {
-	r.chunkRows = min(max(len(r.rows)/chunksMin, 1), chunkRowsMax)
+	if r.chunkRows = 1; len(r.rows) > chunksMin && slices.IsSortedFunc(r.rows, bytes.Compare) {
+		r.chunkRows = min(len(r.rows)/chunksMin, chunkRowsMax)
+	}
 	r.left.Store(int64(len(r.rows)))
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -109,7 +109,7 @@ func TestPreloadedRowIsNeverStale(t *testing.T) {
 	}
 }
 
-// The rows of a large Preload share iterators, so keys that are in order don't look up the same blocks again and again.
+// Many keys in order share iterators, so they don't look up the same blocks again and again.
 func TestLargePreloadSharesIterators(t *testing.T) {
 	const keys = 256
 	s, _ := storetest.OpenCold(t, func(s *store.Store) {
@@ -129,6 +129,17 @@ func TestLargePreloadSharesIterators(t *testing.T) {
 			t.Errorf("key %d has a wrong value", i)
 		}
 	}
+}
+
+// Keys that aren't in order rarely share a block, so each gets its own loader.
+func TestUnorderedPreloadUsesAllLoaders(t *testing.T) {
+	const keys = store.LoadersMax
+	s, disk := openCold(t, keys)
+	disk.Hold(t)
+	p := preloadOf(s, tenant, 1, keys)
+	p.Key(0, coldKey(0), false)
+	p.Start(func() {})
+	eventually(t, "all reads are in flight", func() bool { return disk.Waiting.Load() == keys })
 }
 
 // Pebble takes ascending reads of one iterator for a scan. Keys that are in order but in different blocks must not cause read-ahead.
