@@ -75,11 +75,11 @@ func TestSlowYieldSkipsTheNextOnes(t *testing.T) {
 				time.Sleep(took)
 			})
 			yield()
-			time.Sleep(skipped - 1)
+			time.Sleep(skipped - time.Nanosecond)
 			if yield(); yields != 1 {
 				t.Errorf("has yielded again before %s", skipped)
 			}
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			if yield(); yields != 2 {
 				t.Errorf("hasn't yielded again after %s", skipped)
 			}
