@@ -199,6 +199,7 @@ func (c *chunkReader) preloadRow(key []byte) (size int) {
 	defer func() {
 		if failure := recover(); failure != nil {
 			row.state = rowSkipped
+			c.points.close()                    // The next row must not depend on the state of a failed iterator.
 			if _, ok := failure.(Damage); !ok { // The transaction repeats the read, and reports a Damage.
 				s.opts.Logger.Error("preloading a row panicked", "panic", failure, "stack", string(debug.Stack()))
 			}

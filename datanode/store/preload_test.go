@@ -277,6 +277,31 @@ func TestFailedPreloadIsReadAgain(t *testing.T) {
 	}
 }
 
+// One failed read in a chunk must not make the chunk's other rows look missing.
+func TestFailedReadInAChunk(t *testing.T) {
+	const keys = 256
+	s, disk := openCold(t, keys)
+	failure := errors.New("injected read error")
+	disk.Failure.Store(&failure)
+	before := disk.Reads.Load()
+	var heal func()
+	heal = func() {
+		if disk.Reads.Load()-before < keys/4 {
+			disk.DuringNextRead.Store(&heal)
+		} else {
+			disk.Failure.Store(nil)
+		}
+	}
+	heal()
+	preloadOf(s, tenant, 0, keys).Wait()
+	disk.Failure.Store(nil)
+	for i := range keys {
+		if value, _ := getCold(s, i); value != coldValue(i) {
+			t.Errorf("key %d has %d bytes", i, len(value))
+		}
+	}
+}
+
 // Every Preload's callback runs, even if the store is closed first. A connection would otherwise wait forever.
 func TestCloseEndsPreloads(t *testing.T) {
 	const keys = 2 * store.LoadersMax
