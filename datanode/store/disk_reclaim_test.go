@@ -123,7 +123,7 @@ func (fs heldCompactionsFS) Create(name string, category vfs.DiskWriteCategory) 
 	return fs.FS.Create(name, category)
 }
 
-// The compaction of a large keyspace takes minutes. The deletion of another namespace completes meanwhile.
+// The compaction of a large keyspace takes minutes. The purge of a namespace that needs only a flush completes meanwhile.
 func TestKeyspaceCompactionDoesNotDelayPurges(t *testing.T) {
 	const keys = 200
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))

@@ -60,8 +60,9 @@ func TestFlushYieldsByBytes(t *testing.T) {
 	}
 	before := yields.Load()
 	flushBuffers(t, s)
-	if n, least := yields.Load()-before, int64(rows*rowBytes/yieldBytes); n < least || n > 4*least {
-		t.Errorf("%d yields, want %d to %d", n, least, 4*least)
+	const each = rows * rowBytes / yieldBytes // Building the blocks and writing them each yield this often.
+	if n := yields.Load() - before; n < each*3/2 || n > each*4 {
+		t.Errorf("%d yields, want %d to %d", n, each*3/2, each*4)
 	}
 }
 

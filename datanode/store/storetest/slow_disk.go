@@ -16,7 +16,7 @@ type SlowDisk struct {
 	vfs.FS
 	Reads      atomic.Int64 // Reads that have started.
 	Waiting    atomic.Int64 // Reads that Hold is holding up.
-	ReadAheads atomic.Int64
+	ReadAheads atomic.Int64 // Pebble's requests to read ahead.
 	Failure    atomic.Pointer[error]
 	// DuringNextRead, if set, is cleared and called by the next read.
 	DuringNextRead atomic.Pointer[func()]
