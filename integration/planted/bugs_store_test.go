@@ -39,7 +39,7 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/positionalone", "a position is stored without the counters that changed", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `ks.dirty = false`, `ks.dirty = false
+		{"datanode/store/apply.go", `ks.dirty, ks.unreplaced = false, 0`, `ks.dirty, ks.unreplaced = false, 0
 		if planted {
 			continue
 		}`},
