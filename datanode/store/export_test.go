@@ -22,8 +22,8 @@ const (
 	SublevelsMax     = sublevelsMax
 )
 
-// PaceYields exports paceYields.
-func PaceYields(yield func()) func() { return paceYields(yield) }
+// ThrottleYields exports throttleYields.
+func ThrottleYields(yield func()) func() { return throttleYields(yield) }
 
 // L0Full exports l0Full.
 func L0Full(m *pebble.Metrics) bool { return l0Full(m) }

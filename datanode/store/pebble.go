@@ -43,7 +43,7 @@ type pebbleState struct {
 func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) },
-		yield:  paceYields(s.opts.Yield),
+		yield:  throttleYields(s.opts.Yield),
 		reader: s.reads.files,
 		// Retrying a compaction is futile if the data is corrupt or the directory is gone.
 		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() },

@@ -13,13 +13,15 @@ import (
 // yieldBytes is the number of sstable bytes that are built, or written, between two calls of Options.Yield.
 const yieldBytes = 64 << 10
 
-// unyieldedMax bounds the time for which paceYields skips yields.
-const unyieldedMax = time.Millisecond
+// yieldSkipMax bounds the time for which throttleYields skips yields.
+const yieldSkipMax = time.Millisecond
 
-// paceYields returns a function that calls yield, and then does nothing for as long as that call took, up to unyieldedMax.
+// throttleYields returns a function that calls yield and times it. For the same duration afterwards, up to yieldSkipMax, calls from
+// any goroutine return without yielding.
+//
 // A yield lets all runnable goroutines go first. Beside many busy loaders, compactions would otherwise hardly run, and the
 // growing L0 would slow the loaders further.
-func paceYields(yield func()) func() {
+func throttleYields(yield func()) func() {
 	start := time.Now()
 	var next atomic.Int64 // Time since start.
 	return func() {
@@ -29,7 +31,7 @@ func paceYields(yield func()) func() {
 		}
 		yield()
 		now := time.Since(start)
-		next.Store(int64(now + min(now-began, unyieldedMax)))
+		next.Store(int64(now + min(now-began, yieldSkipMax)))
 	}
 }
 

@@ -179,14 +179,14 @@ func (r *preloadRequest) read(chunk [][]byte) {
 	}
 }
 
-// chunkWaitsMax is the number of disk reads after which a chunk's rows no longer share an iterator. They are then far
-// apart, and Pebble might take a third read for a scan and read ahead.
+// chunkWaitsMax is the number of disk reads after which a chunk's rows no longer share an iterator. Pebble would treat
+// a third ascending read as a scan, and read ahead. It also counts cached blocks, so a partly cached chunk can still cause read-ahead.
 const chunkWaitsMax = 2
 
 // chunkReader reads the rows of one chunk.
 type chunkReader struct {
 	ns      *Namespace
-	flushes uint64 // Counted before the iterator is opened, because it doesn't see later flushes.
+	flushes uint64 // Counted before the iterator is opened, because the iterator doesn't see later flushes.
 	points  pointReader
 	shared  bool // The rows share an iterator.
 	waits   int  // Number of rows that have waited for the disk.

@@ -43,7 +43,7 @@ type loaderPool struct {
 	work       sync.Cond // Signaled for each queued chunk.
 	queues     map[preloadQueue][]*preloadRequest
 	roundRobin []preloadQueue // The queues that aren't empty, starting with the next to be served.
-	turnRows   int            // Number of rows taken from roundRobin[0] since its turn began.
+	servedRows int            // Number of rows taken from roundRobin[0] since it became the first.
 	started    int
 	idle       int // Loaders that wait for work and haven't been signaled.
 	closed     bool
@@ -56,7 +56,8 @@ func (p *loaderPool) init() {
 
 // submit queues a request. The pool must not be closed.
 func (p *loaderPool) submit(r *preloadRequest) {
-	if r.chunkRows = 1; len(r.rows) > chunksMin && slices.IsSortedFunc(r.rows, bytes.Compare) {
+	r.chunkRows = 1
+	if len(r.rows) >= 2*chunksMin && slices.IsSortedFunc(r.rows, bytes.Compare) {
 		r.chunkRows = min(len(r.rows)/chunksMin, chunkRowsMax)
 	}
 	r.left.Store(int64(len(r.rows)))
@@ -110,12 +111,12 @@ func (p *loaderPool) take() (r *preloadRequest, chunk [][]byte) {
 		queue[0], queue = nil, queue[1:]
 	}
 	p.queues[id] = queue
-	switch p.turnRows += n; {
+	switch p.servedRows += n; {
 	case len(queue) == 0:
 		delete(p.queues, id)
-		p.roundRobin, p.turnRows = p.roundRobin[1:], 0
-	case p.turnRows >= chunkRowsMax:
-		p.roundRobin, p.turnRows = append(p.roundRobin[1:], id), 0
+		p.roundRobin, p.servedRows = p.roundRobin[1:], 0
+	case p.servedRows >= chunkRowsMax:
+		p.roundRobin, p.servedRows = append(p.roundRobin[1:], id), 0
 	}
 	return r, chunk
 }

@@ -71,7 +71,7 @@ func TestSlowYieldSkipsTheNextOnes(t *testing.T) {
 	for took, skipped := range map[time.Duration]time.Duration{300 * time.Microsecond: 300 * time.Microsecond, time.Second: time.Millisecond} {
 		bubbletest.Run(t, func(t *testing.T) {
 			yields := 0
-			yield := store.PaceYields(func() {
+			yield := store.ThrottleYields(func() {
 				yields++
 				time.Sleep(took)
 			})
