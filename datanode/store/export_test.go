@@ -325,6 +325,12 @@ func (s *Store) BlockLookups() int64 {
 	return m.Hits + m.Misses
 }
 
+// KeepTombstones keeps compactions from dropping the tombstones that are flushed later, until release is called.
+func (s *Store) KeepTombstones() (release func()) {
+	snapshot := s.db.NewSnapshot()
+	return func() { _ = snapshot.Close() } // Never fails.
+}
+
 // LoadersMax is the number of rows that are preloaded at a time.
 const LoadersMax = loadersMax
 

@@ -96,24 +96,35 @@ func isPiece(key []byte) bool {
 }
 
 func splitKey(k []byte) int {
+	if n := subPrefixLen(k); n > 0 {
+		return n
+	}
+	return len(k)
+}
+
+// isSubRow reports whether a row is one part of a large value.
+func isSubRow(k []byte) bool { return subPrefixLen(k) > 0 }
+
+// subPrefixLen returns the length of the prefix that a sub row shares with the other parts of its value, or 0 for other rows.
+func subPrefixLen(k []byte) int {
 	rest, ok := skipNumber(k)
 	if !ok || len(k) == 0 || k[0] == 0 {
-		return len(k)
+		return 0
 	}
 	if rest, ok = skipNumber(rest); !ok || len(rest) == 0 {
-		return len(k)
+		return 0
 	}
 	if !isSub(rest[0]) {
-		return len(k)
+		return 0
 	}
 	at := len(k) - len(rest) + 1
 	n, w := binary.Uvarint(rest[1:])
 	if w <= 0 || n > uint64(len(rest)) {
-		return len(k)
+		return 0
 	}
 	end := uint64(at+w) + n + 8
 	if end > uint64(len(k)) {
-		return len(k)
+		return 0
 	}
 	return int(end)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -65,7 +66,7 @@ func (r *pointReader) close() {
 
 // readPebble reads one row from Pebble, and calls f with its value if it exists. It panics with a Damage if the read fails.
 func (s *Store) readPebble(key []byte, f func(value []byte)) {
-	if s.reads.bottom.useful() && splitKey(key) == len(key) {
+	if s.reads.bottom.useful() && !isSubRow(key) {
 		it := s.newPointIterator()
 		defer func() { _ = it.Close() }() // Any error was already reported by seekRow.
 		s.seekRow(it, key, f)
@@ -93,6 +94,12 @@ func (s *Store) newPointIterator() *pebble.Iterator {
 
 // seekRow is like readPebble, but uses an iterator, which is faster for several rows.
 func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
+	var upper []byte
+	if isSubRow(key) {
+		// Without a bound, the seek of a missing member would step over all tombstones up to the collection's next live row.
+		upper = append(slices.Clip(key), 0)
+	}
+	it.SetBounds(nil, upper)
 	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
@@ -128,7 +135,7 @@ func (b *bottomFilters) useful() bool { return b.absentShare.Load() > b.cacheSha
 
 // record counts a read. It ignores sub rows, because the filters only know their collection.
 func (b *bottomFilters) record(key []byte, exists bool) {
-	if splitKey(key) != len(key) {
+	if isSubRow(key) {
 		return
 	}
 	share := b.absentShare.Load()
