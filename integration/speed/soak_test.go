@@ -94,7 +94,7 @@ func checkSoak(t *testing.T, server *container, disk, debt, rates []float64) {
 		return median(samples[2*third:]) / max(median(samples[third:2*third]), least)
 	}
 	diskGrowth, debtGrowth, peak := growth(disk, 1), growth(debt, slices.Max(disk)/4), server.count("status", "VmHWM:")>>10
-	t.Logf("the last third as a multiple of the middle one: disk use %.2f, debt %.2f, rate %.2f; peak memory %d MiB", diskGrowth, debtGrowth, growth(rates, 1), peak)
+	t.Logf("the last third as a multiple of the middle one: disk use %.2f, debt %.2f, rate %.2f; peak memory %d MiB", diskGrowth, growth(debt, 1), growth(rates, 1), peak)
 	if max(diskGrowth, debtGrowth) > soakGrowthMax {
 		t.Errorf("the disk use or the compaction debt has grown more than %.2f times", soakGrowthMax)
 	}
