@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -43,7 +42,10 @@ func (r *pebbleReads) waitedSince(began readStart) bool {
 }
 
 // pointReader reads single rows from Pebble. Once it has an iterator, it doesn't see later flushes.
-type pointReader struct{ iter *pebble.Iterator }
+type pointReader struct {
+	iter  *pebble.Iterator
+	bound []byte // The buffer for the upper bound of a seek, which later transactions reuse.
+}
 
 // read is like readPebble. several means that more reads are likely to follow, which then share one iterator.
 func (r *pointReader) read(s *Store, key []byte, several bool, f func(value []byte)) {
@@ -54,6 +56,14 @@ func (r *pointReader) read(s *Store, key []byte, several bool, f func(value []by
 		}
 		r.iter = s.newPointIterator()
 	}
+	var upper []byte
+	if isSubRow(key) {
+		// Without a bound, the seek of a missing member would step over all tombstones up to the collection's next live row.
+		if upper = append(append(r.bound[:0], key...), 0); cap(upper) <= preloadKeyMax {
+			r.bound = upper
+		}
+	}
+	r.iter.SetBounds(nil, upper)
 	s.seekRow(r.iter, key, f)
 }
 
@@ -94,12 +104,6 @@ func (s *Store) newPointIterator() *pebble.Iterator {
 
 // seekRow is like readPebble, but uses an iterator, which is faster for several rows.
 func (s *Store) seekRow(it *pebble.Iterator, key []byte, f func(value []byte)) {
-	var upper []byte
-	if isSubRow(key) {
-		// Without a bound, the seek of a missing member would step over all tombstones up to the collection's next live row.
-		upper = append(slices.Clip(key), 0)
-	}
-	it.SetBounds(nil, upper)
 	exists := it.SeekPrefixGE(key) && bytes.Equal(it.Key(), key)
 	if err := it.Error(); err != nil {
 		panicOnReadError("seek row", err)
