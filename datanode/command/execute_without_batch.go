@@ -9,7 +9,7 @@ import (
 
 // runWithoutBatch handles the first planned commands if they can't run in a local batch now. There are three such
 // cases: the commands go to the primary, they need no transaction, or they must wait for a move or until this replica has
-// applied the session's last write.
+// applied the writes that it has forwarded.
 //
 // runWithoutBatch then releases the store handle and returns the number of commands answered. In any other case it
 // does nothing, and handled is false.
@@ -28,9 +28,9 @@ func (e *Executor) runWithoutBatch(
 	case first.kind == kindPrimarySession:
 		handle.Release()
 		return e.executeOnPrimary(ctx, s, cmds[:1], plan[:1]), true
-	case s.writes.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
+	case s.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
 		handle.Release()
-		return e.awaitOwnWrite(ctx, s, plan), true
+		return e.awaitForwardedWrites(ctx, s, plan), true
 	case moving != nil:
 		handle.Release()
 		if s.retry.gaveUp != "" {

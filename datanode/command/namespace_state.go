@@ -29,6 +29,7 @@ type namespaceState struct {
 	proxies     atomic.Int64 // The number of connections that this node hands off, or has handed off, to the owner.
 	scripts     script.Cache
 	libraries   script.Cache // The compiled function libraries.
+	forwarded   forwardedWrite
 	long        longScripts
 	scriptTurns script.Turns
 	hub         hub

@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -11,6 +12,10 @@ import (
 // replicas that have it. A Redis client loses its connection when the primary fails. Here the connection survives a
 // failover, which may have truncated the entry from the log and reused its index. So the session also remembers the
 // epoch, and the group's table of epochs shows whether the entry still exists.
+//
+// A client with a pool writes on one connection and reads on another. So a replica also remembers the last write that
+// it has forwarded for each namespace. A pipeline looks at that position once, because its reads must only see the
+// writes that were acknowledged before they were sent. If it looked again after each wait, a steady writer would starve it.
 
 const errWriteLost = Error("MAYBE a failover may have lost earlier writes of this connection")
 
@@ -19,6 +24,54 @@ type sessionWrites struct {
 	awaited       logPosition // The last forwarded write. Reads on a replica wait until it is applied.
 	last          logPosition // The write that WAIT waits for.
 	previousEpoch logPosition // The last write of an earlier epoch.
+
+	shared   logPosition // The namespace's last forwarded write when the current pipeline began. Reads wait for it too.
+	sharedAt uint64      // The value of activity.commands, which identifies a pipeline, when shared was set.
+}
+
+// forgetAwaited makes the reads of a session that leaves its namespace wait for nothing of that namespace.
+func (w *sessionWrites) forgetAwaited() {
+	w.awaited, w.shared, w.sharedAt = logPosition{}, logPosition{}, 0
+}
+
+// forwardedWrite is the last write that this node has forwarded for a namespace, on any connection.
+type forwardedWrite struct {
+	at atomic.Pointer[logPosition] // Nil once the write is known to be applied, and so nearly always on a primary.
+}
+
+// note records a forwarded write. Replies arrive in any order, also across a failover.
+func (f *forwardedWrite) note(w logPosition, g *atollpb.Group) {
+	for {
+		old, merged := f.at.Load(), w
+		if old != nil {
+			merged = old.cover(w, g)
+		}
+		if f.at.CompareAndSwap(old, &merged) {
+			return
+		}
+	}
+}
+
+// forget ends the waiting for write w, unless a later write has been forwarded.
+func (f *forwardedWrite) forget(w logPosition) {
+	if at := f.at.Load(); at != nil && *at == w {
+		f.at.CompareAndSwap(at, nil)
+	}
+}
+
+// unapplied returns the write if this node has yet to apply it, and otherwise the zero position.
+func (f *forwardedWrite) unapplied(handle StoreHandle) logPosition {
+	at := f.at.Load()
+	if at == nil {
+		return logPosition{}
+	}
+	if w := *at; w.unapplied(handle) {
+		return w
+	}
+	if at.epoch <= handle.Group().GetEpoch() { // An older view can't judge the write for sessions that have a newer one.
+		f.at.CompareAndSwap(at, nil)
+	}
+	return logPosition{}
 }
 
 // logPosition is the position of a write in the log. history identifies the log itself: a forced promotion, for
@@ -63,6 +116,18 @@ func (w logPosition) merge(next logPosition) logPosition {
 	return next
 }
 
+// cover is like merge, for writes in any order. If their epochs differ, the result also covers what has survived of the
+// earlier write, provided that g knows the later epoch.
+func (w logPosition) cover(other logPosition, g *atollpb.Group) logPosition {
+	if other.epoch < w.epoch {
+		w, other = other, w
+	}
+	if w.history == other.history && w.epoch < other.epoch && other.epoch <= g.GetEpoch() {
+		other.index = max(other.index, w.survivingIndex(g))
+	}
+	return w.merge(other)
+}
+
 // recordWrite records the session's latest write. WAIT also covers all earlier writes, so the session remembers its
 // last write of the previous epoch too. If a failover has lost that earlier write, it is not overwritten until WAIT has
 // reported the loss.
@@ -74,14 +139,15 @@ func (s *Session) recordWrite(w logPosition) {
 }
 
 // noteForwardedReply makes the session's next reads wait until this replica has applied what a forwarded command read
-// or wrote on the primary.
+// or wrote on the primary. After a write, the reads of the namespace's other sessions wait too.
 func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes bool) {
 	if r.Index == 0 {
 		return
 	}
 	w := logPosition{r.Index, r.Epoch, g.GetHistoryId()}
-	if s.writes.awaited = s.writes.awaited.merge(w); writes {
+	if s.writes.awaited = s.writes.awaited.cover(w, g); writes {
 		s.recordWrite(w)
+		s.ns.state.forwarded.note(w, g)
 	}
 }
 
@@ -92,9 +158,11 @@ func appliedPosition(handle StoreHandle) logPosition {
 	return logPosition{at.Index, at.Epoch, at.History}
 }
 
-// awaitApplied waits until this replica has applied the session's last forwarded write. It first waits until the
-// replica has dropped any lost entries, since one of them could have the same index.
-func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
+// awaitApplied waits until this replica has applied the entry at index, for at most ApplyTimeout. It first waits until
+// the replica has dropped any lost entries, since one of them could have the same index.
+func (e *Executor) awaitApplied(ctx context.Context, s *Session, index uint64) error {
+	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
+	defer done()
 	for {
 		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 		if err != nil {
@@ -103,7 +171,7 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 		forked := appliedPosition(handle).lost(handle.Group())
 		handle.Release()
 		if !forked {
-			return e.node.WaitApplied(ctx, s.writes.awaited.index)
+			return e.node.WaitApplied(ctx, index)
 		}
 		if s.conn.sleep(ctx, retryBackoffMin); ctx.Err() != nil || s.conn.hurried.Load() {
 			return errNotApplied
@@ -111,17 +179,33 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 	}
 }
 
-// mustWait reports whether this node has yet to apply the session's last forwarded write. There is no wait on the
-// primary, which has every write of its history, or for a write that a failover has lost.
-func (w *sessionWrites) mustWait(handle StoreHandle) bool {
-	if w.awaited.index == 0 {
+// unapplied reports whether this node has yet to apply the write, and resets w if not. There is no wait on the primary,
+// which has every write of its history, or for a write that a failover has lost.
+func (w *logPosition) unapplied(handle StoreHandle) bool {
+	if w.index == 0 {
 		return false
 	}
-	if handle.Primary() || handle.Group().GetHistoryId() != w.awaited.history {
-		w.awaited = logPosition{}
+	g := handle.Group()
+	w.index = w.survivingIndex(g)
+	if handle.Primary() || g.GetHistoryId() != w.history || appliedPosition(handle).survivingIndex(g) >= w.index {
+		*w = logPosition{}
 	}
-	w.awaited.index = w.awaited.survivingIndex(handle.Group())
-	return appliedPosition(handle).survivingIndex(handle.Group()) < w.awaited.index
+	return w.index != 0
+}
+
+// mustWait reports whether this node has yet to apply a forwarded write that the current pipeline's reads must see.
+func (s *Session) mustWait(handle StoreHandle) bool {
+	w := &s.writes
+	if pipeline := s.activity.commands.Load(); w.sharedAt != pipeline && s.ns.state != nil {
+		w.shared, w.sharedAt = s.ns.state.forwarded.unapplied(handle), pipeline
+	}
+	own, shared := w.awaited.unapplied(handle), w.shared.unapplied(handle)
+	return own || shared
+}
+
+// mustWaitNext is like mustWait, for a pipeline that has not begun. The session must be in a namespace.
+func (s *Session) mustWaitNext(handle StoreHandle) bool {
+	return s.writes.awaited.unapplied(handle) || s.ns.state.forwarded.unapplied(handle).index != 0
 }
 
 // checkWaitReply replaces the reply to WAIT or WAITAOF with a MAYBE error if a failover has lost one of the session's
@@ -145,14 +229,19 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	}
 }
 
-// awaitOwnWrite waits until this replica has applied the session's last forwarded write, and then returns 0 so that the
-// commands are planned again. After ApplyTimeout it fails all planned commands, and returns their number. The caller
-// must hold no lock.
-func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
-	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
-	defer done()
-	if err := e.awaitApplied(ctx, s); err == nil {
-		s.writes.awaited = logPosition{}
+// awaitForwardedWrites waits until this replica has applied the writes that mustWait has found, and then returns 0 so
+// that the commands are planned again. After ApplyTimeout it fails all planned commands, and returns their number. The
+// caller must hold no lock.
+func (e *Executor) awaitForwardedWrites(ctx context.Context, s *Session, plan []planned) int {
+	w := &s.writes
+	err := e.awaitApplied(ctx, s, max(w.awaited.index, w.shared.index))
+	// A primary that is gone may never send the write. The replica must then serve its data to the other connections,
+	// which would otherwise fail until an operator promotes a node.
+	if err == nil || !s.conn.hurried.Load() && !e.node.Facts().SourceUp {
+		s.ns.state.forwarded.forget(w.shared)
+	}
+	if err == nil {
+		w.awaited, w.shared = logPosition{}, logPosition{}
 		return 0
 	}
 	for i := range plan {

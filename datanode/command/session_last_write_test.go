@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"context"
 	"slices"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/tidwall/redcon"
 )
 
 // nextEpoch makes the primary begin a new epoch. The views of both nodes say that it begins at index start.
@@ -99,5 +101,109 @@ func TestWriteThatChangesNothing(t *testing.T) {
 	replica.Pipeline(t, replica.Session(t, commandtest.AWriteSecret), []string{"SET", "a", "1"}, []string{"SETNX", "b", "x"}, []string{"GET", "a"})
 	if !slices.Equal(replica.Node.WaitedFor, []uint64{100}) {
 		t.Errorf("the read waited for entries %d, want 100", replica.Node.WaitedFor)
+	}
+}
+
+// laggingPair returns a primary and a replica that applies the log only when a command waits for it.
+func laggingPair(t *testing.T) (primary, replica *commandtest.Bench) {
+	primary, replica = newReplicaAndPrimary(t)
+	replica.Node.Data.Stop(store.Replica)
+	replica.Node.OnWaitApplied = func(uint64) error {
+		shipLog(t, primary.Node.Data, replica.Node.Data)
+		return nil
+	}
+	return primary, replica
+}
+
+// TestReadAfterAnotherConnectionsWrite checks every way of writing through a replica against every way of reading on it.
+func TestReadAfterAnotherConnectionsWrite(t *testing.T) {
+	for _, write := range [][]string{
+		{"RPUSH k v", ":1"},
+		{"EVAL return(redis.call('RPUSH',KEYS[1],'v')) 1 k", ":1"},
+		{"MULTI", "+OK", "RPUSH k v", "+QUEUED", "EXEC", "*1"},
+		{"BLMOVE source k LEFT LEFT 0", "$1"},
+	} {
+		for _, read := range [][]string{
+			{"LLEN k", ":1"},
+			{"EVAL_RO return(redis.call('LLEN',KEYS[1])) 1 k", ":1"},
+			{"MULTI", "+OK", "LLEN k", "+QUEUED", "EXEC", "*1\r\n:1"},
+			{"DBSIZE", ":2"},
+			{"KEYS k", "*1"},
+		} {
+			primary, replica := laggingPair(t)
+			expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "RPUSH source v v", ":2")
+			reader := replica.Session(t, commandtest.AReadSecret)
+			expect(t, replica, replica.Session(t, commandtest.AWriteSecret), write...)
+			expect(t, replica, replica.Session(t, commandtest.BWriteSecret), "GET k", "$-1")
+			if len(replica.Node.WaitedFor) > 0 {
+				t.Errorf("another namespace has waited for %v", write)
+			}
+			expect(t, replica, reader, read...)
+		}
+	}
+}
+
+// TestSteadyWriterStarvesNoReader: a read doesn't wait for writes that were forwarded after it had arrived.
+func TestSteadyWriterStarvesNoReader(t *testing.T) {
+	primary, replica := laggingPair(t)
+	writer := replica.Session(t, commandtest.AWriteSecret)
+	replica.Node.OnWaitApplied = func(uint64) error {
+		if shipLog(t, primary.Node.Data, replica.Node.Data); len(replica.Node.WaitedFor) < 10 {
+			replica.Do(t, writer, "INCR", "n")
+		}
+		return nil
+	}
+	expect(t, replica, writer, "INCR n", ":1")
+	expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "GET n", "$1\r\n1", "GET n", "$1\r\n2")
+}
+
+// TestBatcherRefusesStaleReads: a cross-connection batch can't wait, so it takes a read only once the write is applied.
+func TestBatcherRefusesStaleReads(t *testing.T) {
+	primary, replica := laggingPair(t)
+	reader := replica.Session(t, commandtest.AWriteSecret)
+	expect(t, replica, replica.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+	batcher := replica.Executor.NewJoint()
+	if !batcher.Begin() {
+		t.Fatal("no store handle")
+	}
+	if added(batcher, reader, pipelineOf("GET k")) {
+		t.Error("the read has joined a batch before the write was applied")
+	}
+	batcher.End()
+	shipLog(t, primary.Node.Data, replica.Node.Data)
+	if got := executeShared(t, batcher, []*command.Session{reader}, [][]redcon.Command{pipelineOf("GET k")}); got[0] != "$1\r\nv\r\n" {
+		t.Errorf("GET: %q", got)
+	}
+}
+
+// TestReadsWithoutAPrimary: if the primary is gone with a write, only the writer's connection keeps failing.
+func TestReadsWithoutAPrimary(t *testing.T) {
+	const notApplied = "-ERR this replica has not applied"
+	_, replica := laggingPair(t)
+	writer, reader, linked := replica.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret), true
+	replica.Node.OnFacts = func(f *command.Facts) { f.SourceUp = linked }
+	replica.Node.OnWaitApplied = func(uint64) error { return context.DeadlineExceeded }
+	expect(t, replica, writer, "SET k v", "+OK")
+	expect(t, replica, reader, "GET k", notApplied, "GET k", notApplied)
+	linked = false
+	expect(t, replica, reader, "GET k", notApplied, "GET k", "$-1")
+	expect(t, replica, writer, "GET k", notApplied)
+}
+
+// TestWriteThatChangesNothingInANewEpoch: such a write doesn't hide a write that has survived from the epoch before.
+func TestWriteThatChangesNothingInANewEpoch(t *testing.T) {
+	primary, replica := newReplicaAndPrimary(t)
+	writer := replica.Session(t, commandtest.AWriteSecret)
+	expect(t, replica, writer, "SET k v", "+OK", "SET k w", "+OK")
+	last := primary.Node.Data.Applied().Index
+	nextEpoch(t, last+1, primary, replica)
+	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
+		reply(command.ForwardReply{RESP: []byte(":0\r\n"), Index: 1, Epoch: 101})
+		return nil
+	}
+	expect(t, replica, writer, "SETNX b x", ":0")
+	replica.Do(t, replica.Session(t, commandtest.AWriteSecret), "GET", "k")
+	if !slices.Equal(replica.Node.WaitedFor, []uint64{last}) {
+		t.Errorf("the read waited for entries %d, want %d", replica.Node.WaitedFor, last)
 	}
 }

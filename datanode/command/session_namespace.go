@@ -98,7 +98,7 @@ func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 		s.unwatch()
 		s.ns.data, s.ns.store = nil, nil
 		s.ns.state = e.namespaceState(g.NamespaceID)
-		s.writes.awaited = logPosition{}
+		s.writes.forgetAwaited()
 	}
 	e.joinNamespace(s, s.ns.state, &g, 0) // This does nothing if authenticate has already joined.
 	s.auth.grant, s.auth.view = g, v
@@ -151,6 +151,7 @@ func (s *Session) deauthenticate(now time.Time) {
 	}
 	s.info.grant, s.info.namespace = tenant.Grant{}, ""
 	s.auth.grant, s.auth.view, s.ns.data, s.ns.store, s.ns.state, s.ns.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.writes.awaited, s.ns.clusterMode, s.replicaReads, s.place.foreign = logPosition{}, false, false, false
+	s.writes.forgetAwaited()
+	s.ns.clusterMode, s.replicaReads, s.place.foreign = false, false, false
 	s.discardMulti()
 }

@@ -28,9 +28,11 @@ import (
 //     client's invalidations are deferred during the call, for at most ApplyTimeout, and those of its own writes are
 //     then dropped (tracking_noloop.go).
 //
-// When in doubt, the replica invalidates more. If it can't catch up, it invalidates all keys that were read. If the
-// keys are unknown, because there were too many or the primary runs an earlier release, it invalidates the client's
-// whole cache.
+// The reply to any write of a tracking client waits for the write's entry too. If it didn't, the client would read the
+// old value from its cache until the invalidation arrives.
+//
+// When in doubt, the replica invalidates more. It invalidates the client's whole cache if it can't catch up, or if the
+// keys are unknown, because there were too many or the primary runs an earlier release.
 
 const (
 	recentSlots = 1024
@@ -72,8 +74,9 @@ type trackedCall struct {
 	reads    bool      // The primary is asked to report the keys that the call reads.
 
 	reports []commandReport
-	bytes   int  // The size of the reported keys.
-	unknown bool // The client has read keys that were not reported.
+	index   uint64 // The last log entry that the commands have written, or that a report names.
+	bytes   int    // The size of the reported keys.
+	unknown bool   // The client has read keys that were not reported.
 }
 
 // commandReport holds the keys that the primary has reported for one command.
@@ -83,8 +86,8 @@ type commandReport struct {
 	remembers bool
 }
 
-// trackCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the primary
-// need not report which keys the commands access. Otherwise the caller must call beforeReply and afterReply.
+// trackCall prepares client-side caching for commands that are about to be forwarded. It returns nil if the client
+// doesn't track keys. Otherwise the caller must call beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
 	mode, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if mode == nil && !switches {
@@ -100,9 +103,6 @@ func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) 
 			c.deferral.only = args[1:]
 		}
 		c.deferral.tracker.deferral.Store(c.deferral)
-	}
-	if !c.reads && c.deferral == nil {
-		return nil
 	}
 	if mode != nil && c.reads {
 		c.recent = s.ns.state.tracking.recentChanges()
@@ -135,6 +135,9 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 	if c == nil {
 		return
 	}
+	if p := &c.plan[i]; c.session.mayWrite(p) || p.flags&family.FlagScript != 0 {
+		c.index = max(c.index, r.Index)
+	}
 	keys, remembers := r.Outcome.GetKeys(), c.remembers(i)
 	c.bytes += argumentsSize(keys.GetRead(), queuedArgOverhead) + argumentsSize(keys.GetOverwritten(), queuedArgOverhead) + argumentsSize(keys.GetWritten(), queuedArgOverhead)
 	switch {
@@ -142,6 +145,7 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 		c.unknown = c.unknown || remembers
 	case len(keys.GetWritten()) > 0 || remembers && len(keys.GetRead())+len(keys.GetOverwritten()) > 0:
 		c.reports = append(c.reports, commandReport{keys, r.Epoch, remembers})
+		c.index = max(c.index, keys.GetIndex())
 	}
 }
 
@@ -152,19 +156,14 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 		return
 	}
 	e, s := c.ex, c.session
-	if len(c.reports) > 0 {
-		index := uint64(0)
-		for _, r := range c.reports {
-			index = max(index, r.GetIndex())
-		}
-		ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
-		_ = e.node.WaitApplied(ctx, index) // hasApplied checks the result later.
-		done()
-	}
+	behind := c.index > 0 && e.awaitApplied(ctx, s, c.index) != nil
 	if c.deferral != nil {
 		c.deferral.close(c.ownWrites)
 	}
-	if (len(c.reports) > 0 || c.unknown) && s.output.mode == replyOn {
+	if behind {
+		e.invalidateSession(s)
+	}
+	if (c.index > 0 || c.unknown) && s.output.mode == replyOn {
 		end := s.Out.Len()
 		s.takeInvalidations(true)
 		s.Out.PutBefore(start, end)

@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -123,6 +124,29 @@ func TestTrackingRacesWithTheLog(t *testing.T) {
 				t.Errorf("after the next write of the key: got %q, want %q", got, tt.afterSetA)
 			}
 		})
+	}
+}
+
+// TestOwnWriteInvalidatesBeforeItsReply: on a replica, a client can't read from its cache what it has just overwritten.
+func TestOwnWriteInvalidatesBeforeItsReply(t *testing.T) {
+	for _, tracking := range []string{"ON", "ON OPTOUT", "ON BCAST"} {
+		for _, write := range [][]string{{"DEL a"}, {"EVAL return(redis.call('DEL','a')) 0"}, {"MULTI", "DEL a", "EXEC"}} {
+			for _, want := range []string{"!a ", "!all "} {
+				primary, replica := laggingPair(t)
+				p := &trackedPair{t: t, primary: primary, replica: replica, session: replica.Session(t, commandtest.AWriteSecret)}
+				expect(t, replica, p.session, "SET a 0", "+OK", "GET a", "$1", "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK", "GET a", "$1")
+				if want == "!all " {
+					replica.Node.OnWaitApplied = func(uint64) error { return context.DeadlineExceeded }
+				}
+				got := ""
+				for _, line := range write {
+					got = p.do(line)
+				}
+				if !strings.HasPrefix(got, want) || !strings.HasSuffix(got, ":1 ") {
+					t.Errorf("%s, %v: got %q, want %q before the reply", tracking, write, got, want)
+				}
+			}
+		}
 	}
 }
 

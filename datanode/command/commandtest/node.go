@@ -62,6 +62,8 @@ type Node struct {
 	OnHandOver   func(command.Switchover) (refused string, err error)
 	WaitedFor    []uint64
 	Syncs        atomic.Int64 // Number of calls of Settled.
+	// OnWaitApplied, if set, implements WaitApplied.
+	OnWaitApplied func(index uint64) error
 	// OnPublish, if set, receives the messages that would be relayed to other nodes.
 	OnPublish func(*command.Message)
 	// If Stalled is set, each call that contacts or waits for another node sends on it, and then blocks until its
@@ -272,6 +274,9 @@ func (n *Node) Changed() <-chan struct{} { return n.Views.Changed() }
 // WaitApplied implements command.Node.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	n.set(func() { n.WaitedFor = append(n.WaitedFor, index) })
+	if n.OnWaitApplied != nil {
+		return n.OnWaitApplied(index)
+	}
 	return n.stall(ctx)
 }
 
