@@ -29,7 +29,7 @@ func ask(t interface{ Fatalf(string, ...any) }, c compare.Conn, words ...string)
 	return replies[0]
 }
 
-// A scan returns every element that exists from its start to its end, whatever changes between its steps. SCAN returns each such key
+// A scan returns every element that exists from its start to its end, whatever changes between its steps. It returns each such element
 // exactly once.
 func TestScanReturnsWhatStays(t *testing.T) {
 	c := newMemoryServer(t, datatype.LimitsOf(8, 200))
@@ -62,6 +62,7 @@ func checkScan(t *rapid.T, c compare.Conn, kind string) {
 		}
 	}
 	ask(t, c, "FLUSHALL")
+	add(strings.Repeat("l", 65)) // A collection without a long member would be returned in one call.
 	var stay []string
 	for i := range rapid.IntRange(1, 25).Draw(t, "stay") {
 		stay = append(stay, fmt.Sprintf("s%02d", i*rapid.IntRange(1, 3).Draw(t, "gap")))
@@ -104,7 +105,7 @@ func checkScan(t *rapid.T, c compare.Conn, kind string) {
 		}
 	}
 	for _, name := range stay {
-		if seen[name] == 0 || seen[name] > 1 && kind == "SCAN" {
+		if seen[name] != 1 {
 			t.Fatalf("%s was returned %d times", name, seen[name])
 		}
 	}
@@ -145,11 +146,7 @@ func TestScanCursors(t *testing.T) {
 	if again := ask(t, a, "SCAN", cursor, "COUNT", "3").List[1]; !equalValues(want, again) {
 		t.Errorf("a repeated call answers %v after %v", again, want)
 	}
-	b.Env.Data.Limits = datatype.LimitsOf(4, 100)
-	for i := range 9 {
-		ask(t, a, "HSET", "spread", fmt.Sprint(i), "v")
-	}
-	inHash := ask(t, a, "HSCAN", "spread", "0", "COUNT", "3").List[0].Text
+	inHash := ask(t, a, "HSCAN", "big", "0", "COUNT", "3").List[0].Text
 	invalid := func(m *memoryServer, words ...string) {
 		t.Helper()
 		replies, err := m.Do(words)
@@ -159,15 +156,13 @@ func TestScanCursors(t *testing.T) {
 	}
 	invalid(other, "SCAN", cursor)
 	invalid(a, "SCAN", inHash)
-	invalid(a, "HSCAN", "big", inHash)
-	ask(t, a, "ZADD", "sorted", "1", "m")
-	invalid(a, "ZSCAN", "sorted", inHash)
+	invalid(a, "HSCAN", "big", cursor)
 	invalid(a, "SCAN", "123456789")
 	invalid(a, "SCAN", "-1")
 	ask(t, a, "SELECT", "1")
 	invalid(a, "SCAN", cursor)
 	ask(t, a, "SELECT", "0")
-	ask(t, a, "HSCAN", "spread", inHash)
+	ask(t, a, "HSCAN", "big", inHash)
 
 	// The cursors of abandoned scans evict only each other, and only within their namespace.
 	safe := ask(t, other, "SCAN", "0", "COUNT", "3").List[0].Text
@@ -294,12 +289,6 @@ func TestScanOfLongNames(t *testing.T) {
 	if rest := ask(t, c, "SCAN", reply.List[0].Text).List[1]; len(rest.List) != 1 || rest.List[0].Text != "d" {
 		t.Errorf("the second step found %v", rest)
 	}
-	ask(t, c, "HSET", "h"+long, "1", "", "2", "", "3", "")
-	first := ask(t, c, "HSCAN", "h"+long, "0", "COUNT", "1").List[0].Text
-	for range 20 {
-		ask(t, c, "HSCAN", "h"+long, "0", "COUNT", "1")
-	}
-	ask(t, c, "HSCAN", "h"+long, first) // the later cursors haven't evicted the first
 }
 
 // TestPicksAmongOwnRows: in a set that the same transaction has created, picking a few random members isn't much slower than picking half

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// cursorTablesMax is how many namespaces may have scans in progress, which limits their cursors to 1 GiB in total.
-// Beyond that, the namespace that has scanned least recently loses its cursors.
+// cursorTablesMax is how many namespaces may have scans in progress, which limits their positions to 1.25 GiB in
+// total. Beyond that, the namespace that has scanned least recently loses its cursors.
 const cursorTablesMax = 4096
 
 // cursorTables is an LRU cache of the scan cursors of each namespace.

@@ -11,12 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// The limits up to which Redis 7.0, in its default configuration, uses a packed encoding.
 const (
-	dumpHashMax     = 512
-	dumpZSetMax     = 128
-	dumpIntsetMax   = 512
-	dumpPartMax     = 64      // bytes of a field, a value or a member
 	dumpNodeBytes   = 8 << 10 // of a list's node
 	dumpCompressMin = 20
 )
@@ -151,14 +146,7 @@ func (w *dumpWriter) hash(h *Hash) {
 		w.timedHash(h)
 		return
 	}
-	small := h.Len() <= dumpHashMax
-	if small {
-		h.Each(func(field, value []byte) bool {
-			small = len(field) <= dumpPartMax && len(value) <= dumpPartMax
-			return small
-		})
-	}
-	if small {
+	if h.small() {
 		w.b = append(w.b, rdb.TypeHashListpack)
 		h.Each(func(field, value []byte) bool {
 			w.part(field)
@@ -189,7 +177,7 @@ func (w *dumpWriter) timedHash(h *Hash) {
 
 func (w *dumpWriter) set(s *Set) {
 	width := 0
-	if s.Len() <= dumpIntsetMax {
+	if s.Len() <= intsetMax {
 		width = intsetWidth(s)
 	}
 	if width > 0 {
@@ -227,14 +215,7 @@ func (w *dumpWriter) listNodes(l *List) (nodes uint32) {
 }
 
 func (w *dumpWriter) zset(z *ZSet) {
-	small := z.Len() <= dumpZSetMax
-	if small {
-		z.Walk(z.All(), false, 0, -1, func(member []byte, _ float64) bool {
-			small = len(member) <= dumpPartMax
-			return small
-		})
-	}
-	if small {
+	if z.small() {
 		w.b = append(w.b, rdb.TypeZSetListpack)
 		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
 			var text [32]byte

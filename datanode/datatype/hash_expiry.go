@@ -295,7 +295,11 @@ func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) boo
 // that have expired, so that the caller can bound its work. It merges the field rows with the expiry rows, which are in
 // the same order.
 func (h *Hash) EachStored(last []byte, fn func(field, value []byte, ms int64) bool) {
-	from := h.rowsAfter(last)
+	h.eachStoredFrom(h.rowsAfter(last), fn)
+}
+
+// eachStoredFrom is like EachStored, but starts at the row name from.
+func (h *Hash) eachStoredFrom(from []byte, fn func(field, value []byte, ms int64) bool) {
 	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
 	defer stop()

@@ -20,8 +20,10 @@ func (c *collection) rowName(member []byte) []byte {
 }
 
 func appendRowName(dst, member []byte) []byte {
-	return append(binary.BigEndian.AppendUint32(dst, uint32(xxhash.Sum64(member)>>32)), member...)
+	return append(binary.BigEndian.AppendUint32(dst, hashCode(member)), member...)
 }
+
+func hashCode(member []byte) uint32 { return uint32(xxhash.Sum64(member) >> 32) }
 
 // ExpectMembers asks tx to prefetch members or fields of the collection at key. positions holds the indexes of their
 // names in args.

@@ -167,16 +167,3 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 	}
 	return rank, true
 }
-
-// EachBehind calls fn for the members after last, until fn returns false. last needn't exist any more, and nil means
-// all members. The order is that of the members' hash codes, which doesn't depend on scores, so a scan can resume from
-// any member. The set must have separate rows for its members.
-func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
-	for name, v := range z.members(z.rowsAfter(last)) {
-		score, err := decodeScore(v)
-		check(err)
-		if !fn(z.member(name), score) {
-			return
-		}
-	}
-}

@@ -87,14 +87,9 @@ func (m *movingConn) choose(args []string) outcome {
 	return moved
 }
 
+// continuesScan reports whether a command has a cursor that only its node knows.
 func continuesScan(args []string) bool {
-	switch strings.ToUpper(args[0]) {
-	case "SCAN":
-		return len(args) > 1 && args[1] != "0"
-	case "HSCAN", "SSCAN", "ZSCAN":
-		return len(args) > 2 && args[2] != "0"
-	}
-	return false
+	return strings.EqualFold(args[0], "SCAN") && len(args) > 1 && args[1] != "0"
 }
 
 // observe follows the session's state.

@@ -39,6 +39,16 @@ func randomkeyCommand(c *Ctx, w *dataCall) {
 // scanDefault is the default COUNT of the SCAN commands.
 const scanDefault = 10
 
+// scanKind identifies a scan command.
+type scanKind uint8
+
+const (
+	scanKeys scanKind = iota
+	scanHash
+	scanZSet
+	scanSet
+)
+
 // scanOptions holds the arguments after the cursor.
 type scanOptions struct {
 	datatype.Pattern
@@ -110,26 +120,16 @@ func (c *Ctx) cursor(at int) (number int64, ok bool) {
 	return number, ok
 }
 
-// resume returns the name after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
+// resume returns the key after which a cursor's scan continues, or nil for cursor 0. For an unknown cursor it replies
 // with an error.
-func (c *Ctx) resume(number int64, kind scanKind, key []byte) (last []byte, ok bool) {
+func (c *Ctx) resume(number int64) (last []byte, ok bool) {
 	if number == 0 {
 		return nil, true
 	}
-	p, ok := c.Client.Cursors().find(uint64(number), kind, c.Database, store.HashKey(c.Database, key))
-	if !ok {
+	if last, ok = c.Client.Cursors().find(uint64(number), c.Database); !ok {
 		c.fail(errCursor)
 	}
-	return p.last, ok
-}
-
-// nextCursor returns a new cursor that continues after the name last. If last is nil, the scan is complete, and the
-// cursor is 0.
-func (c *Ctx) nextCursor(kind scanKind, key, last []byte) int64 {
-	if last == nil {
-		return 0
-	}
-	return int64(c.Client.Cursors().add(position{kind: kind, db: c.Database, key: store.HashKey(c.Database, key), last: last}))
+	return last, ok
 }
 
 // replyScan replies with the cursor and the strings in w.found.
@@ -138,16 +138,6 @@ func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.BulkInt(cursor)
 	c.Out.Array(w.found.len())
 	c.Out.bulks(&w.found)
-}
-
-// reply replies with the scan's results and a cursor that continues after last, or with an error if the pattern took
-// too long to match.
-func (o *scanOptions) reply(c *Ctx, w *dataCall, kind scanKind, key, last []byte) {
-	if o.Tired {
-		c.Fail(ErrPattern)
-		return
-	}
-	replyScan(c, w, c.nextCursor(kind, key, last))
 }
 
 // nameAfter returns the smallest name that sorts after last, or nil if last is nil.
@@ -169,65 +159,48 @@ func scanCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	last, ok := c.resume(number, scanKeys, nil)
+	last, ok := c.resume(number)
 	if !ok {
 		return
 	}
-	last = o.scan(c, w, func(visit func(name, value []byte, row store.Row) bool) {
-		for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: nameAfter(last), Prefix: o.Prefix, Loose: true}) {
-			if !visit(key, nil, row) {
-				return
-			}
-		}
-	}, false)
-	o.reply(c, w, scanKeys, nil, last)
+	switch last = o.scanKeys(c, w, last); {
+	case o.Tired:
+		c.Fail(ErrPattern)
+	case last == nil:
+		replyScan(c, w, 0)
+	default:
+		replyScan(c, w, int64(c.Client.Cursors().add(c.Database, last)))
+	}
 }
 
-// scan examines COUNT elements and collects those that match. If the last element's name is too long to store in a
-// cursor, it continues to a shorter one. It returns the last name examined, or nil at the end of the collection.
-func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value []byte, row store.Row) bool), pairs bool) (last []byte) {
+// scanKeys examines COUNT keys that follow the key after, and collects those that match. If the last one is too long to
+// store in a cursor, it continues to a shorter one. It returns the last key examined, or nil at the end of the database.
+func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) {
 	var seen int64
-	walk(func(name, value []byte, row store.Row) bool {
-		match := o.Match(name)
-		if o.Tired {
-			return false
-		}
+	for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: nameAfter(after), Prefix: o.Prefix, Loose: true}) {
+		match := o.Match(key)
 		if match && o.hasType { // Redis looks the key up to check its type, which counts as a hit.
 			c.Looks.Hits++
 			match = strings.EqualFold(row.Type.Name(), o.ofType)
 		}
-		if match {
-			if !c.collect(w, name) || pairs && !c.collect(w, value) {
-				return false
-			}
+		if o.Tired || match && !c.collect(w, key) {
+			return nil
 		}
-		if seen++; seen < o.count || len(name) > cursorNameMax {
-			return true
+		if seen++; seen >= o.count && len(key) <= cursorNameMax {
+			return append([]byte{}, key...)
 		}
-		last = append([]byte{}, name...)
-		return false
-	})
-	return last
+	}
+	return nil
 }
 
-// hscanCommand implements HSCAN. A hash that is stored in a single row is returned in one call. A larger hash is
-// scanned in a stable order.
 func hscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
 	if !ok {
 		return
 	}
-	h, ok := openHash(c, w)
-	if !ok {
-		return
+	if h, ok := openHash(c, w); ok {
+		scanCollection(c, w, scanTarget{scanHash, number, h.Empty()}, h.Scan)
 	}
-	scanCollection(c, w, scanTarget{scanHash, number, h.Empty(), h.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
-		if h.Spread() {
-			h.EachBehind(last, fn)
-		} else {
-			h.Each(fn)
-		}
-	})
 }
 
 func zscanCommand(c *Ctx, w *dataCall) {
@@ -240,13 +213,8 @@ func zscanCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	var text [32]byte
-	scanCollection(c, w, scanTarget{scanZSet, number, z.Len() == 0, z.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
-		each := func(member []byte, score float64) bool { return fn(member, AppendDouble(text[:0], score)) }
-		if z.Spread() {
-			z.EachBehind(last, each)
-		} else {
-			z.Walk(z.All(), false, 0, -1, each)
-		}
+	scanCollection(c, w, scanTarget{scanZSet, number, z.Len() == 0}, func(cursor uint32, count int64, fn func(name, value []byte) bool) uint32 {
+		return z.Scan(cursor, count, func(member []byte, score float64) bool { return fn(member, AppendDouble(text[:0], score)) })
 	})
 }
 
@@ -259,42 +227,42 @@ func sscanCommand(c *Ctx, w *dataCall) {
 	if !ok {
 		return
 	}
-	scanCollection(c, w, scanTarget{scanSet, number, s.Len() == 0, s.Spread(), false}, func(last []byte, fn func(name, value []byte) bool) {
-		each := func(member []byte) bool { return fn(member, nil) }
-		if s.Spread() {
-			s.EachBehind(last, each)
-		} else {
-			s.Each(each)
-		}
+	scanCollection(c, w, scanTarget{scanSet, number, s.Len() == 0}, func(cursor uint32, count int64, fn func(name, value []byte) bool) uint32 {
+		return s.Scan(cursor, count, func(member []byte) bool { return fn(member, nil) })
 	})
 }
 
 // scanTarget describes the collection that HSCAN, SSCAN or ZSCAN scans.
 type scanTarget struct {
-	kind          scanKind
-	cursor        int64
-	empty, spread bool
-	pairs         bool // Each element has a name and a value.
+	kind   scanKind
+	cursor int64
+	empty  bool
 }
 
-func scanCollection(c *Ctx, w *dataCall, s scanTarget, each func(last []byte, fn func(name, value []byte) bool)) {
+// scanCollection executes one step of a scan. The function scan has the contract of datatype.Hash.Scan.
+func scanCollection(c *Ctx, w *dataCall, s scanTarget, scan func(cursor uint32, count int64, fn func(name, value []byte) bool) uint32) {
 	if s.empty { // As in Redis, the options and the cursor aren't checked for a missing key.
 		replyScan(c, w, 0)
 		return
 	}
-	last, ok := c.resume(s.cursor, s.kind, c.Args[1])
-	if !ok {
+	if s.cursor > math.MaxUint32 { // It comes from the table of SCAN, which earlier versions use for collections too.
+		c.fail(errCursor)
 		return
 	}
 	o, ok := parseScanOptions(c, 3, s.kind)
 	if !ok {
 		return
 	}
-	if !s.spread {
-		o.count = math.MaxInt64
+	pairs := s.kind != scanSet && !o.names
+	next := scan(uint32(s.cursor), o.count, func(name, value []byte) bool {
+		if !o.Match(name) {
+			return !o.Tired
+		}
+		return c.collect(w, name) && (!pairs || c.collect(w, value))
+	})
+	if o.Tired {
+		c.Fail(ErrPattern)
+		return
 	}
-	last = o.scan(c, w, func(visit func(name, value []byte, row store.Row) bool) {
-		each(last, func(name, value []byte) bool { return visit(name, value, store.Row{}) })
-	}, s.pairs && !o.names)
-	o.reply(c, w, s.kind, c.Args[1], last)
+	replyScan(c, w, int64(next))
 }

@@ -33,20 +33,22 @@ func FuzzCursorTable(f *testing.F) {
 	f.Add([]byte{0, 1, 2, 3, 4, 5})
 	f.Add(bytes.Repeat([]byte{0, 9}, 600))
 	f.Fuzz(func(t *testing.T, steps []byte) {
-		table, numbers := NewCursors(), []uint64{0}
+		table, numbers, dbs := NewCursors(), []uint64{0}, map[uint64]int{}
 		for i, step := range steps {
+			db := int(step / 2 % 3)
 			if step%2 == 0 {
-				numbers = append(numbers, table.add(position{kind: scanKind(step / 2 % 3), db: i % 16, last: make([]byte, int(step)*64)}))
+				n := table.add(db, make([]byte, int(step)*64))
+				numbers, dbs[n] = append(numbers, n), db
 			} else {
 				n := numbers[int(step)*7%len(numbers)]
-				p, ok := table.find(n, scanKind(step/2%3), i%16, 0)
-				if ok && (p.kind != scanKind(step/2%3) || p.db != i%16) {
-					t.Errorf("cursor %d is of another scan", n)
+				if _, ok := table.find(n, db); ok && dbs[n] != db {
+					t.Errorf("cursor %d is of another database", n)
 				}
 			}
-			if len(table.open) > cursorsMax || table.used.Len() > cursorsUsedMax || (table.bytes > cursorBytesMax && len(table.open) > 1) ||
-				len(table.open) != table.used.Len()+table.fresh.Len() {
-				t.Fatalf("after %d steps: %d cursors, %d used, %d bytes", i, len(table.open), table.used.Len(), table.bytes)
+			fresh, used := &table.fresh, &table.used
+			if fresh.Len() > cursorsFreshMax || fresh.bytes > cursorFreshBytesMax || used.Len() > cursorsUsedMax || used.bytes > cursorUsedBytesMax ||
+				len(table.open) != used.Len()+fresh.Len() {
+				t.Fatalf("after %d steps: %d cursors, %d used, %d and %d bytes", i, len(table.open), used.Len(), fresh.bytes, used.bytes)
 			}
 		}
 	})

@@ -158,7 +158,7 @@ func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 	case count == 0:
 		return true
 	case count == s.Len():
-		s.Each(func(member []byte) bool { return c.collect(w, member) })
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collect(w, member) })
 		if c.Out.Overflowed() {
 			return false
 		}
@@ -196,6 +196,12 @@ func srandmemberCommand(c *Ctx, w *dataCall) {
 	}
 	s, ok := openSet(c, w)
 	if !ok {
+		return
+	}
+	if o.counted && o.count >= s.Len() { // As in Redis, this lists the whole set.
+		datatype.InSetOrder(s.Each, func(member []byte) bool { return c.collect(w, member) })
+		c.Out.Array(w.found.len())
+		c.Out.bulks(&w.found)
 		return
 	}
 	replyRandom(c, w, o, *randomMembers(c, &s), nil)

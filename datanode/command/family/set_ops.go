@@ -94,7 +94,8 @@ func replySets(c *Ctx, w *dataCall, operation setOperation) {
 	if !ok {
 		return
 	}
-	operation(sets, func(member []byte) bool { return c.collect(w, member) })
+	result := func(fn func(member []byte) bool) { operation(sets, fn) }
+	datatype.InSetOrder(result, func(member []byte) bool { return c.collect(w, member) })
 	c.Out.Set(w.found.len())
 	c.Out.bulks(&w.found)
 }

@@ -212,7 +212,7 @@ func (o *sorter) each(descending bool, from, n int64, fn func(element []byte) bo
 		if n == 0 {
 			return
 		}
-		o.set.Each(func(member []byte) bool {
+		datatype.InSetOrder(o.set.Each, func(member []byte) bool {
 			if from--; from >= 0 {
 				return true
 			}
