@@ -113,7 +113,7 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 // failure returns the error reply for a command whose batch has failed with the error message text. The MAYBE error
 // says that a write may or may not have happened, so a read gets a different error.
 func (p *planned) failure(text string) string {
-	if text == string(errMaybe) && p.flags&family.FlagWrite == 0 {
+	if text == string(errMaybe) && !writesOrPublishes(p.flags) {
 		return string(errReadUnconfirmed)
 	}
 	return text

@@ -215,6 +215,12 @@ func (s *Session) selectDB(i int) {
 // checkDatabases applies to namespaces that ignore SELECT or are in cluster mode. It refuses commands that would move
 // keys into another database, where no client could reach them.
 func checkDatabases(c *candidate) string {
+	refusal := c.checkSecondDatabase()
+	c.ownError = refusal != ""
+	return refusal
+}
+
+func (c *candidate) checkSecondDatabase() string {
 	if c.session.ns.clusterMode || c.session.apiInClusterMode() {
 		return c.checkOneDatabase()
 	}

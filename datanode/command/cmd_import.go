@@ -354,8 +354,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		defer c.Tx.Imports(true)
 	}
 	at := c.Out.Len()
-	c.ex.invoke(c.scratch, c, &p, args)
-	a.executed = true
+	a.executed = c.ex.invoke(c.scratch, c, &p, args) == noRefusal
 	switch {
 	case strings.HasPrefix(cmd.full, "bf."):
 		refusal = bloomFailure(string(c.Out.Bytes()[at:]))

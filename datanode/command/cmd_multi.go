@@ -27,8 +27,9 @@ const (
 var errChanged = errors.New("a watched key has changed")
 
 // transaction holds a session's watched keys and the commands that it has queued since MULTI. EXEC executes the
-// commands as one batch, which locks their keys and the watched keys and writes one log entry. If the namespace's
-// limits or the store refuse one of the commands, the whole transaction is refused.
+// commands as one batch, which locks their keys and the watched keys and writes one log entry. If the server
+// refuses one of the commands, before or while it runs, the whole transaction is refused. Only a command's own error,
+// such as WRONGTYPE, appears inside EXEC's reply.
 type transaction struct {
 	open    bool // MULTI has been called.
 	aborted bool // A command was refused since MULTI, so EXEC will fail.
@@ -52,6 +53,9 @@ type transaction struct {
 	subscriptionChanges []subscriptionChange
 	before              connSettings
 }
+
+// committed reports whether the primary has already committed the transaction, so that this replica can't refuse it.
+func (t *transaction) committed() bool { return t.primaryReplies != nil }
 
 // connSettings holds the settings that a client can change for its connection, apart from its token and its
 // subscriptions.
@@ -289,26 +293,39 @@ func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 }
 
 func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
-	t, c := &s.multi, &s.scratch.candidate
+	t := &s.multi
 	s.script.needsOwnBatch = false
-	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
-	data, writeRefusal := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
+	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, replyStart: s.Out.Len()}}
+	if refusal := e.planMulti(&part[0], handle); refusal != noRefusal {
+		part[0].failMulti(refusal)
+		return true
+	}
+	e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+	return !s.script.needsOwnBatch || s.room.wanted
+}
+
+// planMulti plans the queued commands, and so decides whether the server admits the transaction. It returns the first
+// refusal. The prechecks have passed when the commands were queued, but replicas, roles and rights may have changed since.
+func (e *Executor) planMulti(part *batchPart, handle StoreHandle) Error {
+	s := part.session
+	t, c, writeRefusal := &s.multi, &s.scratch.candidate, storeWriteRefusal(handle.Store())
+	defer func() { *c = candidate{} }()
+	part.plan = make([]planned, len(t.cmds))
 	for i := range t.cmds {
+		p := &part.plan[i]
 		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), handle: handle, primary: handle.Primary(), writeRefusal: writeRefusal}
-		if t.primaryReplies != nil && t.primaryReplies[i] != nil {
-			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
+		if t.committed() && t.primaryReplies[i] != nil {
+			*p = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
-		part[0].plan[i] = c.planned()
-		// Load the script now, so that a later EVALSHA can be planned.
-		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" {
-			_, _ = s.ns.state.scripts.Load(t.cmds[i].Args[2]) // The command reports any error when it runs.
+		switch *p = c.planned(); {
+		case p.kind == kindRefused && !c.ownError && !t.committed():
+			return Error(p.refusal)
+		case p.kind == kindPlain && p.cmd.full == "script|load": // Load the script now, so that a later EVALSHA can be planned.
+			_, _ = s.ns.state.scripts.Load(c.args[2]) // The command reports any error when it runs.
 		}
-		data = data || part[0].plan[i].kind == kindData
 	}
-	*c = candidate{}
-	e.transact(&s.scratch, part[:], handle, data)
-	return !s.script.needsOwnBatch || s.room.wanted
+	return noRefusal
 }
 
 // undo reverts the effects of a failed batch on one session. It discards the session's replies and unpublished

@@ -1,9 +1,13 @@
 package command_test
 
 import (
+	"strings"
+	"sync/atomic"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -33,4 +37,117 @@ func TestTransactionBegunAtTheRateLimit(t *testing.T) {
 	b.Do(t, s, "MULTI")
 	bound(t, b, nil)
 	expect(t, b, s, "INCR to", queued, "EXEC", "*1\r\n:1")
+}
+
+// stalling is a group whose replica becomes reachable, or unreachable, after a number of checks.
+type stalling struct {
+	gathering
+	reachableFirst bool
+	checksLeft     atomic.Int64
+}
+
+func (g *stalling) Takes() (now, soon bool) {
+	return g.reachableFirst == (g.checksLeft.Add(-1) >= 0), false
+}
+
+// Whatever refuses one queued command at EXEC refuses all of them: nothing is written, and nothing is published.
+func TestTransactionIsRefusedAsAWhole(t *testing.T) {
+	replicas := func(reachableFirst bool, checks int64) func(*testing.T, *commandtest.Bench) {
+		return func(t *testing.T, b *commandtest.Bench) {
+			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			group := &stalling{reachableFirst: reachableFirst}
+			group.checksLeft.Store(checks)
+			b.Node.Data.KeptBy(group)
+		}
+	}
+	limits := func(l *atollpb.Limits) func(*testing.T, *commandtest.Bench) {
+		return func(t *testing.T, b *commandtest.Bench) { bound(t, b, l) }
+	}
+	view := func(change func(*atollpb.ViewFrame)) func(*testing.T, *commandtest.Bench) {
+		return func(t *testing.T, b *commandtest.Bench) {
+			f := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
+			change(f)
+			b.Install(t, f)
+		}
+	}
+	for name, c := range map[string]struct {
+		last, refusal string
+		begin         func(*testing.T, *commandtest.Bench)
+	}{
+		"no replica":            {"INCR n", "NOREPLICAS", replicas(false, 1000)},
+		"the replica returns":   {"INCR n", "NOREPLICAS", replicas(false, 2)},
+		"the replica leaves":    {"INCR n", "NOREPLICAS", replicas(true, 1)},
+		"a script's admission":  {"EVAL return(1) 0", "NOREPLICAS", replicas(true, 1)},
+		"a string grows":        {"APPEND order 12345678", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: hard(10)})},
+		"a consumer's name":     {"XREADGROUP GROUP g 12345678901 STREAMS q >", "LIMIT value bytes", limits(&atollpb.Limits{ValueBytes: hard(10)})},
+		"a channel's name":      {"SUBSCRIBE " + strings.Repeat("c", 5000), "LIMIT channel", limits(nil)},
+		"an old node's version": {"JSON.SET j $ 1", "values of the type", view(func(f *atollpb.ViewFrame) { f.Cluster.FormatVersion = 2 })},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := commandtest.New(t)
+			s, l := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
+			b.Do(t, l, "SUBSCRIBE", "orders")
+			expect(t, b, s, "XADD q * f v", "$", "XGROUP CREATE q g 0", "+OK", "MULTI", "+OK", "SET order paid", queued, "PUBLISH orders paid", queued, c.last, queued)
+			c.begin(t, b)
+			expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: "+c.refusal, "DBSIZE", ":1", "EXEC", "-ERR EXEC without MULTI")
+			if got := pushed(l); got != "" {
+				t.Errorf("a subscriber received %q", got)
+			}
+		})
+	}
+}
+
+// A limit that a command meets while it runs aborts a script, like one that is checked beforehand. A script's own
+// errors are no limits, whatever their text.
+func TestScriptIsRefusedAsAWhole(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{ValueBytes: hard(10)})
+	for _, call := range []string{"call", "pcall"} {
+		expect(t, b, s, "EVAL redis.call('set','k','12345678')redis."+call+"('append','k','12345678') 1 k", "-LIMIT value bytes", "EXISTS k", ":0")
+	}
+	expect(t, b, s, "MULTI", "+OK", "SET k v", queued, "LPOP k", queued, `EVAL return{err='LIMIT\032own'} 0`, queued,
+		"EXEC", "*3\r\n+OK\r\n-WRONGTYPE Operation against a key holding the wrong kind of value\r\n-LIMIT own\r\n", "EXISTS k", ":1")
+}
+
+// A subscriber may have heard the message, so the reply must not say that nothing happened.
+func TestPublishWithoutTheLeaseIsUncertain(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Node.Data.KeptBy(unleased{})
+	expect(t, b, s, "MULTI", "+OK", "GET k", queued, "PUBLISH orders paid", queued, "EXEC", "-MAYBE ",
+		"EVAL redis.call('publish','orders','paid') 0", "-MAYBE ", "GET k", "-TRYAGAIN ")
+}
+
+// The client of a replica has seen QUEUED for every command, so the primary must report at EXEC why it refused one. And if it
+// refused MULTI, it would execute the commands one by one.
+func TestForwardedTransactionIsRefusedAsAWhole(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
+	s, g := b.Session(t, commandtest.AWriteSecret), b.Executor.Guest()
+	defer g.Close()
+	call := func(want string, calls ...[][]byte) {
+		t.Helper()
+		from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw"}
+		if got := string(g.Execute(t.Context(), from, calls, command.PrimaryCallOptions{}).RESP); !strings.HasPrefix(got, want) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+	held := 0
+	for step := 1 << 20; step > 0; step /= 2 {
+		for s.Memory().Charge(step) == nil {
+			held += step
+		}
+	}
+	// Watched keys fill the memory that a session has for free, in steps that are smaller than what MULTI needs.
+	for size := budget.Free - 1000; size < budget.Free; size += 10 {
+		call("", callOf("WATCH", strings.Repeat("k", size)))
+		call("+OK", callOf("MULTI"))
+		call("", callOf("EXEC"))
+	}
+	s.Memory().Release(held)
+
+	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	call("-EXECABORT Transaction discarded because of: NOREPLICAS", callOf("MULTI"), callOf("INCR", "n"), callOf("GET", "n"), callOf("EXEC"))
+	settle(t, b, func(*atollpb.Namespace) {})
+	call("*1\r\n:1\r\n", callOf("MULTI"), callOf("INCR", "n"), callOf("EXEC"))
 }

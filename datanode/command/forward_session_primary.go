@@ -1,9 +1,11 @@
 package command
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -19,7 +21,8 @@ type ForwardedSession struct {
 	s  *Session
 	// last is the reply to all further calls once the session has ended, for example because its token was revoked.
 	last *ForwardReply
-	// refusal is set if the memory budget refused a command of the open transaction. EXEC replies with this error.
+	// refusal is why a command of the open transaction was refused. EXEC replies with it, because the client sees no
+	// other reply of this session.
 	refusal error
 }
 
@@ -118,6 +121,9 @@ func (f *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		if !ok {
 			return r
 		}
+		if reply := s.Out.Bytes(); s.multi.aborted && f.refusal == nil && len(reply) > 0 && reply[0] == '-' {
+			f.refusal = Error(bytes.TrimSpace(reply[1:]))
+		}
 	}
 	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
 	if s.conn.closing {
@@ -167,14 +173,14 @@ func (f *ForwardedSession) charge(args [][]byte) bool {
 		err = s.forwarded.memory.Reach(s.multi.held() + argumentsSize(args, overhead))
 	}
 	switch {
-	case err == nil:
+	case err == nil, !s.multi.open && is(args[0], "multi"): // Without MULTI, the commands after it would run one by one.
 		return true
 	case s.multi.open && !is(args[0], "exec"):
 		f.refusal = err
 	case s.multi.open:
 		f.refusal = nil
 		s.discardMulti()
-		s.Out.Error(execAborted + ErrorText(err))
+		s.Out.Error(execAborted + strings.TrimPrefix(ErrorText(err), "ERR "))
 	default:
 		s.Out.Error(ErrorText(err))
 	}

@@ -307,7 +307,9 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		args, c.Waited, p.retried = w.args, true, true
 	}
 	s.tracking.expiredPushes = 0
-	e.invoke(sc, c, p, args)
+	if refusal := e.invoke(sc, c, p, args); refusal != noRefusal && part.isMulti && !s.multi.committed() {
+		return refusal
+	}
 	if s.Out.Overflowed() {
 		if err := part.overflowed(i, at, others); err != nil {
 			return err
@@ -328,13 +330,17 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 // invoke calls a command's function for the session of c, and leaves the reply in c.Out. Every call goes through here,
 // including those of scripts, blocked clients and standalone commands. So this is where calls are timed, tracked for
 // client-side caching, checked for keys that clients are blocked on, and shown to monitors.
-func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+//
+// If the server has refused the command while it ran, invoke also returns that error, so that the caller can abort the
+// command's transaction or script.
+func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refusal Error) {
 	s := c.Session
 	c.Args, c.Spec, c.Flags, c.planned = args, &p.cmd.Spec, p.flags, p
 	if p.kind == kindData {
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
 	}
-	c.Out.Erred() // Reset the flag, so that only this call's errors count.
+	c.Out.Erred() // Reset both, so that only this call's errors count.
+	c.Out.TakeRefusal()
 	if c.Tx != nil {
 		c.Tx.EndCommand()
 		if len(args) > argsFree {
@@ -348,13 +354,15 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	} else {
 		p.cmd.Run(&c.Ctx)
 	}
-	p.failed = c.Out.Erred()
+	if p.failed = c.Out.Erred(); p.failed {
+		refusal = c.Out.TakeRefusal()
+	}
 	if c.changes != nil {
 		e.trackCommand(sc, c, p.cmd)
 	}
 	e.recordDuration(c, p)
 	if c.waiterNotServed {
-		return
+		return refusal
 	}
 	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.total.Load() > 0 && !c.importing() {
 		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
@@ -362,6 +370,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	if !c.Waited && !p.monitored && e.sessions.monitors.active.Load() { // MONITOR showed a blocked command when it arrived.
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
+	return refusal
 }
 
 // commit commits the batch's transaction and waits until it is durable. A batch that several connections share doesn't
@@ -370,8 +379,9 @@ func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
 	defer e.recoverCommit(parts, &err)
 	s := parts[0].session
 	if sc.awaitIndex == nil {
+		publishes := len(s.multi.published) > 0
 		err = e.commitAndPublish(sc, s, s.ns.durability)
-		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() {
+		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() && !publishes {
 			return errReadUnconfirmed
 		}
 		return err

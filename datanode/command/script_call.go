@@ -116,6 +116,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	from := c.Out.Len()
 	err := h.execute(x)
+	c.Out.TakeRefusal() // An error that the script returns is its own, whatever its code.
 	h.stats.flush(c)
 	if s := c.Session; err == nil && h.panicked == nil && !h.restart && !s.multi.running {
 		err = sc.checkOverdraft(s)
@@ -201,7 +202,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	c.Out = out
 	began, from := c.ex.elapsed(), out.Len()
 	c.since, p.monitored = began, true
-	c.ex.invoke(c.scratch, c, p, args)
+	refusal := c.ex.invoke(c.scratch, c, p, args)
 	if c.slowThreshold == timingOff { // Otherwise invoke has already read the clock.
 		c.since = c.ex.elapsed()
 	}
@@ -212,7 +213,10 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if s.ns.rules != nil {
 		h.cost.add(ScriptCost{1, uint64(argumentsSize(args, 0)), uint64(max(out.Len()-from, 0))})
 	}
-	if c.Tx.Size() > store.MaxTxBytes {
+	switch {
+	case refusal != noRefusal:
+		return refusal
+	case c.Tx.Size() > store.MaxTxBytes:
 		return store.ErrTooLarge
 	}
 	return nil

@@ -119,11 +119,12 @@ func (c *Ctx) Fail(err error) {
 }
 
 // MayStore returns an error reply unless every node of the cluster can read a value of type t. A command calls it before
-// it creates such a value.
+// it creates such a value, and must fail with the error.
 func (c *Ctx) MayStore(t store.Type) error {
 	if c.Format < t.Format() {
-		return Error("ERR values of the type " + t.Name() + " can be stored once every node of the cluster runs this version of Atoll: " +
+		c.Out.refusal = Error("ERR values of the type " + t.Name() + " can be stored once every node of the cluster runs this version of Atoll: " +
 			"atoll status names those that don't")
+		return c.Out.refusal
 	}
 	return nil
 }

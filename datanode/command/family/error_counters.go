@@ -36,6 +36,9 @@ func (r *Reply) note(text string) {
 	if i < 0 {
 		i = otherCode
 	}
+	if code == "LIMIT" {
+		r.refusal = Error(text)
+	}
 	r.errors[i]++
 	r.failed, r.fresh = true, true
 }
@@ -53,6 +56,17 @@ func (r *Reply) Erred() bool {
 	was := r.fresh
 	r.fresh = false
 	return was
+}
+
+// TakeRefusal returns the error with which the server has refused a running command since the last call, or "". A refusal
+// is a LIMIT error or an error of Ctx.MayStore. Unlike a command's own error, such as WRONGTYPE, it fails the whole
+// transaction or script.
+func (r *Reply) TakeRefusal() Error {
+	refusal := r.refusal
+	if refusal != "" {
+		r.refusal = ""
+	}
+	return refusal
 }
 
 // Forget resets the counts of error replies, for example after the replies were discarded.

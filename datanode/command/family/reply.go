@@ -29,6 +29,8 @@ type Reply struct {
 	failed bool // errors has a count that isn't zero.
 	fresh  bool // An error was written since the last call of Erred.
 	errors *[CountedCodes]uint32
+
+	refusal Error // See TakeRefusal.
 }
 
 // headerBytesMax is an upper bound for the RESP framing around one value, in bytes.
