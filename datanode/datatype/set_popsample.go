@@ -32,7 +32,7 @@ func (s *Set) Draw(random func(int64) int64) []byte {
 	if d.asked++; d.asked <= drawSingly || s.row.Count < drawMin {
 		return s.RandomMember(random)
 	}
-	if len(d.names) == 0 && !s.Tx.DragsAfter(2*drawPlaces) {
+	if len(d.names) == 0 {
 		s.refillSample(random)
 	}
 	for n := len(d.names) - 1; n >= 0; n-- {

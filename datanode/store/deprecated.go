@@ -85,3 +85,13 @@ func MemTablesBytes(int) int64 { return 2 * memTableBytes }
 
 // Deprecated: Use Settled with the durability Local.
 func (s *Store) SyncTo(index uint64) error { return s.Settled(index, Local) }
+
+// Dragging returns false.
+//
+// Deprecated: Scans don't get slower as a transaction's write set grows.
+func (tx *Tx) Dragging() bool { return false }
+
+// DragsAfter returns false.
+//
+// Deprecated: Scans don't get slower as a transaction's write set grows.
+func (tx *Tx) DragsAfter(int) bool { return false }

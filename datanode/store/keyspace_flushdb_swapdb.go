@@ -1,10 +1,10 @@
 package store
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
 // FlushDB empties a database in constant time, by pointing it at a new, empty keyspace (a range of row keys). The old
@@ -31,12 +31,12 @@ func (tx *Tx) emptyDB(db DB) {
 func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
-		for i := range s.rows {
-			if p := &s.rows[i]; p.dirty && bytes.HasPrefix(p.key, old.prefix) {
-				*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
-			}
-		}
+		tx.eachOwnRow(s, old.prefix, prefixEnd(old.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
+			s.changing(p)
+			*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
+		})
 	}
+	tx.growth.discard(old.number)
 	for i := range tx.spill.versions {
 		// The transaction may already have committed parts of large values to the old keyspace. These values will never
 		// be completed, so their parts stay marked as garbage and are deleted with the keyspace.

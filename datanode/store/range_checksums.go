@@ -97,7 +97,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 		}
 		read, work := uint64(0), yieldBudget{yield: l.store.opts.Yield}
 		v := l.snapshot
-		for v.seek(new(writeCursor), lower, within.to, false); ; v.next() {
+		for v.seek(lower, within.to, false); ; v.next() {
 			r := v.row()
 			if v.pebble.err != nil {
 				err := fmt.Errorf("read rows to compare them: %w", v.pebble.err)

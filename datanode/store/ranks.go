@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"iter"
 	"slices"
-	"sort"
 
 	"github.com/atolldb/atoll/datanode/store/fence"
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
 // Ranks answers rank and count queries over the score rows of a sorted set, or the expiry rows of a hash's fields,
@@ -26,15 +26,17 @@ type Ranks struct {
 	first   []byte // A lower bound for the names of all rows.
 	rows    int64
 	prefix  []byte
-	index   *fence.Index // Counts only committed rows. The transaction's own changes are in own.
-	own     []rankDelta
+	index   *fence.Index
+	// own has the transaction's changes that the index doesn't count, from the key ownFrom on. A shared index counts only
+	// committed rows.
+	own     writeindex.View
+	ownFrom []byte
+	private bool // The index belongs to the transaction, and counts its changes too.
 }
 
-// rankDelta is the net number of rows that the transaction has inserted up to and including a name.
-type rankDelta struct {
-	name []byte
-	more int64
-}
+// ownRanksMin is the number of changes to a collection from which a transaction uses its own copy of the rank index. In
+// the shared index, no fence can divide the rows that the transaction has inserted.
+const ownRanksMin = 256
 
 // Ranks returns a Ranks, which answers rank queries over a sorted set's scores (SubScore) or a hash's field expiry
 // times (SubTime). rows is the number of these scores or times, including the transaction's own changes. No row's name
@@ -42,23 +44,47 @@ type rankDelta struct {
 func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows int64) *Ranks {
 	r := &Ranks{tx: tx, db: db, key: key, version: version, sub: s, first: from, rows: rows}
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
-	for i := range tx.others.rows {
-		if p := &tx.others.rows[i]; p.dirty && bytes.HasPrefix(p.key, r.prefix) && s.counted(p.key[len(r.prefix):]) {
-			change := rankDelta{p.key[len(r.prefix):], 1}
-			if !p.exists {
-				change.more = -1
-			}
-			r.own = append(r.own, change)
-		}
+	if r.index = tx.reader.ranks[string(r.prefix)]; r.index != nil && r.index.Rows() == rows {
+		r.private = true
+		return r
 	}
-	slices.SortFunc(r.own, func(a, b rankDelta) int { return bytes.Compare(a.name, b.name) })
-	var sum int64
-	for i := range r.own {
-		sum += r.own[i].more
-		r.own[i].more = sum
+	if r.own, r.ownFrom = tx.ordered(&tx.others), r.prefix; s == SubTime {
+		r.ownFrom = append(slices.Clip(r.prefix), TimeAt)
 	}
-	r.index = tx.fenceIndex(r.prefix, rows-sum)
+	var changes writeindex.Counts
+	if r.own != (writeindex.View{}) {
+		changes = r.own.Count(r.ownFrom, prefixEnd(r.prefix))
+	}
+	r.index = tx.fenceIndex(r.prefix, rows-int64(changes.Written-changes.Deleted))
+	if changes.Written+changes.Deleted >= ownRanksMin {
+		r.makePrivate()
+	}
 	return r
+}
+
+// makePrivate gives the transaction a copy of the index, and adds the transaction's changes to it.
+func (r *Ranks) makePrivate() {
+	tx := r.tx
+	tx.Keep(r.index.Bytes() + len(r.prefix) + rankedBytes)
+	r.index, r.private = r.index.Clone(), true
+	tx.eachOwnRow(&tx.others, r.ownFrom, prefixEnd(r.prefix), writeindex.Written|writeindex.Deleted, func(p *txRow) {
+		r.index.Add(p.key[len(r.prefix):], p.exists)
+	})
+	if r.own = (writeindex.View{}); tx.reader.ranks == nil {
+		tx.reader.ranks = make(map[string]*fence.Index)
+	}
+	tx.reader.ranks[string(r.prefix)] = r.index
+}
+
+// rankChanged updates the transaction's own rank index, if it has one, after it has inserted or deleted a counted row.
+func (r *txReader) rankChanged(key []byte, inserted bool) {
+	if r.ranks == nil {
+		return
+	}
+	n := splitKey(key)
+	if index := r.ranks[string(key[:n])]; index != nil {
+		index.Add(key[n:], inserted)
+	}
 }
 
 // names yields the rows within the bounds, starting no earlier than r.first.
@@ -69,13 +95,15 @@ func (r *Ranks) names(b Bounds) iter.Seq2[[]byte, []byte] {
 	return r.tx.Subs(r.db, r.key, r.version, r.sub, b)
 }
 
-// ownBelow returns the net number of rows that the transaction has inserted before a name.
+// ownBelow returns the net number of rows that the transaction has inserted before a name, and that the index doesn't
+// count.
 func (r *Ranks) ownBelow(name string) int64 {
-	i := sort.Search(len(r.own), func(i int) bool { return string(r.own[i].name) >= name })
-	if i == 0 {
+	if r.own == (writeindex.View{}) {
 		return 0
 	}
-	return r.own[i-1].more
+	r.tx.key = append(append(r.tx.key[:0], r.prefix...), name...)
+	c := r.own.Count(r.ownFrom, r.tx.key)
+	return int64(c.Written - c.Deleted)
 }
 
 // fenceRange is the range of rows between two adjacent fences, which are positions whose ranks are known. The bound
@@ -150,6 +178,7 @@ func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool
 	if len(candidates) == 0 {
 		return
 	}
+	before := r.index.Bytes()
 	for _, p := range candidates {
 		at := below + p.rows
 		if reverse {
@@ -157,7 +186,9 @@ func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool
 		}
 		r.index.Split(p.name, at-r.ownBelow(p.name))
 	}
-	if r.tx.snapshot == nil {
+	if r.private {
+		r.tx.Keep(r.index.Bytes() - before)
+	} else if r.tx.snapshot == nil {
 		r.tx.store.ranks.fencesAdded(r.prefix)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -25,6 +26,7 @@ type cursor interface {
 // shadow older ones: layer 0 is the transaction's write set, then come the write buffers from newest to oldest, and
 // Pebble is last.
 type snapshot struct {
+	own             writeCursor
 	buffers         writeBuffers
 	views           []writebuffer.View
 	viewCursors     []writebuffer.Cursor // One cursor for each view.
@@ -82,14 +84,14 @@ func (v *snapshot) close() {
 	clear(v.cursors)
 	clear(v.heads)
 	v.buffers.unpin()
-	v.buffers, v.pebble, v.until = nil, pebbleCursor{}, nil
+	v.own, v.buffers, v.pebble, v.until = writeCursor{}, nil, pebbleCursor{}, nil
 	snapshotPool.Put(v)
 }
 
-// seek starts a scan of [lower, upper) and moves to its first row. own is the cursor over the transaction's write set.
-func (v *snapshot) seek(own cursor, lower, upper []byte, reverse bool) {
+// seek starts a scan of the stored rows in [lower, upper), and moves to the first row. It doesn't move v.own.
+func (v *snapshot) seek(lower, upper []byte, reverse bool) {
 	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
-	v.cursors = append(v.cursors[:0], own)
+	v.cursors = append(v.cursors[:0], &v.own)
 	for i := range v.viewCursors {
 		v.viewCursors[i].Walk(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
 		v.cursors = append(v.cursors, &v.viewCursors[i])
@@ -101,6 +103,19 @@ func (v *snapshot) seek(own cursor, lower, upper []byte, reverse bool) {
 		v.heads = append(v.heads, c.Row())
 	}
 	v.pickLayer()
+}
+
+// seekPast moves the stored layers to the end of a range that the scan of [lower, upper) has reached.
+func (v *snapshot) seekPast(r writeindex.Range, lower, upper []byte) {
+	switch {
+	case v.reverse && bytes.Compare(r.From, lower) > 0:
+		v.seek(lower, r.From, true)
+	case !v.reverse && bytes.Compare(r.To, upper) < 0:
+		v.seek(r.To, upper, false)
+	default:
+		clear(v.heads[1:])
+		v.pickLayer()
+	}
 }
 
 // row returns the current row, which may be a tombstone, or nil at the end.
@@ -149,73 +164,6 @@ func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 		}
 	}
 	return false
-}
-
-// writeCursor iterates over the rows that a transaction has written. Most scans need only the first row, so the cursor
-// keeps that row in front and sorts the others at the first call of Next.
-type writeCursor struct {
-	all, rows    []txRow // All of the cursor's rows, and the rows that it has yet to return.
-	highWater    int     // The greatest length that the slice c.all has had since it was last cleared.
-	lower, upper []byte  // Only rows in [lower, upper) are returned.
-	reverse      bool
-	sorted       bool
-	row          writebuffer.Row
-}
-
-// setBounds restricts the cursor to [lower, upper). The cursor can't move back, so the range must come after the rows
-// that it has already passed.
-func (c *writeCursor) setBounds(lower, upper []byte) {
-	c.lower, c.upper = lower, upper
-	passed := func(key []byte) bool {
-		return c.reverse && bytes.Compare(key, upper) >= 0 || !c.reverse && bytes.Compare(key, lower) < 0
-	}
-	if c.sorted {
-		for len(c.rows) > 0 && passed(c.rows[0].key) {
-			c.rows = c.rows[1:]
-		}
-		return
-	}
-	rest := c.rows[:0]
-	for i := range c.rows {
-		if p := c.rows[i]; !passed(p.key) {
-			rest = c.add(rest, &p)
-		}
-	}
-	c.rows = rest
-}
-
-// add appends p to the unsorted rows, and keeps the row that comes first in scan order at index 0.
-func (c *writeCursor) add(rows []txRow, p *txRow) []txRow {
-	rows = append(rows, *p)
-	if first := &rows[0]; precedes(p.key, first.key, c.reverse) {
-		*first, rows[len(rows)-1] = *p, *first
-	}
-	return rows
-}
-
-func (c *writeCursor) Row() *writebuffer.Row {
-	if len(c.rows) == 0 {
-		return nil
-	}
-	p := &c.rows[0]
-	if c.reverse && bytes.Compare(p.key, c.lower) < 0 || !c.reverse && bytes.Compare(p.key, c.upper) >= 0 {
-		return nil
-	}
-	c.row = writebuffer.Row{Key: p.key, Value: p.value, Here: p.exists}
-	return &c.row
-}
-
-func (c *writeCursor) Next() {
-	c.rows = c.rows[1:]
-	if !c.sorted {
-		c.sorted = true
-		slices.SortFunc(c.rows, func(a, b txRow) int {
-			if c.reverse {
-				a, b = b, a
-			}
-			return bytes.Compare(a.key, b.key)
-		})
-	}
 }
 
 // pebbleCursor adapts a Pebble iterator to the cursor interface.

@@ -411,6 +411,6 @@ func (s *Store) scanRows(lower, upper []byte) func(yield func(k, v []byte) bool)
 	return func(yield func(k, v []byte) bool) {
 		tx := &Tx{store: s}
 		defer tx.release()
-		tx.scan(new(writeCursor), lower, upper, false)(yield)
+		tx.scan(ownWrites{}, lower, upper, false)(yield)
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
 // tombstoneCache remembers the key ranges (spans) within a large collection that hold only tombstones, so that later
@@ -171,35 +173,30 @@ func (s *tombstoneSpans) clone() *tombstoneSpans {
 	return &tombstoneSpans{spans: slices.Clone(s.spans)}
 }
 
-// txTombstoneSpans is a write transaction's private copy of the tombstone-only key ranges of one collection. The copy
-// reflects uncommitted writes, so it is stored in the shared cache only when the transaction commits.
-type txTombstoneSpans struct {
-	prefix string
-	set    *tombstoneSpans
-}
-
 func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
 
 // tombstoneSpans returns the key ranges with the given prefix that are known to hold only tombstones, or nil if there
-// are none. A write transaction gets a private copy that reflects its own writes.
+// are none. A write transaction gets a private copy that reflects its own writes, and that is stored in the shared
+// cache only when the transaction commits.
 func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
-	for i := range tx.reader.spans {
-		if tx.reader.spans[i].prefix == string(prefix) {
-			return tx.reader.spans[i].set
-		}
+	if s := tx.reader.spans[string(prefix)]; s != nil {
+		return s
 	}
 	s := tx.store.tombstones.get(prefix)
 	if s == nil || !tx.writes() {
 		return s
 	}
 	s = s.clone()
-	for i := range tx.others.rows {
-		if p := &tx.others.rows[i]; p.dirty && p.exists && bytes.HasPrefix(p.key, prefix) {
-			s.splitAt(p.key)
-		}
-	}
-	tx.reader.spans = append(tx.reader.spans, txTombstoneSpans{string(prefix), s})
+	tx.eachOwnRow(&tx.others, prefix, prefixEnd(prefix), writeindex.Written, func(p *txRow) { s.splitAt(p.key) })
+	tx.reader.keepSpans(prefix, s)
 	return s
+}
+
+func (r *txReader) keepSpans(prefix []byte, s *tombstoneSpans) {
+	if r.spans == nil {
+		r.spans = make(map[string]*tombstoneSpans)
+	}
+	r.spans[string(prefix)] = s
 }
 
 // addTombstoneSpan records that a scan found no live row in [from, to), and skipped the given number of tombstones
@@ -212,7 +209,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	if s == nil {
 		s = &tombstoneSpans{}
 		if tx.writes() {
-			tx.reader.spans = append(tx.reader.spans, txTombstoneSpans{string(prefix), s})
+			tx.reader.keepSpans(prefix, s)
 		}
 	}
 	s.add(tombstoneSpan{string(from), string(to), passed})
@@ -223,18 +220,19 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 
 // splitTombstoneSpans cuts a row that the transaction has written out of its private list of tombstone-only key ranges.
 func (r *txReader) splitTombstoneSpans(key []byte) {
-	for i := range r.spans {
-		if bytes.HasPrefix(key, []byte(r.spans[i].prefix)) {
-			r.spans[i].set.splitAt(key)
-		}
+	if s := r.spans[string(key[:splitKey(key)])]; s != nil {
+		s.splitAt(key)
 	}
 }
 
 // publishTombstoneSpans stores the transaction's private lists of tombstone-only key ranges in the shared cache. It
 // must be called only after the transaction's writes are applied.
 func (tx *Tx) publishTombstoneSpans() {
-	for i := range tx.reader.spans {
-		tx.store.tombstones.put(tx.reader.spans[i].prefix, tx.reader.spans[i].set)
+	if tx.reader.spans == nil { // Even an empty iteration over a map has a cost.
+		return
+	}
+	for prefix, s := range tx.reader.spans {
+		tx.store.tombstones.put(prefix, s)
 	}
 }
 
@@ -243,8 +241,8 @@ func (tx *Tx) publishTombstoneSpans() {
 // finds.
 func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
-		known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others, lower, upper, reverse)
-		tx.reader.writesScanned += len(tx.others.rows)
+		known, own := tx.tombstoneSpans(prefix), tx.openWrites(&tx.others)
+		defer own.close()
 		passed, jumps, first := tx.reader.skipped, 0, true
 		// met is called with each live row, and with nil at the end. It records the key range before the row as holding
 		// only tombstones, if the scan skipped many tombstones there, or if that merges or extends known ranges.
@@ -258,10 +256,9 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 				}
 				if first {
 					tx.addTombstoneSpan(prefix, low, high, n)
-				} else if len(tx.others.rows) <= spanTombstonesMin {
+				} else {
 					// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to
-					// that row, which records the range as a side effect. Every scan examines the whole write set, so
-					// this is done only if the write set is small.
+					// that row, which records the range as a side effect.
 					for range tx.scanSubRows(prefix, low, high, !reverse) {
 						break
 					}
@@ -280,7 +277,6 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 			if bytes.Compare(low, high) < 0 {
 				for k, v := range tx.scan(own, low, high, reverse) {
 					if met(k); !yield(k, v) {
-						tx.reader.reuseWriteCursor(own)
 						return
 					}
 				}
@@ -293,6 +289,5 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 			}
 		}
 		met(nil)
-		tx.reader.reuseWriteCursor(own)
 	}
 }

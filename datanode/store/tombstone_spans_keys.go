@@ -7,6 +7,8 @@ import (
 	"sort"
 	"sync"
 	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
 // keyTombstoneCache remembers the ranges (spans) of Redis keys that hold only tombstones. Pebble keeps tombstones until
@@ -169,7 +171,7 @@ func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 
 // scanKeyRows yields the rows of the Redis keys in [lower, upper). It seeks past the key ranges that are known to hold
 // only tombstones, and adds any new such ranges that it finds to the cache.
-func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byte, []byte] {
+func (tx *Tx) scanKeyRows(own ownWrites, lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		var found []tombstoneSpan
 		defer func() {
@@ -189,7 +191,7 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 		known := tx.store.keyTombstones.load()
 		for bytes.Compare(from, upper) < 0 {
 			g, more := known.next(from, upper)
-			more = more && !tx.hasKeyIn(g)
+			more = more && !own.hasKeyIn(g)
 			high := upper
 			if more {
 				high = []byte(g.from)
@@ -213,11 +215,7 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 }
 
 // hasKeyIn reports whether the transaction has an uncommitted write of a key inside the span.
-func (tx *Tx) hasKeyIn(g tombstoneSpan) bool {
-	if !tx.writes() {
-		return false
-	}
-	return slices.ContainsFunc(tx.keys.rows, func(p txRow) bool {
-		return p.dirty && p.exists && string(p.key) >= g.from && string(p.key) < g.to
-	})
+func (w ownWrites) hasKeyIn(g tombstoneSpan) bool {
+	r := w.view.Seek([]byte(g.from), writeindex.Search{States: writeindex.Live})
+	return r != nil && string(r.Key) < g.to
 }

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -107,6 +106,7 @@ type Tx struct {
 	others  rowSet // All other rows that were written.
 	ranges  []span // Range deletions, which are applied before the other writes.
 	remap   []remap
+	growth  txGrowth
 	flushID uint64 // The id of the FLUSHDB or FLUSHALL that is being executed, or 0.
 
 	key, page     []byte        // Scratch space.
@@ -196,14 +196,14 @@ func (tx *Tx) release() {
 	}
 	tx.keys.reset()
 	tx.others.reset()
-	tx.reader.resetWriteCursor()
+	tx.growth = txGrowth{spaces: tx.growth.spaces[:0]}
 	tx.spill.reset(tx.store)
 	clear(tx.ranges)
 	tx.ranges, tx.remap = tx.ranges[:0], tx.remap[:0]
 	clear(tx.entry.order)
 	clear(tx.changes.touched)
-	clear(tx.reader.spans)
-	tx.entry.order, tx.changes.touched, tx.reader.spans = tx.entry.order[:0], tx.changes.touched[:0], tx.reader.spans[:0]
+	tx.entry.order, tx.changes.touched = tx.entry.order[:0], tx.changes.touched[:0]
+	tx.reader.spans, tx.reader.ranks = nil, nil
 	tx.entry.reset()
 	tx.functions, tx.flushID = txFunctions{}, 0
 	tx.mem.release(tx.ns)
@@ -270,22 +270,9 @@ func (tx *Tx) Size() int {
 	return size
 }
 
-// writesScannedMax is the number of write set rows that scans can examine in about the time that a commit takes.
-const writesScannedMax = 8 << 10
-
-// Dragging reports whether committing now would be cheaper than continuing. Every scan examines the transaction's whole
-// write set, so scans get slower as the write set grows.
-func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
-
-// DragsAfter reports whether committing would be cheaper than continuing, once the transaction has done the given
-// number of additional scans. Every scan examines the transaction's whole write set.
-func (tx *Tx) DragsAfter(walks int) bool {
-	return tx.reader.writesScanned+walks*len(tx.others.rows) > writesScannedMax
-}
-
-// Full reports whether the transaction should be committed before it does more work. That is the case if its Size
-// exceeds the given bytes, or if its write set has grown so large that it slows down scans.
-func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes || tx.Dragging() }
+// Full reports whether the transaction's Size exceeds the given bytes, so that it should be committed before it does
+// more work.
+func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes }
 
 // Index returns the index of the log entry that Commit wrote, or 0 if it wrote nothing.
 func (tx *Tx) Index() uint64 { return tx.index }
@@ -298,21 +285,6 @@ func (tx *Tx) DB(i int) DB {
 		}
 	}
 	return DB{tx.ns.database(i), i}
-}
-
-// Counters returns a database's counters, the transaction's own writes included.
-func (tx *Tx) Counters(db DB) Counters {
-	c := db.ks.counters()
-	for i := range tx.keys.rows {
-		p := &tx.keys.rows[i]
-		if !p.dirty || !bytes.HasPrefix(p.key, db.ks.prefix) {
-			continue
-		}
-		now := p.currentMeta(len(p.key) - len(db.ks.prefix) - 1)
-		c.add(p.old, -1)
-		c.add(now, 1)
-	}
-	return c
 }
 
 func (c *Counters) add(m rowcache.Meta, sign int64) {
@@ -392,8 +364,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		}
 	}
 	tx.reserve(len(r.Data))
-	p.value = tx.keys.encodeRow(r)
-	p.exists, p.loaded, p.dirty, p.quiet = true, true, true, false
+	tx.setKeyRow(p, tx.keys.encodeRow(r), false)
 }
 
 // PutQuiet is like Put, but doesn't invalidate WATCH or notify the listener. It is used for changes to a stream's
@@ -422,7 +393,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 		tx.discardOld(db, key, p.value, false, 0)
 		expired = r.expired(tx.now)
 	}
-	p.exists, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, expired
+	tx.setKeyRow(p, nil, expired)
 	tx.notify(db, key, Deleted)
 	return !expired
 }
@@ -467,9 +438,11 @@ func (tx *Tx) remove(key []byte) {
 	p.value, p.exists, p.dirty = nil, false, true
 }
 
+// otherRow returns a row of tx.others for the caller to change, and adds it if necessary.
 func (tx *Tx) otherRow(key []byte) *txRow {
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
+		tx.others.changing(p)
 		return p
 	}
 	tx.charge(len(key))

@@ -75,5 +75,6 @@ func (tx *Tx) padPiece(p *txRow, row *Row, offset uint64) {
 	row.Bytes += uint64(size - len(p.value))
 	padded := tx.others.Zeros(size)
 	copy(padded, p.value)
+	tx.others.changing(p)
 	p.value, p.exists = padded, true
 }

@@ -145,27 +145,3 @@ func rowBytes(userKey int, value []byte, r *Row) int64 {
 	}
 	return n
 }
-
-// Growth returns how the namespace's counters would change if the transaction were committed now. The result includes
-// the effect of emptying or replacing whole databases. The cost is linear in the number of keys that the transaction
-// has accessed.
-func (tx *Tx) Growth() Counters {
-	var c Counters
-	for i := range tx.keys.rows {
-		if p := &tx.keys.rows[i]; p.dirty {
-			k, _ := parseRowKey(p.key)
-			keys := c.Keys
-			c.add(p.old, -1)
-			c.add(p.currentMeta(len(k.rest)), 1)
-			if k.ks == functionsDB { // Stored functions count as bytes, but not as keys.
-				c.Keys = keys
-			}
-		}
-	}
-	for _, r := range tx.remap {
-		now, before := r.ks.counters(), tx.ns.database(r.db).counters()
-		c.Keys, c.Bytes = c.Keys+now.Keys-before.Keys, c.Bytes+now.Bytes-before.Bytes
-		c.Expires, c.Timed = c.Expires+now.Expires-before.Expires, c.Timed+now.Timed-before.Timed
-	}
-	return c
-}

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 )
 
 // largeTxMax returns how many large transactions may run at once in one namespace. A transaction is large if it holds
@@ -81,7 +82,8 @@ func (m *txMemory) refusable() bool { return !m.peeking && !m.committing }
 // deadlock, because the only holder of the second semaphore needs nothing more to finish.
 func (tx *Tx) charge(n int) {
 	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
-	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
+	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows)) +
+		writeindex.RowBytes*(tx.keys.order.index.Len()+tx.others.order.index.Len())
 	if all < arena.LargeBytes {
 		return
 	}
@@ -169,9 +171,6 @@ func (m *txMemory) release(ns *Namespace) {
 // Held returns the bytes of buffers that an ended Tx retains for reuse by its next transaction.
 func (tx *Tx) Held() int {
 	extra := 0
-	if tx.reader.writeCursor != nil {
-		extra = cap(tx.reader.writeCursor.all) * int(unsafe.Sizeof(txRow{}))
-	}
 	if tx.spill.step != nil {
 		extra += tx.spill.step.Held()
 	}

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"github.com/atolldb/atoll/datanode/store/fence"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
@@ -8,15 +9,17 @@ import (
 
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
-	buffers     writeBuffers // The write buffers for point reads. They are pinned before Pebble is read.
-	points      pointReader
-	snapshot    *snapshot    // Left by the last scan, for reuse.
-	writeCursor *writeCursor // Left by the last scan, for reuse.
-	spans       []txTombstoneSpans
+	buffers  writeBuffers // The write buffers for point reads. They are pinned before Pebble is read.
+	points   pointReader
+	snapshot *snapshot // Left by the last scan, for reuse.
+	// The transaction's private copies of what the store caches about collections, by the prefix of their rows. They
+	// reflect uncommitted writes.
+	spans map[string]*tombstoneSpans
+	ranks map[string]*fence.Index
 
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
 	skipped       int  // Deleted rows that scans have skipped.
-	writesScanned int  // Rows of the write set that scans have examined.
+	writesScanned int  // Rows of the write set that were examined other than by their key.
 	slowReads     int  // Reads that have probably waited for the disk.
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/cespare/xxhash/v2"
 )
 
 // rowSet is a set of rows, indexed by key. It is reused from one transaction to the next, so that a typical
@@ -13,6 +14,7 @@ import (
 type rowSet struct {
 	rows  []txRow
 	table []int32 // An open-addressing hash table of row indexes plus 1. It is used only from smallSet rows on.
+	order writeOrder
 	arena.Arena
 }
 
@@ -27,6 +29,7 @@ type txRow struct {
 	quiet  bool // The change doesn't invalidate a WATCH on the key.
 	// accessed is set while the row is listed in txAccess.rows.
 	accessed bool
+	indexed  bool // The set's ordered index reflects the row.
 	// versionSlot is set if the row is part of a large value that this transaction created, and may therefore be
 	// committed early. It is that value's index in txSpill.versions plus 1, or else 0.
 	versionSlot uint16
@@ -40,6 +43,7 @@ const (
 
 func (s *rowSet) reset() {
 	s.Reset()
+	s.order.reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil
 	}
@@ -82,6 +86,8 @@ func (s *rowSet) find(hash uint64, key []byte) *txRow {
 	return nil
 }
 
+func (s *rowSet) findKey(key []byte) *txRow { return s.find(xxhash.Sum64(key), key) }
+
 // indexOf returns the index of one of the set's rows. Unlike the pointer, it stays valid when rows are added.
 func (s *rowSet) indexOf(p *txRow) int32 {
 	return int32((uintptr(unsafe.Pointer(p)) - uintptr(unsafe.Pointer(&s.rows[0]))) / unsafe.Sizeof(*p))
@@ -103,11 +109,13 @@ func (s *rowSet) add(hash uint64, key []byte) *txRow {
 
 // deleteFunc removes the rows for which gone returns true. It invalidates all pointers to rows.
 func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
+	s.order.reset()
 	kept := s.rows[:0]
 	for i := range s.rows {
 		if p := &s.rows[i]; gone(p) {
 			s.Size -= len(p.key) + len(p.value)
 		} else {
+			p.indexed = false
 			kept = append(kept, *p)
 		}
 	}

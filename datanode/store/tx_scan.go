@@ -4,6 +4,9 @@ import (
 	"bytes"
 	"iter"
 	"slices"
+
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
+	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 
 // Subs yields the name and value of each sub row within the bounds. Sub rows hold the parts of a large value, such as a
@@ -57,7 +60,8 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
-		own := tx.openWriteCursor(&tx.keys, lower, upper, false)
+		own := tx.openWrites(&tx.keys)
+		defer own.close()
 		rows := tx.scan(own, lower, upper, false)
 		if b.Loose {
 			rows = tx.scanKeyRows(own, lower, upper)
@@ -69,37 +73,6 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 				break
 			}
 		}
-		tx.reader.reuseWriteCursor(own)
-	}
-}
-
-// openWriteCursor returns a cursor over a copy of the dirty rows of s in [lower, upper).
-func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *writeCursor {
-	c := tx.reader.writeCursor
-	if tx.reader.writeCursor = nil; c == nil { // This is the first scan, or an enclosing scan is using the saved cursor.
-		c = new(writeCursor)
-	}
-	*c = writeCursor{reverse: reverse, rows: c.all[:0], highWater: c.highWater}
-	for i := range s.rows {
-		p := &s.rows[i]
-		if p.dirty && bytes.Compare(p.key, lower) >= 0 && bytes.Compare(p.key, upper) < 0 {
-			c.rows = c.add(c.rows, p)
-		}
-	}
-	c.all, c.highWater = c.rows, max(c.highWater, len(c.rows))
-	return c
-}
-
-// reuseWriteCursor saves the cursor of a finished scan, so that the next scan can reuse its memory.
-func (r *txReader) reuseWriteCursor(c *writeCursor) { r.writeCursor = c }
-
-// resetWriteCursor clears the saved cursor, so that it keeps no rows alive. It drops a cursor that has grown too large.
-func (r *txReader) resetWriteCursor() {
-	if c := r.writeCursor; c != nil && c.highWater > rowsMax {
-		r.writeCursor = nil
-	} else if c != nil {
-		clear(c.all[:c.highWater])
-		*c = writeCursor{all: c.all}
 	}
 }
 
@@ -130,38 +103,30 @@ func (tx *Tx) newSnapshot() *snapshot {
 	return v
 }
 
-// scan yields the rows in [lower, upper). The parameter own is a cursor over the transaction's uncommitted writes,
-// which take precedence over the stored rows.
-func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
+// scan yields the rows in [lower, upper). The transaction's uncommitted writes in own take precedence over the stored
+// rows.
+func (tx *Tx) scan(own ownWrites, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		v := tx.reader.snapshot
 		if tx.reader.snapshot = nil; v == nil { // This is the first scan, or an enclosing scan is using the saved snapshot.
 			v = tx.newSnapshot()
 		}
-		defer func() { tx.reuseSnapshot(v) }()
+		defer func() {
+			tx.reader.writesScanned += v.own.steps
+			tx.reuseSnapshot(v)
+		}()
 		counts := tx.reader.countSkipped
 		tx.reader.countSkipped = false
 		start := func() {
-			own.setBounds(lower, upper)
+			v.own.seek(own.view, lower, upper, reverse)
 			began := tx.beginRead()
 			v.pebble.countSkipped = counts
-			v.seek(own, lower, upper, reverse)
+			v.seek(lower, upper, reverse)
 			tx.endRead(began)
 		}
 		for start(); ; {
-			r := v.row()
-			tx.reader.skipped += v.pebble.skipped
-			v.pebble.skipped = 0
-			if v.pebble.err != nil { // Fail even if r is valid, because Pebble may have missed a row that precedes r.
-				panicOnReadError("scan rows", v.pebble.err)
-			}
-			if r == nil {
-				return
-			}
-			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.hasRangeDeletes && v.rangeDeleted(r.Key, v.layer))
-			if gone {
-				tx.reader.skipped++
-			} else if !yield(r.Key, r.Value) {
+			r := tx.visibleRow(v, own, lower, upper)
+			if r == nil || !yield(r.Key, r.Value) {
 				return
 			}
 			if v.spillCount == tx.spill.count {
@@ -181,5 +146,42 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 			v = next
 			start()
 		}
+	}
+}
+
+// visibleRow returns the current row of a scan of [lower, upper), or the next one if that row is deleted. It returns nil
+// at the end.
+func (tx *Tx) visibleRow(v *snapshot, own ownWrites, lower, upper []byte) *writebuffer.Row {
+	for run := (deletedRun{}); ; tx.reader.skipped++ {
+		r := v.row()
+		tx.reader.skipped += v.pebble.skipped
+		v.pebble.skipped = 0
+		if v.pebble.err != nil { // Fail even if r is valid, because Pebble may have missed a row that precedes r.
+			panicOnReadError("scan rows", v.pebble.err)
+		}
+		stored := r != nil && v.layer > 0
+		if stored && (!r.Here || v.hasRangeDeletes && v.rangeDeleted(r.Key, v.layer)) {
+			v.next()
+			continue
+		}
+		if own.order == nil {
+			return r
+		}
+		if stored {
+			if hidden, ok := own.order.hidden.Find(r.Key); ok {
+				run.add(hidden, seekSteps)
+				began := tx.beginRead()
+				v.seekPast(hidden, lower, upper)
+				tx.endRead(began)
+				continue
+			}
+			if key := v.own.deleted(r.Key); key != nil {
+				run.add(writeindex.Range{From: key, To: key}, 1)
+				v.next()
+				continue
+			}
+		}
+		tx.endRun(own, run)
+		return r
 	}
 }

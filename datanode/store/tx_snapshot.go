@@ -73,9 +73,8 @@ func (tx *Tx) Visit(db DB) iter.Seq2[[]byte, Row] {
 
 func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 	prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
-	own := tx.openWriteCursor(&tx.keys, prefix, prefix, false)
 	visits := 0
-	for k, v := range tx.scan(own, prefix, prefixEnd(prefix), false) {
+	for k, v := range tx.scan(ownWrites{}, prefix, prefixEnd(prefix), false) {
 		if visits++; visits%yieldVisits == 0 {
 			tx.store.opts.Yield()
 		}
@@ -126,7 +125,7 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 		v = tx.newSnapshot()
 	}
 	defer func() { tx.reuseSnapshot(v) }()
-	v.seek(new(writeCursor), key, append(key[:len(key):len(key)], 0), false)
+	v.seek(key, append(key[:len(key):len(key)], 0), false)
 	r := v.row()
 	if v.pebble.err != nil {
 		panicOnReadError("read row", v.pebble.err)

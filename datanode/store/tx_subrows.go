@@ -1,8 +1,7 @@
 package store
 
 import (
-	"bytes"
-
+	"github.com/atolldb/atoll/datanode/store/internal/writeindex"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -60,7 +59,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 		return p.value, p.exists
 	}
 	if s != SubMember {
-		if tx.inRange(k) {
+		if _, hidden := tx.others.order.hidden.Find(k); hidden {
 			return nil, false
 		}
 		return tx.fetch(&tx.others, k)
@@ -135,13 +134,14 @@ func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	p := tx.otherRow(key)
 	if p.exists != exists || !p.dirty {
 		p.exists, p.dirty = exists, !p.dirty
+		tx.reader.rankChanged(key, exists)
 	}
 	return p
 }
 
 // DeleteSubs deletes a stream's entries (SubEntry) or consumer group rows (SubGroup) with names in [from, to), using
 // one range deletion. Other kinds aren't supported, because they are cached or counted row by row. Neither bound may be
-// nil. The cost depends only on the size of the transaction's write set. After MaxRanges calls, Size reports the
+// nil. The cost depends only on the transaction's own writes in the range. After MaxRanges calls, Size reports the
 // transaction as full.
 func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []byte) {
 	if s == SubMember || s == SubScore || s == SubTime {
@@ -151,21 +151,10 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	n := len(prefix)
 	tx.Keep(2*n + len(from) + len(to))
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
-	for i := range tx.others.rows {
-		if p := &tx.others.rows[i]; p.dirty && bytes.Compare(p.key, r.from) >= 0 && bytes.Compare(p.key, r.to) < 0 {
-			p.value, p.exists = nil, false
-		}
-	}
+	tx.eachOwnRow(&tx.others, r.from, r.to, writeindex.Live, func(p *txRow) {
+		tx.others.changing(p)
+		p.value, p.exists = nil, false
+	})
+	tx.others.order.hidden.Add(writeindex.Range{From: r.from, To: r.to})
 	tx.ranges = append(tx.ranges, r)
-}
-
-// inRange reports whether one of the transaction's range deletions covers key. The caller must check the write set
-// first, because the row may have been written again.
-func (tx *Tx) inRange(key []byte) bool {
-	for _, r := range tx.ranges {
-		if bytes.Compare(key, r.from) >= 0 && bytes.Compare(key, r.to) < 0 {
-			return true
-		}
-	}
-	return false
 }

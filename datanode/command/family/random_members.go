@@ -58,15 +58,14 @@ type randomSource struct {
 const pickSteps = 64
 
 // pickEach picks count random elements into w.found, with one seek for each. ok is false if the caller should scan
-// instead: either a scan would be faster, or the seeks are slow because each has to search the transaction's
-// uncommitted writes.
+// instead: either a scan would be faster, or too many seeks have hit expired or repeated elements.
 func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
 	if r.pick == nil || count > max(r.n/pickSteps, 1) {
 		return nil, false
 	}
 	different := map[string]bool{}
 	for tries := 16 + 4*count; int64(len(order)) < count; tries-- {
-		if tries == 0 || len(order) > 0 && w.Tx.Dragging() {
+		if tries == 0 {
 			w.found.reset()
 			return nil, false
 		}

@@ -45,6 +45,17 @@ func New(rows int64) *Index {
 	return &Index{groups: []group{{rows, []block{{"", rows}}}}, rows: rows, bytes: blockBytes}
 }
 
+// Clone returns an independent copy of the index.
+func (x *Index) Clone() *Index {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	c := &Index{groups: slices.Clone(x.groups), rows: x.rows, bytes: x.bytes}
+	for i := range c.groups {
+		c.groups[i].blocks = slices.Clone(c.groups[i].blocks)
+	}
+	return c
+}
+
 // Rows returns the total number of rows.
 func (x *Index) Rows() int64 {
 	x.mu.Lock()
