@@ -38,7 +38,10 @@ type Config struct {
 	// SentinelListener is an optional port that serves only Sentinel commands. It uses TLS if RESPListener is nil,
 	// because a Sentinel client uses TLS either for both the Sentinel and the data port or for neither.
 	SentinelListener net.Listener
-	// HandoffListener is the part of the cluster port on which nodes of other groups hand off their clients (rpc.Mux).
+	// The optional listeners for load balancers, without and with TLS. Tenants' sessions on them run on the primary of
+	// their namespace's owner, and follow it (guarantee P12).
+	BalancerListener, BalancerTLSListener net.Listener
+	// HandoffListener is the part of the cluster port on which other nodes hand off their clients (rpc.Mux).
 	HandoffListener net.Listener
 	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address the
 	// listener is bound to. Loopback clients may use the default namespace without a token, unless the cluster requires

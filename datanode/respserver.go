@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/proxyproto"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -50,7 +51,7 @@ func (n *Node) buildServer() error {
 	limits.TimeoutScale, limits.EvictionBytes = n.cfg.TimeoutScale, n.cfg.EvictionBytes
 	ex := command.NewExecutor(command.Config{
 		Node: n, GroupID: n.member.GroupID, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
-		Yield: n.yield, Log: n.cfg.Log,
+		Yield: n.yield, Log: n.cfg.Log, NodeID: n.cfg.NodeID, LeadingEpoch: n.leadingEpoch,
 	})
 	n.relay = relay.New(relay.Config{
 		JoinedGroup: n.groupID, NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
@@ -74,6 +75,14 @@ func (n *Node) buildServer() error {
 	return nil
 }
 
+// leadingEpoch implements command.Config.LeadingEpoch.
+func (n *Node) leadingEpoch() uint64 {
+	if s := n.member.Store(); s != nil && s.Role() != store.Replica {
+		return s.Applied().Epoch
+	}
+	return 0
+}
+
 // clientsWithin returns how many clients fit into a limit on open files. Clients must not use up the descriptors that
 // the store needs, because the process ends when the store can't open a file.
 func clientsWithin(files uint64) int {
@@ -87,11 +96,19 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 			list = append(list, resp.Listener{Listener: l})
 		}
 	}
-	if n.cfg.RESPTLSListener != nil {
+	if n.cfg.RESPTLSListener != nil || n.cfg.BalancerTLSListener != nil {
 		if n.certificates, err = tlsfiles.Open(n.cfg.RESPTLS); err != nil {
 			return nil, err
 		}
-		list = append(list, resp.Listener{Listener: n.cfg.RESPTLSListener, Certificates: n.certificates})
+	}
+	for _, l := range []resp.Listener{
+		{Listener: n.cfg.RESPTLSListener, Certificates: n.certificates},
+		{Listener: n.cfg.BalancerListener, Balanced: true},
+		{Listener: n.cfg.BalancerTLSListener, Balanced: true, Certificates: n.certificates},
+	} {
+		if l.Listener != nil {
+			list = append(list, l)
+		}
 	}
 	if n.cfg.HandoffListener != nil {
 		list = append(list, resp.Listener{Listener: n.cfg.HandoffListener, Handoffs: true})
@@ -106,7 +123,7 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 	return list, nil
 }
 
-// Certificates returns the certificates of the TLS port for clients, or nil if there is no such port.
+// Certificates returns the certificates of the TLS ports for clients, or nil if there is no such port.
 func (n *Node) Certificates() *tlsfiles.Certificates { return n.certificates }
 
 // sentinelAddr returns the advertised address of the Sentinel port. The host is taken from RESPAddr, unless the

@@ -44,8 +44,8 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		return nil, len(cmds)
 	}
 	// A client without a token that was just admitted to the default namespace needs a store handle for that namespace.
-	// A move may have closed the session, or may send it to another node.
-	if s.auth.grant.NamespaceID != namespace || s.conn.closing || s.place.foreign && e.leaveBefore(s, cmds[0].Args) {
+	// A move or a new primary may have closed the session, or may send it to another node.
+	if s.auth.grant.NamespaceID != namespace || s.conn.closing || s.misplaced(handle) && e.leaveBefore(s, cmds[0].Args) {
 		handle.Release()
 		return nil, 0
 	}

@@ -11,18 +11,18 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// This file decides when a session leaves for another group's node, and converts its state to and from the form in
+// This file decides when a session leaves for another node, and converts its state to and from the form in
 // which it travels. Package resp moves the connection, and package handoff talks to the other node.
 
 const (
 	errHandoffAdmin = Error("ERR this connection was handed off to another node, and can't return inside a transaction or while it subscribes, tracks or monitors: use a new connection for an admin token")
-	errHandoffBound = Error("ERR the token's namespace is in another group, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
-	errHandoffEnds  = Error("TRYAGAIN the namespace is in another group, where this connection can't follow, nothing was executed: connect again")
+	errHandoffBound = Error("ERR the token's namespace is served by another node, where a connection that subscribes, tracks or monitors can't follow: use a new connection")
+	errHandoffEnds  = Error("TRYAGAIN the namespace is served by another node, where this connection can't follow, nothing was executed: connect again")
 	errExecMoved    = Error(execAborted + "TRYAGAIN the namespace has moved to another group, nothing was executed")
 )
 
-// Handoff describes a session that must continue on another node: on the primary of another group or, if a proxy has
-// handed it to this node, on that proxy.
+// Handoff describes a session that must continue on another node: on the primary of its namespace's owner or, if a proxy
+// has handed it to this node, on that proxy.
 type Handoff struct {
 	// Grant names the namespace whose owner takes the session. It is the session's grant or, if the first command is
 	// AUTH or HELLO, the grant that this command asks for.
@@ -39,10 +39,11 @@ func (h *Handoff) Release() { h.namespace.proxies.Add(-1) }
 
 // handoffState is a session's part in handoffs.
 type handoffState struct {
-	allowed bool         // The network layer can hand this session off.
-	wanted  tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
-	ready   *Handoff
-	requeue uint32 // The number of coming commands that the previous node has already answered with QUEUED.
+	allowed  bool         // The network layer can hand this session off.
+	balanced bool         // The client has connected to a listener for balancers, on this node or on its proxy.
+	wanted   tenant.Grant // If valid, the session must go to the owner of this grant's namespace.
+	ready    *Handoff
+	requeue  uint32 // The number of coming commands that the previous node has already answered with QUEUED.
 	// proxyToken is the ID of the token that the session's proxy checks. It is empty if the client has connected to this node.
 	proxyToken string
 	// subscriptions are those of a session that only passes through this node.
@@ -75,22 +76,27 @@ func (s *Session) TakeHandoff() *Handoff {
 	return h
 }
 
-// leavesFor reports whether a session with grant g belongs on another group's node.
+// leavesFor reports whether a session with grant g belongs on another node.
 func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
+	if s.followsPrimary(g) {
+		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID
+	}
 	ns := v.Namespace(g.NamespaceID)
 	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.Open() && !g.Admin()
 }
 
-// leaveBefore reports whether a session whose namespace is in another group must leave this node before the command
-// args, and prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
+// leaveBefore reports whether a misplaced session must leave this node or wait before the command args, and
+// prepares that. AUTH and the like are executed here, because they may send the session elsewhere.
 func (e *Executor) leaveBefore(s *Session, args [][]byte) bool {
 	switch {
 	case s.isForwarded:
 		s.holdForMove(nil)
-	case !e.leavesFor(s, s.auth.view, &s.auth.grant), is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
+	case is(args[0], "quit"), !s.multi.open && isAuthCommand(args):
 		return false
-	default:
+	case e.leavesFor(s, s.auth.view, &s.auth.grant):
 		s.handoff.wanted = s.auth.grant
+	default:
+		return s.followsPrimary(&s.auth.grant) && e.holdForPrimary(s)
 	}
 	return true
 }
@@ -168,7 +174,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 	state := &atollpb.HandoffSession{
 		RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, ClientId: s.ID,
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
-		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect,
+		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
 	}
 	if g := &s.auth.grant; g.TokenID != "" && !g.Admin() {
@@ -182,7 +188,8 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
 	case t.aborted:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_ABORTED
-	case s.retry.held || t.resent: // EXEC was sent before the move ended, so it is held and passed on like any other command.
+	// An EXEC that was sent before a move ended is held and passed on like any other command.
+	case s.retry.held || t.resent || s.handoff.balanced:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED
 	default:
 		state.Multi = atollpb.HandoffMulti_HANDOFF_MULTI_LOST
@@ -200,6 +207,19 @@ func (e *Executor) RefuseHandoff(s *Session, n int, err error) {
 		}
 	}
 	s.conn.closing = true
+}
+
+// CancelHandoff lets a session continue on this node, which has become its primary in view v while the session waited
+// for another node. It returns the commands to execute.
+func (e *Executor) CancelHandoff(s *Session, v *tenant.View, h *Handoff) []redcon.Command {
+	s.handoff.subscriptions = nil
+	if !e.renewGrant(s, v, e.env.NowMS()) || e.resumeSubscriptions(s, v, h.Session.GetSubscriptions()) != nil {
+		s.conn.closing = true
+	}
+	if h.Session.GetMulti() == atollpb.HandoffMulti_HANDOFF_MULTI_QUEUED {
+		return h.Commands[len(s.multi.cmds):]
+	}
+	return h.Commands
 }
 
 // Detach ends a session on this node when it continues on another. Its connection's buffers still count for the

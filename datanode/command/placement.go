@@ -57,6 +57,8 @@ type placeState struct {
 	foreign   bool                // Another group owns the namespace.
 	watchLost bool                // The session watched keys before a move, so its next EXEC must not run.
 	exporting atomic.Bool
+	// epoch is the last epoch in which this node was the primary of a session that follows the primary. It is 0 for others.
+	epoch atomic.Uint64
 	// holdBegan is when the session's commands were first held for a move, and holdEnded is when the last wait ended.
 	holdBegan, holdEnded time.Time
 }
@@ -83,6 +85,10 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	}
 	p.admission = placement.Admission{Group: e.groupID(), Revision: v.Revision(), History: v.Cluster().GetMetadataHistoryId(), Placement: ns.Placement}
 	p.foreign = ns.Owner() != p.admission.Group
+	if s.handoff.balanced {
+		owner := v.Group(ns.Owner())
+		s.applyEpoch(owner, owner.GetPrimary() == e.nodeID)
+	}
 }
 
 // arrivingMove returns the move that brings or has brought a namespace to this node's group, or 0 if there is none or it

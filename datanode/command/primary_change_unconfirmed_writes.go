@@ -76,8 +76,7 @@ func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 // recent reports whether the entry belongs to the group's current or previous epoch. If it is older, another node may
 // have been the primary in between, and the batch may have read data that was already overwritten.
 func (w logPosition) recent(g *atollpb.Group) bool {
-	epochs := g.GetEpochs()
-	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
+	return g.GetEpoch() == w.epoch || isPreviousEpoch(g, w.epoch)
 }
 
 // servedReplySurvives reports whether the reply to a blocked command may be sent, although the epoch ended before the

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Subscribers at a move.
+// Subscribers at a move or a switchover.
 //
 // Closing a subscriber's connection would tell it that it has missed messages. But a Celery worker then drops its other
 // connections too, and loses the task that one of them is fetching. So subscriptions follow the namespace:
@@ -20,6 +20,10 @@ import (
 //   - Publishers may reach the new owner before subscribers do. So its nodes retain the namespace's messages for
 //     HoldTimeout after the switch, and a subscriber that arrives gets those of its channels first.
 //   - A subscriber is disconnected if the retained messages are incomplete, or if it has missed a whole placement.
+//
+// Subscribers that follow the primary (balancer.go) change their node at a switchover too. PUBLISH is held while the old
+// primary has stopped, and the new one retains its own messages for HoldTimeout. Both also relay their messages to each
+// other, so such a subscriber could get a message on both nodes. It therefore gets none that a primary has relayed.
 
 const (
 	// followedSubscriptionBytesMax limits the subscriptions that travel with a session, including subscriptionOverhead.
@@ -28,13 +32,15 @@ const (
 	// that is allowed for push messages.
 	retainedBytesMax = pushBytesSoft
 
-	errMessagesMissed = Error("TRYAGAIN the namespace has moved, and this connection's subscriptions could not follow it: connect again")
+	errMessagesMissed = Error("TRYAGAIN the namespace has moved to another node, and this connection's subscriptions could not follow it: connect again")
 )
 
-// retainedMessages are the messages that a namespace has published since it moved to this node's group.
+// retainedMessages are the messages that a namespace has published since it moved to this node's group, or
+// since this node became its primary, whichever was later.
 type retainedMessages struct {
 	move   atomic.Uint64 // The last move that prepareArrival has seen.
-	active atomic.Bool   // messages has all messages since that move.
+	epoch  atomic.Uint64 // The last epoch that retainFor has seen. Like a move, it is a revision.
+	active atomic.Bool   // messages has all messages since the later of the two.
 
 	mu       sync.Mutex // Guards changes, and is held while a message is delivered or a subscriber arrives.
 	messages []*Message
@@ -58,6 +64,27 @@ func (e *Executor) expireRetained(st *namespaceState, v *tenant.View) {
 	}
 }
 
+// retainFor begins to retain the messages of an epoch in which this node is the primary. It acts once for each epoch, and
+// not for one that began before this process, or before the namespace came here.
+func (e *Executor) retainFor(h *hub, epoch uint64) {
+	r := &h.retained
+	isNew := func() bool { return epoch > max(r.epoch.Load(), r.move.Load(), e.firstRevision.Load()) }
+	if !isNew() {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if isNew() {
+		h.dropRetained()
+		r.expires = e.env.Clock().Add(e.limits.HoldTimeout)
+		r.active.Store(true)
+		r.epoch.Store(epoch)
+	}
+}
+
+// forEpoch reports whether the messages are retained for a new primary's subscribers, and not for those of a move.
+func (r *retainedMessages) forEpoch() bool { return r.epoch.Load() > r.move.Load() }
+
 // retain adds a message to the retained ones, or drops them all if it doesn't fit. The caller holds their lock.
 func (e *Executor) retain(h *hub, m *Message) {
 	r, size := &h.retained, m.size()
@@ -77,11 +104,18 @@ func (h *hub) dropRetained() {
 	r.active.Store(false)
 }
 
+// HandOffSoon makes a session that follows the primary check at once whether it is on the right node.
+func (s *Session) HandOffSoon() {
+	if s.followsPrimary(&s.auth.grant) {
+		s.handoff.mustRelocate.Store(true)
+	}
+}
+
 // MustRelocate reports whether the session must follow its namespace without waiting for a command. The caller must then
 // call Executor.Relocate and check TakeHandoff. The callback of OnPushes announces that MustRelocate has become true.
 func (s *Session) MustRelocate() bool { return s.handoff.mustRelocate.Load() }
 
-// Relocate prepares the handoff of a subscriber whose namespace has moved in view v, or marks its connection for closing.
+// Relocate prepares the handoff of an idle session that belongs on another node in view v, or marks its connection for closing.
 func (e *Executor) Relocate(s *Session, v *tenant.View) {
 	if !e.renewGrant(s, v, e.env.NowMS()) {
 		s.conn.closing = true
@@ -89,7 +123,7 @@ func (e *Executor) Relocate(s *Session, v *tenant.View) {
 	s.handoff.mustRelocate.Store(false)
 	switch passing := s.handoff.subscriptions != nil; {
 	case s.conn.closing:
-	case (passing || s.Subscribed()) && e.leavesFor(s, v, &s.auth.grant):
+	case (passing || s.Subscribed() || s.followsPrimary(&s.auth.grant)) && e.leavesFor(s, v, &s.auth.grant):
 		s.handoff.wanted = s.auth.grant
 		e.prepareHandoff(s, nil, false)
 	case passing: // The namespace has moved again, so the session has missed a placement.
@@ -115,6 +149,7 @@ func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 	subs := s.pubsub.subs
 	list := &atollpb.HandoffSubscriptions{
 		Channels: subs.names(toChannel), Patterns: subs.names(toPattern), ShardChannels: subs.names(toShard), PlacedBy: subs.placedBy,
+		Epoch: s.place.epoch.Load(),
 	}
 	s.unsubscribeAll()
 	s.TakePushes()
@@ -122,7 +157,7 @@ func (s *Session) takeSubscriptions() *atollpb.HandoffSubscriptions {
 }
 
 // resumeSubscriptions subscribes a session that has come from another node, and queues the messages that it has missed. If
-// the namespace is in another group, the session keeps the list for its next handoff.
+// the namespace is served elsewhere, the session keeps the list for its next handoff.
 func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb.HandoffSubscriptions) error {
 	if list == nil || !s.auth.grant.Valid() {
 		return nil
@@ -132,12 +167,19 @@ func (e *Executor) resumeSubscriptions(s *Session, v *tenant.View, list *atollpb
 		s.handoff.mustRelocate.Store(true)
 		return nil
 	}
-	r, placed := &s.ns.state.hub.retained, s.place.admission.Placement
+	r, placed, group := &s.ns.state.hub.retained, s.place.admission.Placement, s.group()
+	moved := list.GetPlacedBy() != placed.GetPlacedBy()
+	if !moved {
+		e.retainFor(&s.ns.state.hub, group.GetEpoch())
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	past := placed.GetPast()
-	complete := r.active.Load() && r.move.Load() == placed.GetPlacedBy() && len(past) > 0 && past[len(past)-1].GetPlacedBy() == list.GetPlacedBy()
-	if !complete || placed.GetAssignment() != nil || s.place.foreign || !e.subscribeAll(s, list) || !e.replay(s, r.messages) {
+	complete := r.forEpoch() && r.epoch.Load() == group.GetEpoch() && isPreviousEpoch(group, list.GetEpoch())
+	if past := placed.GetPast(); moved {
+		complete = !r.forEpoch() && r.move.Load() == placed.GetPlacedBy() && placed.GetAssignment() == nil &&
+			len(past) > 0 && past[len(past)-1].GetPlacedBy() == list.GetPlacedBy()
+	}
+	if !complete || !r.active.Load() || s.place.foreign || !e.subscribeAll(s, list) || !e.replay(s, r.messages) {
 		e.stats.handoffs.closed.Add(1)
 		return errMessagesMissed
 	}

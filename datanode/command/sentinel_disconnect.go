@@ -98,8 +98,9 @@ func (e *Executor) disconnectClients() {
 		return
 	}
 	for _, session := range e.sessions.All() {
-		// A demoted node can still answer Sentinel queries, so Sentinel clients stay connected.
-		if _, anonymous := session.AnonymousSince(); cutOff || !anonymous && !session.Peer.Sentinel {
+		// A demoted node can still answer Sentinel queries, so Sentinel clients stay connected. Sessions that follow
+		// the primary are handed off. The grant is read first, because that orders the check after the session's setup.
+		if g := session.sharedGrant(); cutOff || g.Valid() && !session.Peer.Sentinel && !session.followsPrimary(&g) {
 			s.closeSoon(session, now)
 		}
 	}

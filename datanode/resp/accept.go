@@ -54,7 +54,11 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 	if peer.Sentinel = l.Sentinel; peer.Sentinel {
 		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
 	}
+	if l.Balanced { // The balancer may run on this host, but its clients don't.
+		peer.Loopback, peer.SameHost = false, false
+	}
 	c := s.register(nc, peer, 0, func(c *conn) {
+		c.balanced = l.Balanced
 		if l.Certificates != nil {
 			c.useTLS(l.Certificates)
 		}

@@ -408,6 +408,9 @@ func (c *conn) newSession(id int64, peer command.Peer) {
 	if c.server.Handoffs != nil {
 		c.session.AllowHandoff()
 	}
+	if c.balanced {
+		c.session.FollowPrimary()
+	}
 	c.session.OnWait(c.watchPeer)
 	c.session.OnPublish(c.publishBarrier)
 	c.session.OnEnter(c.joinBarrier)

@@ -30,18 +30,19 @@ const streamFD = -1
 // conn is a client connection. It is served either by its own goroutine, which reads a pipeline, executes it and writes
 // the replies, or by an event loop. In the second case it is called parked.
 type conn struct {
-	server  *Server
-	mu      sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
-	raw     net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
-	fd      int        // The socket's descriptor, or streamFD, while an event loop serves the connection, and otherwise 0.
-	ended   bool
-	link    atomic.Pointer[handoff.Link] // Set once another node serves the session.
-	stream  *multiplex.Stream            // The same as raw, if another node has handed the session off. Otherwise nil.
-	nc      net.Conn                     // Either raw, or a TLS connection over it.
-	tls     *tlsTransport                // Nil without TLS.
-	session *command.Session
-	reader  *Reader
-	trusted bool // The client is local, and may use the default namespace without a token if the cluster allows that.
+	server   *Server
+	mu       sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
+	raw      net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
+	fd       int        // The socket's descriptor, or streamFD, while an event loop serves the connection, and otherwise 0.
+	ended    bool
+	link     atomic.Pointer[handoff.Link] // Set once another node serves the session.
+	stream   *multiplex.Stream            // The same as raw, if another node has handed the session off. Otherwise nil.
+	nc       net.Conn                     // Either raw, or a TLS connection over it.
+	tls      *tlsTransport                // Nil without TLS.
+	session  *command.Session
+	reader   *Reader
+	trusted  bool // The client is local, and may use the default namespace without a token if the cluster allows that.
+	balanced bool // The client has connected through a balancer.
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 
@@ -126,7 +127,8 @@ func (c *conn) serve(cmds []redcon.Command) {
 		return
 	}
 	c.startPushes()
-	for len(cmds) > 0 || !c.server.draining.Load() { // Commands that were already read are answered even during shutdown.
+	// Even during shutdown, commands that were already read are answered, and sessions are returned to their proxies.
+	for len(cmds) > 0 || !c.server.draining.Load() || c.session.MustRelocate() {
 		if len(cmds) == 0 {
 			var ok bool
 			if cmds, ok = c.next(); !ok {
@@ -146,8 +148,13 @@ func (c *conn) serve(cmds []redcon.Command) {
 		c.barrier.executed()
 		cmds = nil
 		if h := c.session.TakeHandoff(); h != nil {
-			takenOver = c.handOff(h)
-			return
+			var stays bool
+			if takenOver, stays = c.handOff(h); !stays {
+				return
+			}
+			if cmds = c.server.Executor.CancelHandoff(c.session, c.server.Views.Current(), h); len(cmds) > 0 {
+				continue
+			}
 		}
 		if err != nil || !c.endPipeline() {
 			return
@@ -173,6 +180,10 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 		if err == nil {
 			return cmds, true
+		}
+		if c.session.MustRelocate() && errors.Is(err, os.ErrDeadlineExceeded) {
+			_ = c.raw.SetReadDeadline(time.Time{}) // If this cancels the wakeup for a shutdown, serve still notices that.
+			break
 		}
 		if c.resumeAfterWake(err) {
 			if c.server.draining.Load() {

@@ -17,7 +17,7 @@ import (
 
 // The proxy's end of a handoff.
 //
-// When the executor finds that a session belongs to another group, the connection becomes a proxy: its goroutine copies
+// When the executor finds that a session belongs on another node, the connection becomes a proxy: its goroutine copies
 // the client's bytes to the owner's node, and a second goroutine copies the replies back. The owner's node serves that
 // stream like a client's connection (handoff_receive.go). What must hold:
 //
@@ -39,38 +39,42 @@ const (
 )
 
 // handOff passes the session to another node, and copies bytes until the connection ends or the session returns. If no
-// node takes the session, the client gets errors. If handOff returns true, a new conn has taken over the socket. Otherwise
-// the caller must close the connection.
-func (c *conn) handOff(h *command.Handoff) (replaced bool) {
+// node takes the session, the client gets errors. If replaced is true, a new conn has taken over the socket. If stays is
+// true, this node has become the right one in the meantime. Otherwise the caller must close the connection.
+func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 	s := c.server
 	release := sync.OnceFunc(h.Release)
 	defer release()
 	c.leaveBarrier()
 	if _, err := c.flushNoWait(); err != nil {
-		return false
+		return false, false
 	}
 	if c.stream != nil {
 		c.returnToProxy(h)
-		return false
+		return false, false
 	}
 	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.gone() })
+	if errors.Is(err, handoff.ErrHere) {
+		c.joinBarrier(c.session.Grant().NamespaceID)
+		return false, true
+	}
 	if err != nil {
 		c.refuseHandoff(len(h.Commands)-int(h.Session.GetQueued()), err)
-		return false
+		return false, false
 	}
 	defer link.Close()
 	if c.link.Store(link); c.closed() {
-		return false
+		return false, false
 	}
 	s.Executor.Detach(c.session, h)
 	ended := s.Executor.CountProxy()
 	returned := c.proxy(link, h)
 	if ended(); !returned {
 		c.discardInput()
-		return false
+		return false, false
 	}
 	release()
-	return c.takeBack(link)
+	return c.takeBack(link), false
 }
 
 // refuseHandoff answers n commands with the error of a failed handoff. The caller must close the connection.
@@ -222,6 +226,9 @@ func (c *conn) takeBack(link *handoff.Link) bool {
 		next.close()
 		return true
 	}
+	if len(next.reader.unparsed()) == 0 { // Otherwise the first command decides where the session goes.
+		next.session.HandOffSoon()
+	}
 	select {
 	case <-time.After(time.Duration(len(next.reader.unparsed())) * time.Second / returnedBytesPerSecond):
 	case <-s.commands.Done():
@@ -237,6 +244,7 @@ func (s *Server) replace(c *conn) *conn {
 	s.wg.Add(1)
 	s.mu.Lock()
 	next := s.newConn(c.raw, c.session.Peer, c.session.ID, func(next *conn) {
+		next.balanced = c.balanced
 		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
 			c.tls.in.init(c.raw, &next.barrier)
 		}

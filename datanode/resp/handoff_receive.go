@@ -33,7 +33,7 @@ func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
 			return errors.New("the node is stopping")
 		}
 		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr()}
-		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream = in.Stream }); c == nil {
+		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() }); c == nil {
 			return errMaxClients
 		}
 		in.OnInput(c.streamInput)

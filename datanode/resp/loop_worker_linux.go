@@ -269,7 +269,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
 	cmds := c.preloading
 	c.preloading = nil
-	if c.server.draining.Load() {
+	if c.server.draining.Load() || c.session.MustRelocate() {
 		c.unpark(cmds)
 		return
 	}

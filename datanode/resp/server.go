@@ -62,6 +62,7 @@ type Listener struct {
 	net.Listener
 	Certificates *tlsfiles.Certificates // Nil if the listener doesn't use TLS.
 	Sentinel     bool                   // Serves only Sentinel commands, and requires no token.
+	Balanced     bool                   // The connections come through a load balancer, so tenants' sessions follow the primary.
 	Handoffs     bool                   // The connections come from other nodes, which hand off their clients' sessions.
 }
 
@@ -148,6 +149,7 @@ func (s *Server) Run(ctx context.Context) error {
 		own.Go(func() { s.TrustedProxies.Run(ctx, s.Log) })
 	}
 	errs := make([]error, len(s.Listeners))
+	var watched *tlsfiles.Certificates
 	for i, l := range s.Listeners {
 		own.Go(func() {
 			defer cancel()
@@ -157,8 +159,8 @@ func (s *Server) Run(ctx context.Context) error {
 			<-ctx.Done()
 			_ = l.Close() // This unblocks Accept.
 		})
-		// The Sentinel port shares the TLS port's certificates, which are already watched.
-		if l.Certificates != nil && !l.Sentinel {
+		if l.Certificates != nil && l.Certificates != watched { // The listeners share their certificates.
+			watched = l.Certificates
 			own.Go(func() { l.Certificates.Watch(ctx, s.Log) })
 		}
 	}
@@ -176,6 +178,9 @@ func (s *Server) Run(ctx context.Context) error {
 
 // drain closes all connections: idle ones at once, and busy ones after their current pipeline or at DrainTimeout.
 func (s *Server) drain(stop context.CancelFunc) {
+	if view := s.Views.Current(); view != nil { // The sweep may not have seen a switchover that has preceded the shutdown.
+		s.Executor.FollowPrimaries(view, true)
+	}
 	s.draining.Store(true)
 	for _, c := range s.list() {
 		c.wake()
@@ -220,6 +225,7 @@ func (s *Server) sweep(ctx context.Context) {
 		view, touched, ok := s.Views.Touched(seen)
 		if view != nil {
 			s.Executor.FollowMoves(view, touched, all || !ok)
+			s.Executor.FollowPrimaries(view, all)
 		}
 		if seen = view; all || !ok {
 			s.sweepAll(view, time.Now())

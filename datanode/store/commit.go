@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
@@ -58,8 +59,8 @@ const (
 // The entry is encoded directly into the write buffer's memory, so the log append and the buffer share one copy.
 type committer struct {
 	mu          sync.Mutex
-	idle        sync.Cond // Signaled when the last group has finished and busy becomes false.
-	role        Role
+	idle        sync.Cond     // Signaled when the last group has finished and busy becomes false.
+	role        atomic.Int32  // The Role. It is written under mu.
 	roleChanged chan struct{} // Closed when the role changes. It is nil until Duty asks for it.
 	epoch       uint64
 	queue       []*Tx
@@ -88,10 +89,9 @@ type commitRequest struct {
 
 // setRole changes the store's role and wakes the goroutines that watch it. The caller holds c.mu.
 func (c *committer) setRole(role Role) {
-	if c.role == role {
+	if Role(c.role.Swap(int32(role))) == role {
 		return
 	}
-	c.role = role
 	if c.roleChanged != nil {
 		close(c.roleChanged)
 		c.roleChanged = nil
@@ -99,12 +99,12 @@ func (c *committer) setRole(role Role) {
 }
 
 func (c *committer) checkRole() error {
-	switch {
+	switch role := Role(c.role.Load()); {
 	case c.closed:
 		return ErrClosed
-	case c.role == Quiesced:
+	case role == Quiesced:
 		return ErrQuiesced
-	case c.role != Primary:
+	case role != Primary:
 		return ErrNotPrimary
 	}
 	return nil

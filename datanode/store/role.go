@@ -29,7 +29,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.role == Primary {
+	if s.Role() == Primary {
 		return errors.New("begin epoch: the store is already a primary")
 	}
 	if s.life.closed || s.health.failed.Load() {
@@ -106,12 +106,8 @@ func (s *Store) Stop(to Role) {
 // blocked in the meantime, so a long transaction should abort if it can.
 func (s *Store) Awaited() bool { return s.life.stopping.Load() > 0 || s.life.closing.Load() }
 
-// Role returns the store's current role.
-func (s *Store) Role() Role {
-	s.committer.mu.Lock()
-	defer s.committer.mu.Unlock()
-	return s.committer.role
-}
+// Role returns the store's current role. It doesn't block, and doesn't change between Enter and Leave.
+func (s *Store) Role() Role { return Role(s.committer.role.Load()) }
 
 // Duty returns the store's current role, and a channel that is closed when the role changes.
 func (s *Store) Duty() (Role, <-chan struct{}) {
@@ -121,5 +117,5 @@ func (s *Store) Duty() (Role, <-chan struct{}) {
 	if c.roleChanged == nil {
 		c.roleChanged = make(chan struct{})
 	}
-	return c.role, c.roleChanged
+	return s.Role(), c.roleChanged
 }

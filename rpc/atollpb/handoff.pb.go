@@ -180,6 +180,7 @@ type HandoffSession struct {
 	Multi         HandoffMulti          `protobuf:"varint,17,opt,name=multi,proto3,enum=atoll.v1.HandoffMulti" json:"multi,omitempty"`
 	Queued        uint32                `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"` // with HANDOFF_MULTI_QUEUED: the number of leading commands that were already answered with QUEUED
 	Subscriptions *HandoffSubscriptions `protobuf:"bytes,19,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
+	Balanced      bool                  `protobuf:"varint,20,opt,name=balanced,proto3" json:"balanced,omitempty"` // the client came through a balancer, so a tenant's session must follow the primary
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -347,13 +348,21 @@ func (x *HandoffSession) GetSubscriptions() *HandoffSubscriptions {
 	return nil
 }
 
-// HandoffSubscriptions are the subscriptions of a session whose namespace has moved.
+func (x *HandoffSession) GetBalanced() bool {
+	if x != nil {
+		return x.Balanced
+	}
+	return false
+}
+
+// HandoffSubscriptions are the subscriptions of a session whose namespace has moved, or has a new primary.
 type HandoffSubscriptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Channels      [][]byte               `protobuf:"bytes,1,rep,name=channels,proto3" json:"channels,omitempty"`
 	Patterns      [][]byte               `protobuf:"bytes,2,rep,name=patterns,proto3" json:"patterns,omitempty"`
 	ShardChannels [][]byte               `protobuf:"bytes,3,rep,name=shard_channels,json=shardChannels,proto3" json:"shard_channels,omitempty"`
 	PlacedBy      uint64                 `protobuf:"varint,4,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"` // the placement whose messages the session has received
+	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`                       // the epoch whose messages a balanced session has received
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,12 +425,20 @@ func (x *HandoffSubscriptions) GetPlacedBy() uint64 {
 	return 0
 }
 
+func (x *HandoffSubscriptions) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 type HandoffResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refused       string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"`                            // why the receiver doesn't take the session; empty if it does
-	ClientError   string                 `protobuf:"bytes,2,opt,name=client_error,json=clientError,proto3" json:"client_error,omitempty"` // if set, a retry is useless, and the client gets this error reply
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Refused        string                 `protobuf:"bytes,1,opt,name=refused,proto3" json:"refused,omitempty"`                                      // why the receiver doesn't take the session; empty if it does
+	ClientError    string                 `protobuf:"bytes,2,opt,name=client_error,json=clientError,proto3" json:"client_error,omitempty"`           // if set, a retry is useless, and the client gets this error reply
+	FollowsPrimary bool                   `protobuf:"varint,3,opt,name=follows_primary,json=followsPrimary,proto3" json:"follows_primary,omitempty"` // the receiver returns a balanced session when it stops being the primary
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HandoffResponse) Reset() {
@@ -468,6 +485,13 @@ func (x *HandoffResponse) GetClientError() string {
 	return ""
 }
 
+func (x *HandoffResponse) GetFollowsPrimary() bool {
+	if x != nil {
+		return x.FollowsPrimary
+	}
+	return false
+}
+
 var File_atoll_v1_handoff_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_handoff_proto_rawDesc = "" +
@@ -480,7 +504,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xf2\x04\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\x8e\x05\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -508,15 +532,18 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"watch_lost\x18\x10 \x01(\bR\twatchLost\x12,\n" +
 	"\x05multi\x18\x11 \x01(\x0e2\x16.atoll.v1.HandoffMultiR\x05multi\x12\x16\n" +
 	"\x06queued\x18\x12 \x01(\rR\x06queued\x12D\n" +
-	"\rsubscriptions\x18\x13 \x01(\v2\x1e.atoll.v1.HandoffSubscriptionsR\rsubscriptions\"\x92\x01\n" +
+	"\rsubscriptions\x18\x13 \x01(\v2\x1e.atoll.v1.HandoffSubscriptionsR\rsubscriptions\x12\x1a\n" +
+	"\bbalanced\x18\x14 \x01(\bR\bbalanced\"\xa8\x01\n" +
 	"\x14HandoffSubscriptions\x12\x1a\n" +
 	"\bchannels\x18\x01 \x03(\fR\bchannels\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\fR\bpatterns\x12%\n" +
 	"\x0eshard_channels\x18\x03 \x03(\fR\rshardChannels\x12\x1b\n" +
-	"\tplaced_by\x18\x04 \x01(\x04R\bplacedBy\"N\n" +
+	"\tplaced_by\x18\x04 \x01(\x04R\bplacedBy\x12\x14\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"w\n" +
 	"\x0fHandoffResponse\x12\x18\n" +
 	"\arefused\x18\x01 \x01(\tR\arefused\x12!\n" +
-	"\fclient_error\x18\x02 \x01(\tR\vclientError*z\n" +
+	"\fclient_error\x18\x02 \x01(\tR\vclientError\x12'\n" +
+	"\x0ffollows_primary\x18\x03 \x01(\bR\x0efollowsPrimary*z\n" +
 	"\fHandoffMulti\x12\x1d\n" +
 	"\x19HANDOFF_MULTI_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15HANDOFF_MULTI_ABORTED\x10\x01\x12\x16\n" +

@@ -2919,8 +2919,9 @@ type PublishedMessage struct {
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	Channel       []byte                 `protobuf:"bytes,2,opt,name=channel,proto3" json:"channel,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"`
-	Shard         bool                   `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`                             // for the subscribers of SSUBSCRIBE
-	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"` // the log entry that caused the message, whose effect a subscriber should be able to read; 0: none
+	Shard         bool                   `protobuf:"varint,4,opt,name=shard,proto3" json:"shard,omitempty"`                                // for the subscribers of SSUBSCRIBE
+	AfterIndex    uint64                 `protobuf:"varint,5,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`    // the log entry that caused the message, whose effect a subscriber should be able to read; 0: none
+	FromPrimary   bool                   `protobuf:"varint,6,opt,name=from_primary,json=fromPrimary,proto3" json:"from_primary,omitempty"` // the sender was the primary when the message was published
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2988,6 +2989,13 @@ func (x *PublishedMessage) GetAfterIndex() uint64 {
 		return x.AfterIndex
 	}
 	return 0
+}
+
+func (x *PublishedMessage) GetFromPrimary() bool {
+	if x != nil {
+		return x.FromPrimary
+	}
+	return false
 }
 
 type PublishRequest struct {
@@ -5592,14 +5600,15 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x122\n" +
-	"\aoutcome\x18\x05 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xa0\x01\n" +
+	"\aoutcome\x18\x05 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xc3\x01\n" +
 	"\x10PublishedMessage\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\fR\achannel\x12\x18\n" +
 	"\apayload\x18\x03 \x01(\fR\apayload\x12\x14\n" +
 	"\x05shard\x18\x04 \x01(\bR\x05shard\x12\x1f\n" +
 	"\vafter_index\x18\x05 \x01(\x04R\n" +
-	"afterIndex\"\xc1\x01\n" +
+	"afterIndex\x12!\n" +
+	"\ffrom_primary\x18\x06 \x01(\bR\vfromPrimary\"\xc1\x01\n" +
 	"\x0ePublishRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +

@@ -1,4 +1,4 @@
-// Package handoff passes a client's session to a node of the group that owns the client's namespace.
+// Package handoff passes a client's session to the primary of the group that owns the client's namespace.
 //
 // The node that the client has connected to is the proxy. It opens a stream to the owner's primary, and sends a
 // HandoffRequest with the session's state. The receiver answers with a HandoffResponse. No byte of the client is sent
@@ -45,6 +45,9 @@ const (
 	backoffMin = 10 * time.Millisecond
 	backoffMax = 500 * time.Millisecond
 )
+
+// ErrHere means that a session needs no handoff any more, because this node has become the primary that it follows.
+var ErrHere = errors.New("this node is the session's primary")
 
 // Config configures a Service.
 type Config struct {
@@ -98,9 +101,17 @@ func (s *Service) Send(ctx context.Context, h *command.Handoff, abandoned func()
 			h.Session.BlockedNs = blocked + int64(time.Since(began))
 		}
 		group := v.GroupOf(h.Grant.NamespaceID)
-		stream, err := s.call(ctx, v, group.GetPrimary(), h.Session)
+		if h.Session.GetBalanced() && group.GetPrimary() == s.cfg.NodeID {
+			return nil, ErrHere
+		}
+		var response atollpb.HandoffResponse
+		stream, err := s.call(ctx, v, group.GetPrimary(), h.Session, &response)
 		if err == nil {
-			return s.newLink(stream, h.Grant), nil
+			link := &Link{Stream: stream, service: s, grant: h.Grant}
+			if h.Session.GetBalanced() && !response.GetFollowsPrimary() {
+				link.pinned = group
+			}
+			return s.add(link), nil
 		}
 		if _, final := errors.AsType[command.Error](err); final {
 			return nil, err
@@ -121,7 +132,7 @@ func unreachable(g *atollpb.Group) command.Error {
 }
 
 // call makes one attempt to hand a session to a node.
-func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession) (*multiplex.Stream, error) {
+func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, session *atollpb.HandoffSession, response *atollpb.HandoffResponse) (*multiplex.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(attemptTimeout))
 	defer cancel()
 	stream, err := s.open(ctx, v, nodeID)
@@ -131,7 +142,7 @@ func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, sessi
 	request := &atollpb.HandoffRequest{
 		WireVersion: rpc.WireVersion, ClusterId: v.Cluster().GetClusterId(), ToNodeId: nodeID, MinRevision: v.Revision(), Session: session,
 	}
-	if err := within(ctx, stream, func() error { return exchange(stream, request) }); err != nil {
+	if err := within(ctx, stream, func() error { return exchange(stream, request, response) }); err != nil {
 		_ = stream.Close()
 		return nil, fmt.Errorf("hand off to node %s: %w", nodeID, err)
 	}
@@ -139,12 +150,11 @@ func (s *Service) call(ctx context.Context, v *tenant.View, nodeID string, sessi
 }
 
 // exchange sends a request, and returns nil if the receiver accepts it.
-func exchange(stream io.ReadWriter, request *atollpb.HandoffRequest) error {
+func exchange(stream io.ReadWriter, request *atollpb.HandoffRequest, response *atollpb.HandoffResponse) error {
 	if err := writeMessage(stream, request); err != nil {
 		return err
 	}
-	var response atollpb.HandoffResponse
-	switch err := readMessage(stream, &response); {
+	switch err := readMessage(stream, response); {
 	case err != nil:
 		return err
 	case response.GetClientError() != "":
@@ -185,7 +195,7 @@ func (s *Service) Receive(ctx context.Context, in Inbound, take func(*tenant.Vie
 		if err == nil {
 			err = take(v, request.GetSession())
 		}
-		var response atollpb.HandoffResponse
+		response := atollpb.HandoffResponse{FollowsPrimary: true}
 		if err != nil {
 			final, _ := errors.AsType[command.Error](err)
 			response.Refused, response.ClientError = err.Error(), string(final)

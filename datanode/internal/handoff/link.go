@@ -15,7 +15,7 @@ import (
 
 const errViewBehind = command.Error("TRYAGAIN the namespace has left its group, and this node doesn't know the new one yet, nothing was executed")
 
-var errRevoked = errors.New("the session's token or namespace is gone")
+var errRevoked = errors.New("the session's token, namespace or primary is gone")
 
 // Link is a proxy's stream to the node that serves the session. A read fails with multiplex.ErrMark when that node
 // returns the session.
@@ -24,10 +24,12 @@ type Link struct {
 	service *Service
 	grant   tenant.Grant
 	checked *tenant.View // The view in which Write last found grant valid.
+	// pinned is set if the session must follow the primary, but the other node runs an earlier release and would keep it
+	// after a switchover. It is the group as of the handoff, and the link is closed when that has another primary.
+	pinned *atollpb.Group
 }
 
-func (s *Service) newLink(stream *multiplex.Stream, grant tenant.Grant) *Link {
-	l := &Link{Stream: stream, service: s, grant: grant}
+func (s *Service) add(l *Link) *Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.links[l] = struct{}{}
@@ -54,7 +56,7 @@ func (l *Link) Returned(ctx context.Context) (*tenant.View, *atollpb.HandoffSess
 // instead, even if the other node doesn't know of the revocation yet (guarantee P3).
 func (l *Link) Write(b []byte) (int, error) {
 	if v := l.service.cfg.Views.Current(); v != l.checked {
-		if l.revokedIn(v) {
+		if l.revokedIn(v) || l.strandedIn(v) {
 			l.Close()
 			return 0, errRevoked
 		}
@@ -67,6 +69,10 @@ func (l *Link) Write(b []byte) (int, error) {
 func (l *Link) revokedIn(v *tenant.View) bool {
 	_, ok := v.Renew(l.grant, 0)
 	return !ok
+}
+
+func (l *Link) strandedIn(v *tenant.View) bool {
+	return l.pinned != nil && v.Group(l.pinned.GetId()).GetPrimary() != l.pinned.GetPrimary()
 }
 
 // Close closes the link without blocking.
@@ -83,7 +89,7 @@ func (s *Service) list() []*Link {
 	return slices.Collect(maps.Keys(s.links))
 }
 
-// Run closes the links whose tokens are revoked, until ctx ends.
+// Run closes the links whose tokens are revoked or that are stranded on a former primary, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
 	var seen *tenant.View
 	for range s.cfg.Views.Updates(ctx) {
@@ -92,7 +98,8 @@ func (s *Service) Run(ctx context.Context) {
 		slices.Sort(touched)
 		for _, l := range s.list() {
 			// A link that is newer than v may have a token that v doesn't know, so the check takes the current view.
-			if _, changed := slices.BinarySearch(touched, l.grant.NamespaceID); (changed || !ok) && l.revokedIn(s.cfg.Views.Current()) {
+			_, changed := slices.BinarySearch(touched, l.grant.NamespaceID)
+			if current := s.cfg.Views.Current(); (changed || !ok) && l.revokedIn(current) || l.strandedIn(current) {
 				l.Close()
 			}
 		}

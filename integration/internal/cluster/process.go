@@ -32,6 +32,7 @@ type Process struct {
 	Kind                            string // server, meta or data
 	Dir                             string
 	RESPAddr, HTTPAddr, ClusterAddr string
+	BalancerAddr                    string // Set by Group.JoinBalanced.
 	Args                            []string
 	TokenDir                        string // The data directory that has the admin token.
 	JoinToken                       string // If empty, Start creates a join token when it needs one.

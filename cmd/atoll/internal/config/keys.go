@@ -52,6 +52,8 @@ var table = []Key{
 	{Name: "sentinel-addr", Kind: kindAddr, optional: true, Help: "address to listen on for Redis Sentinel clients, with TLS if resp-addr is empty; the other Redis ports also answer SENTINEL, which is enough for most clients; empty disables it"},
 	{Name: "sentinel-names", Kind: kindNames, Default: "mymaster", Help: "master names that SENTINEL MASTERS lists, for clients that search that list; SENTINEL commands that take a master name accept any name"},
 	{Name: "sentinel-token", Kind: kindBool, Default: "false", Help: "require a token for SENTINEL; otherwise any client that can reach a port can query the addresses of the group's nodes"},
+	{Name: "balancer-addr", Kind: kindAddr, optional: true, Help: "address to listen on for Redis clients that come through a load balancer, without TLS; a tenant's session runs on the primary and follows it, and every client needs a token; empty disables it"},
+	{Name: "balancer-tls-addr", Kind: kindAddr, optional: true, Help: "like balancer-addr, with TLS and the settings of resp-tls-cert, resp-tls-key and resp-tls-clients; empty disables it"},
 	{Name: "trusted-proxies", Kind: kindNames, optional: true, Help: "IP addresses, CIDR ranges or host names of load balancers that may send a PROXY protocol header on the Redis ports; their connections never count as local"},
 	{Name: "http-addr", Kind: kindAddr, Default: "127.0.0.1:8379", Help: "address to listen on for the admin HTTP API"},
 	{Name: "http-tls-cert", Kind: kindText, Help: "PEM certificate chain for http-addr, which then accepts only TLS; the certificate and key files are reloaded when they change"},
@@ -59,7 +61,7 @@ var table = []Key{
 	{Name: "http-hosts", Kind: kindNames, optional: true, Help: "further host names by which the admin API and the console may be called, such as that of a load balancer; IP addresses, localhost and advertise-host always work"},
 	{Name: "console", Kind: kindBool, Default: "true", Help: "serve the web console on http-addr; --console=false leaves only the admin API"},
 	{Name: "console-url", Kind: kindURL, Help: "address at which a reverse proxy publishes the console, such as https://ops.example.com/atoll/; sets the base path of its pages and a Host header that it accepts, and with https marks its cookies Secure"},
-	{Name: "allow-plaintext", Kind: kindBool, Default: "false", Help: "allow resp-addr, metrics-addr, and http-addr without a certificate to listen on non-loopback addresses; anyone who can read the network traffic can then read tokens and data"},
+	{Name: "allow-plaintext", Kind: kindBool, Default: "false", Help: "allow resp-addr, balancer-addr, metrics-addr, and http-addr without a certificate to listen on non-loopback addresses; anyone who can read the network traffic can then read tokens and data"},
 	{Name: "cluster-addr", Kind: kindAddr, Default: "127.0.0.1:7379", Help: "address to listen on for the other nodes of the cluster"},
 	{Name: ContainerKey, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
 	{Name: "advertise-host", Kind: kindText, Help: "host name or IP address that clients and other nodes use to reach this node; required when an address listens on all interfaces"},
@@ -159,7 +161,7 @@ func MetaKeys() []string {
 func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
-		"sentinel-addr", "sentinel-names", "sentinel-token", "trusted-proxies",
+		"sentinel-addr", "sentinel-names", "sentinel-token", "balancer-addr", "balancer-tls-addr", "trusted-proxies",
 		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "direct-reads", "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
 		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",
 		"packed-hash-members", "packed-hash-size", "packed-list-members", "packed-list-size", "packed-set-members", "packed-set-size",

@@ -32,7 +32,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 		RESPAddr: n.lis.advertised.resp, ClusterAddr: n.lis.advertised.cluster,
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		Group: uint32(c.Int("group")), DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
-		HandoffListener: n.mux.Handoff(), TrustedProxies: c.List("trusted-proxies"),
+		BalancerListener: n.lis.balancer, BalancerTLSListener: n.lis.balancerTLS, HandoffListener: n.mux.Handoff(), TrustedProxies: c.List("trusted-proxies"),
 		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
 		EvictionBytes: int(config.EvictionMemory(c)), DirectReadsAbove: directReadsAbove(c, n.availableMemory()),
 		SegmentBytes: c.Int("log-segment"), RetainBytes: c.Int("log-retain"), RetainAge: c.Duration("log-retain-age"),
@@ -77,13 +77,17 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 
 // tlsFiles copies the resp-tls-* settings into a data node's configuration.
 func (n *node) tlsFiles(conf *datanode.Config) error {
-	if n.lis.respTLS == nil {
+	if n.lis.respTLS == nil && n.lis.balancerTLS == nil {
 		return nil
 	}
 	c, files := n.config, &conf.RESPTLS
 	files.Cert, files.Key, files.ClientCA = c.Text("resp-tls-cert"), c.Text("resp-tls-key"), c.Text("resp-tls-client-ca")
 	if files.Cert == "" || files.Key == "" {
-		return errors.New("--resp-tls-addr needs --resp-tls-cert and --resp-tls-key")
+		key := "resp-tls-addr"
+		if n.lis.respTLS == nil {
+			key = "balancer-tls-addr"
+		}
+		return fmt.Errorf("--%s needs --resp-tls-cert and --resp-tls-key", key)
 	}
 	switch c.Text("resp-tls-clients") {
 	case "optional":

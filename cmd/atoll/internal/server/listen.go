@@ -18,6 +18,7 @@ import (
 // listeners are a process's listening sockets, and the addresses that it advertises for them.
 type listeners struct {
 	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics, probes net.Listener
+	balancer, balancerTLS                                                         net.Listener
 	advertised                                                                    struct{ resp, http, cluster string }
 }
 
@@ -80,6 +81,16 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 			return err
 		}
 	}
+	if n.config.Text("balancer-addr") != "" {
+		if l.balancer, _, err = n.listenTCP(ctx, "balancer-addr", false); err != nil {
+			return err
+		}
+	}
+	if n.config.Text("balancer-tls-addr") != "" {
+		if l.balancerTLS, _, err = n.listenTCP(ctx, "balancer-tls-addr", true); err != nil {
+			return err
+		}
+	}
 	if path := n.config.Text("resp-socket"); path != "" {
 		if l.respSocket, err = listenSocket(ctx, path, fs.FileMode(n.config.Int("resp-socket-mode"))); err != nil {
 			return config.KeyError("resp-socket", err)
@@ -109,8 +120,11 @@ func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener
 
 // tlsFlags returns the flags that enable TLS in place of the given plain-text address key.
 func tlsFlags(key string) string {
-	if key == "http-addr" {
+	switch key {
+	case "http-addr":
 		return "--http-tls-cert and --http-tls-key"
+	case "balancer-addr":
+		return "--balancer-tls-addr"
 	}
 	return "--resp-tls-addr"
 }
@@ -172,7 +186,7 @@ func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, m
 		keys = append(keys, "http-addr")
 	}
 	if data {
-		keys = append(keys, "resp-tls-addr", "resp-addr", "sentinel-addr")
+		keys = append(keys, "resp-tls-addr", "resp-addr", "sentinel-addr", "balancer-addr", "balancer-tls-addr")
 	}
 	for _, key := range keys {
 		addr := n.config.Text(key)
@@ -223,7 +237,7 @@ func isLoopback(addr net.Addr) bool {
 
 // close closes all listeners. Closing one that its server has already closed is harmless.
 func (l listeners) close() {
-	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.http, l.cluster, l.profiles, l.metrics, l.probes} {
+	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.balancer, l.balancerTLS, l.http, l.cluster, l.profiles, l.metrics, l.probes} {
 		if listener != nil {
 			_ = listener.Close()
 		}

@@ -358,7 +358,10 @@ func (n *node) logStart() {
 		for _, l := range []struct {
 			name string
 			net.Listener
-		}{{"resp", n.lis.resp}, {"resp_tls", n.lis.respTLS}, {"resp_socket", n.lis.respSocket}, {"sentinel", n.lis.sentinel}} {
+		}{
+			{"resp", n.lis.resp}, {"resp_tls", n.lis.respTLS}, {"resp_socket", n.lis.respSocket}, {"sentinel", n.lis.sentinel},
+			{"balancer", n.lis.balancer}, {"balancer_tls", n.lis.balancerTLS},
+		} {
 			if l.Listener != nil {
 				args = append(args, l.name, l.Addr().String())
 			}

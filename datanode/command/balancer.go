@@ -1,0 +1,96 @@
+package command
+
+import (
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Sessions that come through a load balancer (guarantee P12).
+//
+// A balancer gives each connection of an application's pool to any node. If every node served its connections, then
+// all that lives on one node would differ between two calls of the application: how far a replica has applied the log,
+// scan cursors, cached scripts, subscriber counts and rate limits. So a tenant's session from a balancer's listener
+// follows the primary. Every other node hands it off (handoff.go), as it does for a namespace of another group.
+//
+// What must hold:
+//
+//   - A batch of such a session runs only while the view names this node as the primary and the store has that role.
+//     The store then checks the lease before each reply, so a read sees every write that was acknowledged before it.
+//     The view alone is not enough. A new primary may not have applied its log yet, and one that has stopped for its
+//     successor checks no lease. In both cases the commands wait, and are routed again.
+//   - A node that is no longer the primary gives its sessions up, also those that send nothing. Otherwise they would
+//     close when the node stops, which is the usual reason for a switchover.
+//   - Open transactions and subscriptions travel (pubsub_move.go). Watched keys count as changed, and connections that
+//     track keys or monitor are closed.
+
+// FollowPrimary marks a session that has come through a balancer. Call it before the session's first command.
+func (s *Session) FollowPrimary() { s.handoff.balanced = true }
+
+// followsPrimary reports whether the session must run on the primary if it has grant g. Admins work with single nodes.
+func (s *Session) followsPrimary(g *tenant.Grant) bool {
+	return s.handoff.balanced && s.handoff.allowed && g.Valid() && !g.Admin() && !g.Open()
+}
+
+// misplaced reports whether the session's commands may have to leave this node, or to wait until it is the primary.
+func (s *Session) misplaced(handle StoreHandle) bool {
+	return s.place.foreign || s.followsPrimary(&s.auth.grant) && (!handle.Primary() || handle.Store().Role() != store.Primary)
+}
+
+// applyEpoch records the epoch of the owner's primary, for a session that follows it.
+func (s *Session) applyEpoch(owner *atollpb.Group, isPrimary bool) {
+	switch last := s.place.epoch.Load(); {
+	case !s.followsPrimary(&s.auth.grant):
+		s.place.epoch.Store(0)
+	case isPrimary:
+		// If another node was the primary in between, its messages were not delivered here.
+		s.conn.closing = s.conn.closing || s.Subscribed() && last != owner.GetEpoch() && !isPreviousEpoch(owner, last)
+		s.place.epoch.Store(owner.GetEpoch())
+	}
+}
+
+// isPreviousEpoch reports whether epoch directly precedes the group's current one.
+func isPreviousEpoch(g *atollpb.Group, epoch uint64) bool {
+	epochs := g.GetEpochs()
+	return len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == epoch
+}
+
+// holdForPrimary makes a command wait until the store has the role that the view gives this node. It returns false if the
+// command has waited for too long. It is then refused, unless it only concerns the connection.
+func (e *Executor) holdForPrimary(s *Session) bool {
+	if s.retry.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
+		s.retry.gaveUp = errPromotion
+	}
+	if w := s.block.waiter.Load(); w != nil {
+		s.retry.args = w.args
+	}
+	return s.retry.pending
+}
+
+// FollowPrimaries wakes the sessions that follow a primary and have not noticed that it has changed in view v. Unless all
+// is true, it only looks for them if this node's group has a new epoch. Only one goroutine may call it at a time.
+func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
+	epoch := v.Group(e.groupID()).GetEpoch()
+	if !all && epoch == e.followedEpoch {
+		return
+	}
+	e.followedEpoch = epoch
+	for st := range e.namespaceStates {
+		owner := v.GroupOf(st.id)
+		here := owner.GetPrimary() == e.nodeID
+		behind := func(s *Session) bool {
+			if !s.handoff.balanced {
+				return false
+			}
+			g := s.sharedGrant()
+			return s.followsPrimary(&g) && (!here || s.place.epoch.Load() < owner.GetEpoch())
+		}
+		for _, s := range st.sessionsWhere(behind) {
+			s.handoff.mustRelocate.Store(true)
+			if w := s.block.waiter.Load(); w != nil && !here {
+				w.end(errMoved, false)
+			}
+			s.push.notify()
+		}
+	}
+}
