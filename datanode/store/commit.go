@@ -19,8 +19,8 @@ const (
 	largeBytes = 64 << 10 // Transactions of at least this size commit one at a time, and wait while the disk is behind.
 	// MaxTxBytes is the limit on the encoded size of one transaction's writes.
 	MaxTxBytes = 768 << 20
-	// MaxRanges is the limit on range deletions in one transaction. It is small because each read in the transaction
-	// checks all of them.
+	// MaxRanges is the limit on range deletions in one transaction. It is small because each of them slows down
+	// later reads until it is compacted away.
 	MaxRanges   = 1000
 	batchHeader = 12
 	// An entry's header takes at most entryMax bytes, plus deltaMax for each keyspace whose counters the entry changes.

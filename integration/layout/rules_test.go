@@ -60,6 +60,7 @@ var layers = []layer{
 	{"datanode/internal/evict", []string{"datanode/store/prefetch"}},
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
 	{"datanode/store/internal/arena", nil},
+	{"datanode/store/internal/writeindex", nil},
 	{"datanode/store/internal/diskread", nil},
 	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
 	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},
