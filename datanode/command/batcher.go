@@ -270,7 +270,7 @@ func (b *Batcher) offer(s *Session, cmds []redcon.Command, round int) Verdict {
 	// A newer view may have revoked a token before these commands were sent, so they must not run under the older view.
 	if b.handle.Newest() != b.handle.View() || s.output.mode != replyOn || s.script.needsOwnBatch || s.room.active ||
 		s.conn.closed.Load() || !b.ex.renewGrant(s, b.handle.View(), b.nowMS) ||
-		!s.auth.grant.Valid() || s.place.foreign || s.conn.closing || s.handoff.requeue > 0 || s.mustWaitNext(b.handle) ||
+		!s.auth.grant.Valid() || s.misplaced(b.handle) || s.conn.closing || s.handoff.requeue > 0 || s.mustWaitNext(b.handle) ||
 		s.ns.state.long.count.Load() > 0 || b.ex.pauses.active.Load() && b.ex.pauses.sessionPaused(s, b.nowMS) {
 		return Refused
 	}

@@ -45,7 +45,9 @@ type Message struct {
 	Shard     bool // The message was published with SPUBLISH.
 	// Index is the log entry of the write that the message announces, or 0 for none. A subscriber that receives the
 	// message should be able to read that write.
-	Index uint64
+	Index       uint64
+	Relayed     bool // The message was published on another node.
+	FromPrimary bool // The node on which it was published is the primary.
 }
 
 // hub holds the pub/sub subscriptions of one namespace. Before use, only account.node must be set.
@@ -275,6 +277,8 @@ type encodedMessage struct {
 	parts [4][]byte
 	n     int // The number of parts in use.
 	resp  messageForms
+	// otherPrimary is true if a primary has relayed the message. Subscribers that follow the primary get it on that node.
+	otherPrimary bool
 }
 
 // in returns the message encoded for RESP version proto.
@@ -313,6 +317,9 @@ func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, b
 		if sub.session.push.tooSlow.Load() { // The session is being closed. Don't encode a copy for each of its patterns.
 			continue
 		}
+		if o.otherPrimary && sub.session.place.epoch.Load() != 0 {
+			continue
+		}
 		if len(o.parts[o.n-1]) > pushBytesHard {
 			disconnect(sub.session)
 			continue
@@ -347,13 +354,14 @@ func (h *hub) send(m *Message, disconnect func(*Session)) (receivers, bytes int)
 	if exact == nil && len(patterns) == 0 {
 		return 0, 0
 	}
+	otherPrimary := m.Relayed && m.FromPrimary
 	h.order.Lock()
 	defer h.order.Unlock()
 	if exact != nil {
-		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3}, disconnect)
+		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3, otherPrimary: otherPrimary}, disconnect)
 	}
 	for _, t := range patterns {
-		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4}, disconnect)
+		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4, otherPrimary: otherPrimary}, disconnect)
 		receivers, bytes = receivers+n, bytes+size
 	}
 	return receivers, bytes
@@ -401,6 +409,10 @@ func (h *hub) receivers(m *Message) (n int) {
 // the write's commit.
 func (e *Executor) Publish(m *Message) int {
 	e.stats.published.Add(1)
+	if epoch := e.leadingEpoch(); epoch != 0 {
+		m.FromPrimary = true
+		e.retainFor(&e.namespaceState(m.Namespace).hub, epoch)
+	}
 	receivers := e.Deliver(m)
 	e.node.Publish(m)
 	return receivers

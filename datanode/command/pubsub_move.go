@@ -88,6 +88,9 @@ func (r *retainedMessages) forEpoch() bool { return r.epoch.Load() > r.move.Load
 // retain adds a message to the retained ones, or drops them all if it doesn't fit. The caller holds their lock.
 func (e *Executor) retain(h *hub, m *Message) {
 	r, size := &h.retained, m.size()
+	if r.forEpoch() && m.Relayed { // Subscribers may have got it on the former primary.
+		return
+	}
 	if !r.active.Load() || r.bytes+size > retainedBytesMax || int64(e.sessions.Pushed()+size) > e.Edge().MemoryBytes.Load()/pushShare/2 {
 		h.dropRetained()
 		return

@@ -39,7 +39,9 @@ type Message struct {
 	Shard     bool // The message was sent with SPUBLISH.
 	// Index is the log index of the write that caused a keyspace notification, or 0. Delivery waits until that write is
 	// applied.
-	Index uint64
+	Index       uint64
+	Relayed     bool // The message was published on another node.
+	FromPrimary bool // The node on which it was published is the primary.
 }
 
 // size returns the bytes that a message counts for in a queue.
@@ -85,7 +87,7 @@ func (r *Relay) Publish(m *Message) {
 	}
 	sent := published{at: time.Now(), size: m.size(), m: &atollpb.PublishedMessage{
 		NamespaceId: m.Namespace, Channel: bytes.Clone(m.Channel), Payload: bytes.Clone(m.Payload), Shard: m.Shard,
-		AfterIndex: m.Index,
+		AfterIndex: m.Index, FromPrimary: m.FromPrimary,
 	}}
 	for _, p := range *peers {
 		if !p.add(sent) {

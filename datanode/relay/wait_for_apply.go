@@ -36,7 +36,10 @@ func newDelayQueue(r *Relay) *delayQueue {
 // deliver passes a message to this node's subscribers now, or queues it. If the queue is full it drops the message
 // instead of blocking, because all namespaces share the stream.
 func (l *delayQueue) deliver(p *atollpb.PublishedMessage) {
-	m := &Message{Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex()}
+	m := &Message{
+		Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex(),
+		Relayed: true, FromPrimary: p.GetFromPrimary(),
+	}
 	if l.admit(m) {
 		l.relay.cfg.Deliver(m)
 	}
