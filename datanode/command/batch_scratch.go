@@ -38,6 +38,7 @@ type scratch struct {
 	listener    store.Listener // Appends the store's change notifications to changes.
 	nowNS       int64          // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
 	reserved    quotaReservation
+	margin      marginUse
 	refill      *cache      // The cache in which the event loop evicts after the batch, if it is short of room.
 	script      *scriptCall // State of the last script call, reused by the next call.
 }
@@ -70,6 +71,7 @@ func (e *Executor) beginBatch(sc *scratch, parts []batchPart, handle StoreHandle
 	for i := range parts {
 		parts[i].replyStart, parts[i].done = parts[i].session.Out.Len(), 0
 	}
+	sc.margin = marginUndecided
 	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.awaitIndex != nil}
 	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx

@@ -106,7 +106,10 @@ func (c *Ctx) Room() int64 {
 		return math.MaxInt64
 	}
 	limit := r.hardLimits().bytes
-	if r.evicts {
+	switch {
+	case c.scratch != nil && c.scratch.margin >= marginOpened:
+		limit = r.ceiling(c.Session.ns.state, c.NS.Counters()).bytes
+	case r.evicts:
 		limit += limit / spareShare
 	}
 	return limit - c.NS.Counters().Bytes - c.Tx.Growth().Bytes

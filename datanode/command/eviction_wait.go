@@ -60,8 +60,8 @@ func isQuotaError(refusal Error) bool {
 	return refusal == errLimitKeys || refusal == family.ErrLimitBytes
 }
 
-// atLimit decides about a command for which a cache has too little quota. It returns noRefusal if the command may run,
-// or if it must wait, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because their users expect all
+// atLimit decides about a command for which there is too little quota. It returns noRefusal if the command may run,
+// or if it must wait for eviction, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because their users expect all
 // of the data to be there afterwards.
 func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	switch {
@@ -70,6 +70,8 @@ func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	case s.multi.running, s.room.measure && s.room.refusal == noRefusal: // multi.running covers scripts too.
 		sc.reserved.overdrawn = true
 		return noRefusal
+	case !s.ns.rules.evicts:
+		return refusal
 	case s.room.reserved.stats == nil:
 		refusal = sc.wantRoom(s, sc.reserved.refused)
 		if refusal == noRefusal && s.room.need.bytes > s.ns.rules.spareMax().bytes {
@@ -122,7 +124,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	case !s.ns.rules.lacks(sc.ctx.NS.Counters(), need, others.plus(need)):
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
-	case sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
+	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
 		refusal = family.ErrLimitBytes
 		if s.ns.rules.lacks(sc.ctx.NS.Counters(), usage{keys: need.keys}, others.plus(need)) {
 			refusal = errLimitKeys
@@ -134,7 +136,7 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 			return errRestartBatch
 		}
 	}
-	if refusal != noRefusal {
+	if refusal != noRefusal && !sc.fitsMargin(s, need, others.plus(need)) {
 		st.counters.limited.Add(1)
 		return refusal
 	}

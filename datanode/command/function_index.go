@@ -83,6 +83,9 @@ func (s *functionSet) add(lib *datatype.Library) {
 		if called.Function = f.Name; f.Flags&datatype.FunctionNoWrites != 0 {
 			called.Flags = script.NoWrites
 		}
+		if f.Flags&datatype.FunctionAllowOOM != 0 {
+			called.Flags |= script.AllowOOM
+		}
 		s.functions = s.functions.with(name, called)
 	}
 }

@@ -26,7 +26,10 @@ const (
 
 const (
 	argumentOverhead = 32 // The estimated bytes that storing an argument takes beyond its length.
-	limitBurst       = int64(time.Second)
+	// largeGrowth is the estimate, in bytes, from which a command is checked although its transaction or script is
+	// only judged at its end.
+	largeGrowth = 64 << 10
+	limitBurst  = int64(time.Second)
 	// limitDebt is the longest time for which one large command or reply can exhaust a rate limit.
 	limitDebt = int64(time.Minute)
 	// freeGroup is the command group that is exempt from rate limits, so that clients can still connect when a limit is
@@ -133,7 +136,7 @@ type quotaReservation struct {
 	// as of the last measurement by cover or trim.
 	grown, size int64
 	refused     usage // What the last refused command would have added.
-	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) writes to a cache without
+	// overdrawn is set while a MULTI, a script or a measured command (roomState.measure) writes without
 	// reserving quota. checkOverdraft checks and reserves the real growth at its end.
 	overdrawn bool
 	exchanged bool // The batch has run a command with family.Spec.Exchange, such as UNFLUSH.
@@ -199,13 +202,13 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	}
 	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
-		// A MULTI or a script with a batch of its own may run for long. Quota that it reserved would make a cache's other
+		// A MULTI or a script with a batch of its own may run for long. Quota that it reserved would make other
 		// writers wait, or fail, for all that time.
-		if s.ns.rules.evicts && s.multi.running && !sc.ctx.shared && p.cmd.adds() && !sc.tx.Importing() {
+		if s.ns.rules.counted && s.multi.running && !sc.ctx.shared && p.cmd.adds() && !sc.tx.Importing() {
 			sc.reserved.stats, sc.reserved.overdrawn = s.ns.state, true
 		}
 		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
-		if s.ns.rules.evicts && isQuotaError(refusal) {
+		if isQuotaError(refusal) && !sc.reserved.overdrawn {
 			refusal = sc.atLimit(s, p.cmd, refusal)
 		}
 	}
@@ -366,6 +369,10 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 // command may still fail.
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
+		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
+		if !r.evicts && bytes >= largeGrowth && sc.tx.Growth().Bytes+bytes > r.hardLimits().plus(r.margin()).bytes {
+			return family.ErrLimitBytes
+		}
 		return noRefusal
 	}
 	sc.reserved.stats = st

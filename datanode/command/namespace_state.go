@@ -23,6 +23,7 @@ type namespaceState struct {
 	reservedKeys, reservedBytes atomic.Int64          // Quota that running batches and waiting writers have reserved.
 	waitingKeys, waitingBytes   atomic.Int64          // The part of the reserved quota that belongs to waiting writers.
 	cache                       atomic.Pointer[cache] // Nil unless the namespace has an eviction policy.
+	marginCeiling               atomic.Pointer[marginCeiling]
 
 	blocked     blockedClients
 	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.

@@ -315,7 +315,9 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 			return err
 		}
 	}
-	if !part.isMulti {
+	if part.isMulti {
+		sc.margin.noteCall(p, s.Out.Bytes()[min(at, s.Out.Len()):])
+	} else {
 		if len(sc.ready) > 0 {
 			e.serveWaiters(sc, s)
 		}

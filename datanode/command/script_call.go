@@ -114,13 +114,20 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.planned.monitored = c.ex.sessions.monitors.watching(c.Session); c.planned.monitored {
 		h.trace.add(c, c.planned.cmd, c.Args)
 	}
+	outermost := !c.Session.multi.running
+	if x.Script.Flags&script.AllowOOM != 0 {
+		sc.margin.allow()
+	}
 	from := c.Out.Len()
 	err := h.execute(x)
 	c.Out.TakeRefusal() // An error that the script returns is its own, whatever its code.
 	h.stats.flush(c)
-	if s := c.Session; err == nil && h.panicked == nil && !h.restart && !s.multi.running {
-		err = sc.checkOverdraft(s)
-		h.restart = errors.Is(err, errRestartBatch)
+	if outermost {
+		if err == nil && h.panicked == nil && !h.restart {
+			err = sc.checkOverdraft(c.Session)
+			h.restart = errors.Is(err, errRestartBatch)
+		}
+		sc.margin = marginUndecided
 	}
 	panicked, again := h.panicked, h.restart
 	if panicked == nil && err != nil && !again && c.shared {
@@ -211,6 +218,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		h.trace.add(c, p.cmd, args)
 	}
 	if s.ns.rules != nil {
+		c.scratch.margin.noteCall(p, out.Bytes()[min(from, out.Len()):])
 		h.cost.add(ScriptCost{1, uint64(argumentsSize(args, 0)), uint64(max(out.Len()-from, 0))})
 	}
 	switch {

@@ -37,11 +37,12 @@ type Flags uint8
 const (
 	NoWrites Flags = 1 << iota
 	Declared       // The script has a shebang line. It may write unless NoWrites is set.
+	AllowOOM       // The script may exceed its namespace's limits on keys and bytes by a margin.
 )
 
 // flagNames maps all flag names that a shebang line or a function may use to their values.
 var flagNames = map[string]Flags{
-	"no-writes": NoWrites, "allow-oom": 0, "allow-stale": 0, "no-cluster": 0, "allow-cross-slot-keys": 0,
+	"no-writes": NoWrites, "allow-oom": AllowOOM, "allow-stale": 0, "no-cluster": 0, "allow-cross-slot-keys": 0,
 }
 
 // ParseFlag returns the flag of that name.
