@@ -21,6 +21,7 @@ type blockState struct {
 	delayed   atomic.Bool             // The command waits for anything other than keys, such as the end of a pause.
 	unblocked atomic.Pointer[Error]   // A CLIENT UNBLOCK that a replica has passed on for its client.
 	onWait    func() func()           // Called when a command blocks. Set by OnWait.
+	onDelay   func() func()           // Called when a command is delayed. Set by OnDelay.
 }
 
 // awaitServed waits until the session's blocked command is served, times out or is cancelled, and writes the reply. It
@@ -221,6 +222,13 @@ func (e *Executor) ReleaseWaiters() {
 // OnWait registers begin, which is called whenever a command of the session blocks on keys. The function that begin
 // returns is called when the wait ends.
 func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
+
+// OnDelay is like OnWait, for a command that waits for anything other than keys. A wait may call both.
+func (s *Session) OnDelay(begin func() (end func())) { s.block.onDelay = begin }
+
+// Blocked reports whether the current command is one that waits without a bound of the server's, such as BLPOP or WAIT, and
+// has begun to do so.
+func (s *Session) Blocked() bool { return !s.retry.blockedSince.IsZero() || s.block.acks.Load() != nil }
 
 // held returns the memory that the waiter uses, in bytes. w may be nil.
 func (w *waiter) held() int {

@@ -128,7 +128,14 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	if n > 0 {
 		return n, nil
 	}
-	return 0, e.waitFunc(s, left, changed)
+	wait = e.waitFunc(s, left, changed)
+	if plan[0].flags&family.FlagBlocking == 0 || s.block.onWait == nil {
+		return 0, wait
+	}
+	return 0, func(ctx context.Context) { // A client that has gone must not take an element when the pause ends.
+		defer s.block.onWait()()
+		wait(ctx)
+	}
 }
 
 // countAsWaiting counts the session as a blocked client until end is called.
@@ -142,7 +149,14 @@ func (e *Executor) countAsWaiting(s *Session) (end func()) {
 		}
 	}
 	count(true, 1)
-	return func() { count(false, -1) }
+	endWatch := func() {}
+	if s.block.onDelay != nil {
+		endWatch = s.block.onDelay()
+	}
+	return func() {
+		endWatch()
+		count(false, -1)
+	}
 }
 
 // Paused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even

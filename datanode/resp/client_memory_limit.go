@@ -317,9 +317,11 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// uncharged returns the clients' memory that grows without a call of charge: push messages, tracked keys, and the unread
-// input of handoffs' streams.
-func (s *Server) uncharged() int { return s.Sessions.Aside() + s.Handoffs.Held() }
+// uncharged returns the clients' memory that grows without a call of charge: push messages, tracked keys, the unread
+// input of handoffs' streams, and input that was read during a wait.
+func (s *Server) uncharged() int {
+	return s.Sessions.Aside() + s.Handoffs.Held() + int(s.readAhead.Load())
+}
 
 // uncharged returns c's part of Server.uncharged, without tracked keys. A message with several recipients counts in full
 // for each recipient.
@@ -333,7 +335,7 @@ func (c *conn) uncharged() (bytes int) {
 	if c.stream != nil {
 		bytes += c.stream.Held()
 	}
-	return bytes
+	return bytes + int(c.ahead.held.Load())
 }
 
 // memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
@@ -412,6 +414,7 @@ func (c *conn) newSession(id int64, peer command.Peer) {
 		c.session.FollowPrimary()
 	}
 	c.session.OnWait(c.watchPeer)
+	c.session.OnDelay(c.watchDelayed)
 	c.session.OnPublish(c.publishBarrier)
 	c.session.OnEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)

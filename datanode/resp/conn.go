@@ -58,6 +58,7 @@ type conn struct {
 	parkDelay       int              // Number of pipelines left before the connection may move to an event loop.
 
 	in     socketReader
+	ahead  readAhead
 	out    sender
 	pushes bool // A goroutine is running that sends push messages.
 
@@ -246,6 +247,8 @@ func (c *conn) finish() {
 	s.Sessions.Remove(c.session)
 	c.leaveBarrier()
 	s.release(c)
+	c.stopReadingAhead() // A panic may have skipped the end of a wait.
+	c.countAhead(-c.ahead.held.Load())
 	s.mu.Lock()
 	delete(s.conns, c)
 	if c.anonymousEntry != nil {
@@ -304,6 +307,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	var n int
 	var err error
 	switch {
+	case len(c.ahead.chunks) > 0:
+		n = c.takeAhead(b)
 	case c.stream != nil:
 		n, err = c.readStream(b)
 	case c.in.raw != nil && c.tls == nil:

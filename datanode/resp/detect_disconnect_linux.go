@@ -1,14 +1,12 @@
 package resp
 
 import (
-	"context"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// gone reports whether the client has closed its side. Nothing reads from a connection while its command is blocked, so
-// the close would otherwise go unnoticed. It may be called from any goroutine.
+// gone reports whether the client has closed its side. It may be called from any goroutine.
 func (c *conn) gone() (gone bool) {
 	if c.stream != nil {
 		return c.stream.Ended().Err() != nil
@@ -57,36 +55,4 @@ func hungUp(fd uintptr) bool {
 	p := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}
 	n, err := unix.Poll(p, 0)
 	return err == nil && n > 0 && p[0].Revents&(unix.POLLRDHUP|unix.POLLHUP|unix.POLLERR) != 0
-}
-
-// watchPeer closes the session as soon as the client closes its side, until end is called. It runs while a command is
-// blocked, so that an element for BLPOP, for example, goes to a client that is still connected.
-func (c *conn) watchPeer() (end func()) {
-	if c.stream != nil {
-		stop := context.AfterFunc(c.stream.Ended(), c.session.Close)
-		return func() { stop() }
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	raw := rawConn(c.raw)
-	if raw == nil || c.ended || c.fd > 0 {
-		return func() {}
-	}
-	nc, done := c.raw, make(chan struct{})
-	go func() {
-		defer close(done)
-		// Go's poller calls the function again on every event. An error means a closed connection or a deadline.
-		if gone := false; raw.Read(func(fd uintptr) bool { gone = hungUp(fd); return gone }) == nil && gone {
-			c.session.Close()
-		}
-	}()
-	return func() {
-		_ = nc.SetReadDeadline(time.Unix(1, 0))
-		<-done
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if !c.server.draining.Load() && !c.shrinkRequested.Load() { // Otherwise wake has set the deadline too, and it must stay.
-			_ = nc.SetReadDeadline(time.Time{})
-		}
-	}
 }

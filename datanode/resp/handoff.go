@@ -53,7 +53,13 @@ func (c *conn) handOff(h *command.Handoff) (replaced, stays bool) {
 		c.returnToProxy(h)
 		return false, false
 	}
+	watch := c.watchDelayed
+	if c.session.Blocked() {
+		watch = c.watchPeer
+	}
+	end := watch()
 	link, err := s.Handoffs.Send(s.commands, h, func() bool { return s.draining.Load() || c.closed() || c.gone() })
+	end()
 	if errors.Is(err, handoff.ErrHere) {
 		c.joinBarrier(c.session.Grant().NamespaceID)
 		return false, true
@@ -245,6 +251,7 @@ func (s *Server) replace(c *conn) *conn {
 	s.mu.Lock()
 	next := s.newConn(c.raw, c.session.Peer, c.session.ID, func(next *conn) {
 		next.balanced = c.balanced
+		c.passAhead(next)
 		if next.nc, next.tls = c.nc, c.tls; c.tls != nil {
 			c.tls.in.init(c.raw, &next.barrier)
 		}

@@ -98,6 +98,9 @@ func (c *conn) returnToProxy(h *command.Handoff) {
 	}
 	out := bufio.NewWriter(c.stream)
 	c.writeUnexecuted(out, h)
+	for _, chunk := range c.ahead.chunks {
+		_, _ = out.Write(chunk)
+	}
 	if _, _ = out.Write(rest.unparsed()); out.Flush() == nil {
 		_ = c.stream.CloseWrite()
 	}

@@ -201,7 +201,7 @@ func (l *loop) requeue(c *conn) {
 // and have no TLS and no unsent replies. If park returns true, the caller must not touch c again.
 func (c *conn) park() bool {
 	s := c.server
-	if c.parkDelay > 0 || !c.out.idle() {
+	if c.parkDelay > 0 || !c.out.idle() || len(c.ahead.chunks) > 0 {
 		c.parkDelay = max(0, c.parkDelay-1)
 		return false
 	}

@@ -31,7 +31,7 @@ func (c *conn) readParked([]byte) (int, error) { return 0, errors.ErrUnsupported
 
 func (c *conn) shutdownParked() {}
 
-// gone reports whether the client has disconnected. It is always false on this platform, so a blocked command keeps
+// gone reports whether the client has disconnected. It is always false on this platform, so a delayed command keeps
 // waiting.
 func (c *conn) gone() bool { return false }
 
@@ -61,6 +61,3 @@ func (c *conn) vanished(time.Duration) bool { return false }
 // unread reports whether the socket has unread input. This platform can't tell, so it assumes that the client keeps
 // sending.
 func (c *conn) unread() bool { return true }
-
-// watchPeer does nothing on this platform, so a blocked command doesn't notice that its client has disconnected.
-func (c *conn) watchPeer() func() { return func() {} }

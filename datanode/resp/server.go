@@ -99,6 +99,7 @@ type Server struct {
 	startLoops   sync.Once
 	started      time.Time
 	noYieldUntil atomic.Int64    // Yield doesn't call sched_yield before this time, in nanoseconds since started.
+	readAhead    atomic.Int64    // The memory of all connections' readAhead, in bytes.
 	parked       atomic.Uint32   // Counts moves of connections to event loops, to pick loops round-robin.
 	barriers     sync.Map        // Maps a namespace id to its *subscribeBarrier.
 	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited for a pending SUBSCRIBE.
