@@ -67,6 +67,7 @@ x-data-environment: &data-environment
   <<: *backup-environment
   ATOLL_BACKUP_LOG_EVERY: ${ATOLL_BACKUP_LOG_EVERY:-1m}
   ATOLL_RESP_ADDR: 0.0.0.0:6379
+  ATOLL_BALANCER_ADDR: 0.0.0.0:6378 # for HAProxy
   ATOLL_TRUSTED_PROXIES: haproxy
   ATOLL_SHUTDOWN_DELAY: 1s # longer than HAProxy takes to notice that a node is not ready
   ATOLL_ADMIN_ADDR: meta-1:8379 # for the operator's commands in these containers, which also need ATOLL_TOKEN

@@ -56,10 +56,12 @@
 {{- if $values.clients.tlsSecret }}
 - {name: ATOLL_RESP_ADDR, value: ""}
 - {name: ATOLL_RESP_TLS_ADDR, value: ":6379"}
+- {name: ATOLL_BALANCER_TLS_ADDR, value: ":6378"}
 - {name: ATOLL_RESP_TLS_CERT, value: /etc/atoll/clients-tls/tls.crt}
 - {name: ATOLL_RESP_TLS_KEY, value: /etc/atoll/clients-tls/tls.key}
 {{- else }}
 - {name: ATOLL_RESP_ADDR, value: ":6379"}
+- {name: ATOLL_BALANCER_ADDR, value: ":6378"}
 {{- end }}
 {{- with $values.backup.s3Secret }}
 - name: ATOLL_BACKUP_ACCESS_KEY

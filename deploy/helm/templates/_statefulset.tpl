@@ -57,7 +57,13 @@ spec:
             - {name: cluster, containerPort: 7379}
             - {name: probe, containerPort: 9380}
             {{- if ne .role "meta" }}
+            {{- /* The Service names its port, so it also reaches pods that an upgrade has not replaced yet. */}}
+            {{- if $values.clients.followPrimary }}
+            - {name: redis, containerPort: 6378}
+            - {name: redis-node, containerPort: 6379}
+            {{- else }}
             - {name: redis, containerPort: 6379}
+            {{- end }}
             {{- end }}
             {{- if ne .role "data" }}
             - {name: api, containerPort: 8379}
