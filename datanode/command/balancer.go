@@ -77,7 +77,7 @@ func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
 	e.followedEpoch = epoch
 	for st := range e.namespaceStates {
 		owner := v.GroupOf(st.id)
-		here := owner.GetPrimary() == e.nodeID
+		here := owner.GetPrimary() == e.nodeID()
 		behind := func(s *Session) bool {
 			if !s.handoff.balanced {
 				return false
@@ -86,6 +86,11 @@ func (e *Executor) FollowPrimaries(v *tenant.View, all bool) {
 			return s.followsPrimary(&g) && (!here || s.place.epoch.Load() < owner.GetEpoch())
 		}
 		for _, s := range st.sessionsWhere(behind) {
+			if !here && s.Subscribed() && s.pubsub.sentinelEvents.Load() {
+				// It must hear of the new primary from this node, so it stays until its next command, as a replica's subscriber.
+				s.place.epoch.Store(0)
+				continue
+			}
 			s.handoff.mustRelocate.Store(true)
 			if w := s.block.waiter.Load(); w != nil && !here {
 				w.end(errMoved, false)

@@ -22,7 +22,7 @@ import (
 // Executor runs the commands of every session of a node.
 type Executor struct {
 	node              Node
-	nodeID            string
+	nodeID            func() string
 	groupID           func() uint32
 	leadingEpoch      func() uint64
 	followedEpoch     uint64 // The group's epoch at the last call of FollowPrimaries.
@@ -120,7 +120,6 @@ type Config struct {
 	Shutdown func() // Starts stopping the process and returns at once. If nil, SHUTDOWN is refused.
 	Yield    func() // Yields the processor. Long scripts and eviction call it.
 	Log      *slog.Logger
-	NodeID   string // Only sessions that come through a balancer need it.
 	// LeadingEpoch returns the epoch in which this node's store is the primary, or 0 if it is a replica. It must not block,
 	// and may be nil.
 	LeadingEpoch func() uint64
@@ -145,12 +144,13 @@ func NewExecutor(c Config) *Executor {
 		l.SentinelNames = []string{"mymaster"}
 	}
 	e := &Executor{
-		node: c.Node, nodeID: c.NodeID, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
+		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
 	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
 	e.eviction.pool, e.eviction.wake = evict.NewPool(int64(l.EvictionBytes)), make(chan struct{}, 1)
 	e.eviction.opened = make(chan struct{}, 1)
+	e.nodeID = sync.OnceValue(func() string { return c.Node.Facts().NodeID })
 	if e.groupID = c.GroupID; e.groupID == nil {
 		e.groupID = func() uint32 { return placement.FirstGroup }
 	}

@@ -79,7 +79,7 @@ func (s *Session) TakeHandoff() *Handoff {
 // leavesFor reports whether a session with grant g belongs on another node.
 func (e *Executor) leavesFor(s *Session, v *tenant.View, g *tenant.Grant) bool {
 	if s.followsPrimary(g) {
-		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID
+		return v.GroupOf(g.NamespaceID).GetPrimary() != e.nodeID()
 	}
 	ns := v.Namespace(g.NamespaceID)
 	return s.handoff.allowed && ns.Owner() != e.groupID() && !ns.ClusterMode && !s.Peer.Sentinel && !g.Open() && !g.Admin()

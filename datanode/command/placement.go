@@ -87,7 +87,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	p.foreign = ns.Owner() != p.admission.Group
 	if s.handoff.balanced {
 		owner := v.Group(ns.Owner())
-		s.applyEpoch(owner, owner.GetPrimary() == e.nodeID)
+		s.applyEpoch(owner, owner.GetPrimary() == e.nodeID())
 	}
 }
 
