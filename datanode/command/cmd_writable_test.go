@@ -76,7 +76,7 @@ func TestPrimaryOnlyByView(t *testing.T) {
 	expect(t, b, s, "WRITABLE", "-TRYAGAIN this node can't reach its group")
 	b.Node.Data.KeptBy(nil)
 	b.Node.Data.Stop(store.Replica)
-	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-READONLY ", "SET k v XX", "-READONLY ")
+	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-TRYAGAIN ", "SET k v XX", "-TRYAGAIN ")
 }
 
 // TestWritableWithTooFewMembers: a tenant is answered for its own namespace, and a health check for all of them, also through a replica.

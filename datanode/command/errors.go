@@ -55,6 +55,7 @@ const (
 	errSaving             = Error("ERR Background save already in progress")
 	errReplyLarge         = Error("LIMIT reply: it is larger than output-max or client-memory have room for, the connection ends")
 	errReplyLost          = Error("MAYBE the command may have been executed: its reply is larger than output-max or client-memory have room for, the connection ends")
+	errFailingOver        = Error("TRYAGAIN the primary can't be reached from this replica and has no successor yet, nothing was written: see atoll group status")
 	errNoPrimary          = Error("READONLY the primary can't be reached from this replica, nothing was written: start it, or see atoll group promote")
 )
 
@@ -64,7 +65,7 @@ var failures = []struct {
 	text Error
 }{
 	{ErrLoading, errLoading},
-	{store.ErrNotPrimary, errReadOnly},
+	{store.ErrNotPrimary, errPromotion}, // Only a node that its view names as the primary tries to commit.
 	{store.ErrQuiesced, errPromotion},
 	{store.ErrPrimaryUnconfirmed, errPrimaryUnconfirmed},
 	{store.ErrDiskFull, errDiskFull},

@@ -268,7 +268,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.Out.NullArray()
 		s.discardMulti()
 	case err != nil:
-		s.refuse(&planned{cmd: p.cmd, refusal: string(errNoPrimary)})
+		s.refuse(&planned{cmd: p.cmd, refusal: string(e.noPrimary(g))})
 	default:
 		s.refuse(&planned{cmd: p.cmd, refusal: r.refusal()})
 	}

@@ -313,7 +313,7 @@ func TestP8AnErrorChangesNothing(t *testing.T) {
 // change.
 func TestP8CommitErrors(t *testing.T) {
 	for role, want := range map[store.Role]string{
-		store.Replica:  "-READONLY You can't write against a read only replica.\r\n",
+		store.Replica:  "-TRYAGAIN the group's primary is being moved, nothing was written\r\n",
 		store.Quiesced: "-TRYAGAIN the group's primary is being moved, nothing was written\r\n",
 	} {
 		b := commandtest.New(t)
@@ -336,7 +336,7 @@ func TestP8CommitErrors(t *testing.T) {
 // TestP8ErrorTexts pins the error code that clients get for each kind of commit failure.
 func TestP8ErrorTexts(t *testing.T) {
 	for err, want := range map[error]string{
-		store.ErrNotPrimary: "READONLY ", store.ErrQuiesced: "TRYAGAIN ", store.ErrDiskFull: "MISCONF ",
+		store.ErrNotPrimary: "TRYAGAIN ", store.ErrQuiesced: "TRYAGAIN ", store.ErrDiskFull: "MISCONF ",
 		store.ErrReadOnly: "DAMAGED ", store.ErrDamage: "DAMAGED ", store.ErrUnreadable: "ERR ", store.ErrTooLarge: "ERR ", store.ErrClosed: "LOADING ", store.ErrMaybe: "MAYBE ",
 		store.ErrPurged: "ERR the data of this namespace was deleted",
 		fmt.Errorf("wrapped: %w", store.ErrMaybe): "MAYBE ",

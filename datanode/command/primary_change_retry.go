@@ -108,14 +108,28 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 		s.retry.pending = true
 		return true
 	}
+	since := e.outage.begin(at, now, limit)
 	if s.retry.since.IsZero() {
 		s.retry.since = now
 	}
-	if since := e.outage.begin(at, now, limit); s.conn.hurried.Load() || now.Sub(since) >= limit || now.Sub(s.retry.since) >= limit {
+	if !s.retry.blockedSince.IsZero() { // A blocked command may have outlasted earlier outages, and only this one counts.
+		s.retry.since = since
+	}
+	if s.conn.hurried.Load() || now.Sub(since) >= limit || now.Sub(s.retry.since) >= limit {
 		return false
 	}
 	s.retry.pending, s.retry.refusedBy = true, at
 	return true
+}
+
+// noPrimary returns the error for a command that has waited for group g's primary in vain. READONLY makes clients try
+// another node, which doesn't help during a failover. So it is only used if no failover will come, or if this node would not
+// hear of it.
+func (e *Executor) noPrimary(g *atollpb.Group) Error {
+	if g.GetRecord().GetFailover() == atollpb.Failover_FAILOVER_ON && e.node.Facts().ViewAge <= quorumSilence {
+		return errFailingOver
+	}
+	return errNoPrimary
 }
 
 // retryBatch undoes a refused batch and schedules its commands for a retry. It returns false if any of its sessions has

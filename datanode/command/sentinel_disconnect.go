@@ -23,6 +23,8 @@ import (
 const (
 	// cutOffAfter is how long a primary may be without its lease before it disconnects its clients.
 	cutOffAfter = 3 * time.Second
+	// frozenAfter is the gap between two checks of the role, which come every second, that shows that the process was frozen.
+	frozenAfter = 2 * time.Second
 	// closeAfter is the delay before a connection is closed. It lets the replies of running commands, and messages
 	// about the change, reach the client.
 	closeAfter = 500 * time.Millisecond
@@ -32,9 +34,10 @@ const (
 type roleState struct {
 	cutOff atomic.Bool
 
-	// Only the goroutine that calls Executor.TellPlaces to announce role changes uses these two fields.
+	// Only the goroutine that calls Executor.TellPlaces to announce role changes uses these three fields.
 	primary   bool
 	leaseless time.Time // When the primary was first seen without a lease; zero if it has one.
+	observed  time.Time // When the role was last checked.
 
 	mu      sync.Mutex
 	closing map[*Session]time.Time // When to close each session.
@@ -115,6 +118,8 @@ func (e *Executor) disconnectClients() {
 // writes.
 func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 	s := &e.sentinel.announcer.role
+	frozen := now.Sub(s.observed) > frozenAfter
+	s.observed = now
 	handle, err := e.node.Acquire(0)
 	if err != nil { // The node is loading, and answers every command with LOADING.
 		s.leaseless = time.Time{}
@@ -127,7 +132,8 @@ func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 		s.cutOff.Store(false)
 		return false, demoted
 	}
-	if s.leaseless.IsZero() {
+	// A process that was frozen has had no chance to renew its lease, or to hear of its successor.
+	if s.leaseless.IsZero() || frozen {
 		s.leaseless = now
 	}
 	wait := cutOffAfter
