@@ -233,7 +233,7 @@ func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 	f.refuse()
 	text := errMaybe
 	if errors.Is(err, ErrNotForwarded) {
-		text = errNoPrimary
+		text = e.noPrimary(f.group)
 	} else if f.answered < len(f.plan) && !f.s.conn.closed.Load() {
 		e.log.Warn("a forwarded write got no reply from the primary", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}
