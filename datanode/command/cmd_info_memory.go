@@ -29,19 +29,21 @@ func infoMemory(w *infoWriter) {
 	w.line("used_memory_peak", peak)
 	w.line("used_memory_peak_human", humanBytes(peak))
 	w.line("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(1, peak))))
-	if total := systemMemory(); w.admin && total > 0 {
-		w.line("total_system_memory", total)
-		w.line("total_system_memory_human", humanBytes(total))
+	limit, policy := w.Session.maxmemory()
+	if w.admin { // Tools divide used_memory by maxmemory, and a namespace's limit doesn't apply to the process.
+		limit = 0
 	}
+	total := limit
+	if total == 0 { // The size of the machine is constant, so it reveals nothing about other tenants.
+		total = max(systemMemory(), used)
+	}
+	w.line("total_system_memory", total)
+	w.line("total_system_memory_human", humanBytes(total))
 	if w.admin {
 		w.line("memory_budget", w.ex.budget.Limit())
 	}
 	w.line("memory_budget_used", w.sum(func(st *namespaceState) int { return st.memory.Used() }))
 	infoScripts(w)
-	limit, policy := w.Session.maxmemory()
-	if w.admin { // Tools divide used_memory by maxmemory, and a namespace's limit doesn't apply to the process.
-		limit = 0
-	}
 	w.line("maxmemory", limit)
 	w.line("maxmemory_human", humanBytes(limit))
 	w.line("maxmemory_policy", policy)

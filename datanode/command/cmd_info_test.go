@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // infoFields calls INFO and returns its section titles and fields.
@@ -113,4 +114,16 @@ func TestInfoCountsWatches(t *testing.T) {
 	check(b.Session(t, commandtest.AdminSecret), 3, 4)
 	expect(t, b, one, "MULTI", "+OK", "EXEC", "*0", "UNWATCH", "+OK")
 	check(one, 1, 1)
+}
+
+// Dashboards divide used_memory by total_system_memory, so a tenant's figure is the bound on its own data if it has one.
+func TestInfoShowsATenantItsTotalMemory(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	if _, fields := infoFields(t, m, "memory"); fields["total_system_memory"] == "" || fields["total_system_memory_human"] == "" {
+		t.Errorf("without a limit, the fields are %v", fields)
+	}
+	bound(t, m.bench, &atollpb.Limits{Bytes: hard(1 << 20)})
+	if _, fields := infoFields(t, m, "memory"); fields["total_system_memory"] != "1048576" || fields["total_system_memory_human"] != "1.00M" {
+		t.Errorf("with a limit, the fields are %v", fields)
+	}
 }
