@@ -56,21 +56,58 @@ func notifySetting() tunable {
 // start.
 func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	s := c.Session
-	id, now := s.auth.grant.NamespaceID, c.Env.Clock().UnixNano()
-	same := s.auth.view.Namespace(id).Notify == events
-	if same && !s.ns.state.rates.configNoOps.take(1, notifyChanges, now) {
+	if s.auth.view.Namespace(s.auth.grant.NamespaceID).Notify != events {
+		return c.changeNotify(events)
+	}
+	if !s.ns.state.rates.configNoOps.take(1, notifyChanges, c.Env.Clock().UnixNano()) {
 		return true
 	}
-	if !same && !s.ns.state.rates.configChanges.take(1, notifyChanges, now) {
-		c.Fail(errNotifyOften)
+	ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
+	defer cancel()
+	c.ctx = ctx
+	return c.requestNotify(events, true)
+}
+
+// notifyGate lets one session of a namespace at a time change notify-keyspace-events through this node.
+type notifyGate struct {
+	busy    chan struct{}    // A semaphore with one slot.
+	changes atomic.Uint64    // The number of successful changes.
+	last    keyevent.Classes // The value of the last one. It is guarded by busy.
+}
+
+// changeNotify is setNotify for a value that the view doesn't show. The instances of an application often send the same
+// change at once. The first one makes it, and the others wait for that and don't count against the rate limit.
+func (c *Ctx) changeNotify(events keyevent.Classes) bool {
+	st := c.Session.ns.state
+	gate, before := &st.notify, st.notify.changes.Load()
+	ctx, cancel := context.WithTimeout(c.ctx, c.ex.limits.NamespaceTimeout)
+	defer cancel()
+	c.ctx = ctx
+	select {
+	case gate.busy <- struct{}{}:
+		defer func() { <-gate.busy }()
+	case <-ctx.Done():
+		c.Fail(errMetadataUnreachable)
 		return false
 	}
-	if same {
-		ctx, cancel := context.WithTimeout(c.ctx, notifySameWait)
-		defer cancel()
-		c.ctx = ctx
+	switch {
+	case gate.changes.Load() != before && gate.last == events:
+		return true
+	case !st.rates.configChanges.take(1, notifyChanges, c.Env.Clock().UnixNano()):
+		c.Fail(errNotifyOften)
+		return false
+	case !c.requestNotify(events, false):
+		return false
 	}
-	r, failure := c.callNamespaces(NamespaceCall{Op: NamespaceNotify, ID: id, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
+	gate.last = events
+	gate.changes.Add(1)
+	return true
+}
+
+// requestNotify sends the setting to the metadata leader. same means that the view already shows it.
+func (c *Ctx) requestNotify(events keyevent.Classes, same bool) bool {
+	s := c.Session
+	r, failure := c.callNamespaces(NamespaceCall{Op: NamespaceNotify, ID: s.auth.grant.NamespaceID, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
 	switch {
 	case failure != "" && !same, failure == errRevoked:
 		c.Fail(failure)

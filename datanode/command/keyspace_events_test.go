@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -256,6 +257,30 @@ func TestSetNotifyWithoutALeader(t *testing.T) {
 			if got := fmt.Sprint(reply, " in ", time.Since(began)); got != want {
 				t.Errorf("%s is answered %s, want %s", setting, got, want)
 			}
+		}
+	})
+}
+
+// Instances of an application that start together all get OK, and cause one change of the metadata.
+func TestSetNotifyFromManyClients(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := commandtest.New(t)
+		applied := make(chan struct{})
+		b.Node.OnNamespaces = func(command.NamespaceCall) (command.NamespaceResult, error) {
+			<-applied
+			return command.NamespaceResult{}, nil
+		}
+		var clients sync.WaitGroup
+		for range 40 {
+			s := b.Session(t, commandtest.AWriteSecret)
+			clients.Go(func() { expect(t, b, s, "CONFIG SET notify-keyspace-events Egx", "+OK") })
+		}
+		synctest.Wait()
+		notify(t, b, "Egx")
+		close(applied)
+		clients.Wait()
+		if len(b.Node.Calls) != 1 {
+			t.Errorf("the metadata leader was asked %d times", len(b.Node.Calls))
 		}
 	})
 }

@@ -35,6 +35,7 @@ type namespaceState struct {
 	scriptTurns script.Turns
 	hub         hub
 	masterNames requestedNames
+	notify      notifyGate
 	tracking    tracking
 	placedBy    atomic.Uint64 // The last move that followMove has seen.
 
@@ -79,6 +80,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 		return s.(*namespaceState)
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
+	made.notify.busy = make(chan struct{}, 1)
 	made.hub.account.node = &e.sessions.pushed
 	e.initScripts(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
