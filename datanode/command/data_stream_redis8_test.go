@@ -3,6 +3,7 @@ package command_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -211,4 +213,44 @@ func TestBlockedStreamReadersPollAlone(t *testing.T) {
 			t.Errorf("%d readers were retried %d times in a second", readers, n)
 		}
 	})
+}
+
+// Beside many pending entries, few XADDs walk past them, and yet the acknowledged entries behind them are removed.
+func TestStreamAddTrimsPastPendingEntriesRarely(t *testing.T) {
+	const pending, adds = 5000, 1000
+	c := newMemoryServer(t, datatype.DefaultLimits)
+	fill := [][]string{{"XGROUP", "CREATE", "s", "g", "0", "MKSTREAM"}, {"XGROUP", "CREATE", "s", "h", "9999"}}
+	for i := range pending {
+		fill = append(fill, []string{"XADD", "s", fmt.Sprint(i + 1), "f", "v"})
+	}
+	c.bench.Pipeline(t, c.session, fill...)
+	expect(t, c.bench, c.session, "XREADGROUP GROUP g c STREAMS s >", "*1", "XGROUP SETID s g 9999", "+OK",
+		"XACK s g 1 2 300 301 4000", ":5", "XCLAIM s h c 0 301 4000 FORCE JUSTID", "*2")
+	add := func(id int) int {
+		ask(t, c, "XADD", "s", "ACKED", "MAXLEN", "~", "10", fmt.Sprint(id), "f", "v")
+		n, _ := strconv.Atoi(ask(t, c, "XLEN", "s").Text)
+		return n
+	}
+	length := add(pending + 1)
+	if length > pending-1 {
+		t.Errorf("the entries before the first pending one were not removed: %d remain", length)
+	}
+	walks := 0
+	for i := range adds {
+		before := length
+		if length = add(pending + 2 + i); length <= before {
+			walks++
+		}
+		if length > pending+pending/25 {
+			t.Fatalf("the stream has grown to %d entries", length)
+		}
+	}
+	if walks > adds/25 {
+		t.Errorf("%d of %d commands walked past the pending entries", walks, adds)
+	}
+	ask(t, c, "XTRIM", "s", "ACKED", "MAXLEN", "~", "10")
+	expect(t, c.bench, c.session, "XLEN s", fmt.Sprint(":", pending-3, "\r\n"), "XRANGE s 300 301", "*1\r\n*2\r\n$5\r\n301-0", "XRANGE s 4000 4000", "*1")
+	if err := datatypetest.Check(c.store(), commandtest.AID, 0); err != nil {
+		t.Error(err)
+	}
 }

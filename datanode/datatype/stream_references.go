@@ -22,10 +22,6 @@ const (
 // of groups that have pending entries.
 const ReferenceChecksMax = 1_000_000
 
-// longTrimChecks is the number of checks after which a trim looks for the first pending entry, to skip the checks before
-// it. That search isn't worth it for a few entries, because it steps over the tombstones of all acknowledged ones.
-const longTrimChecks = 1000
-
 // groupMemory is the approximate memory of a loaded Group without its name, and referenceMemory that of a reference, in
 // bytes.
 const groupMemory, referenceMemory = 256, 64
@@ -38,6 +34,8 @@ type Deleter struct {
 	groups []*Group // The groups that have pending entries.
 	read   StreamID // Every group has read up to this ID.
 	checks int
+	// ahead has an element for each of groups, once a trim has begun to read their pending lists in order.
+	ahead []pendingCursor
 }
 
 // Deleter returns a Deleter for the stream. opened is a group that the caller has opened and may modify, or nil.
@@ -92,9 +90,13 @@ func (d *Deleter) Delete(id StreamID) (deleted, kept bool) {
 
 // pending reports whether an ID is in the pending list of any group.
 func (d *Deleter) pending(id StreamID) bool {
-	for _, g := range d.groups {
+	for i, g := range d.groups {
 		d.charge()
-		if _, ok := g.Get(id); ok {
+		if d.ahead != nil {
+			if d.ahead[i].has(g, id) {
+				return true
+			}
+		} else if _, ok := g.Get(id); ok {
 			return true
 		}
 	}
@@ -133,50 +135,4 @@ func (d *Deleter) dropReferences(c cut) {
 	for _, r := range found {
 		r.g.Acknowledge(r.id, r.p)
 	}
-}
-
-// firstPending returns the lowest pending ID of all groups from the stream's first entry on, or MaxStreamID.
-func (d *Deleter) firstPending() StreamID {
-	first := MaxStreamID
-	for _, g := range d.groups {
-		g.EachPending(d.s.First, first, false, func(id StreamID, _ Pending) bool {
-			first = id
-			return false
-		})
-	}
-	return first
-}
-
-// trimAcked removes up to most of the oldest entries that t selects and no group refers to, and returns their number.
-// It steps over pending entries, so the entries that go need not be adjacent.
-func (d *Deleter) trimAcked(t Trim, most uint64) uint64 {
-	s := d.s
-	var firstPending StreamID // No entry before it is pending. It stays zero in a short trim.
-	var front uint64          // Number of entries that go before the first one that stays.
-	var others []StreamID     // Entries that go after it.
-	skipped := false
-	s.eachRow(StreamID{}, d.read, false, func(id StreamID, _ []byte) bool {
-		if firstPending.Zero() && d.checks > longTrimChecks {
-			firstPending = d.firstPending()
-		}
-		switch {
-		case !t.ByLength && !id.Less(t.Before):
-			return false
-		case t.Approx && d.checks+len(d.groups) > ReferenceChecksMax:
-			return false // An approximate trim may leave entries, so it need not be refused.
-		case !id.Less(firstPending) && d.pending(id):
-			skipped = true
-		case skipped:
-			s.Tx.Use(streamIDSize)
-			others = append(others, id)
-		default:
-			front++
-		}
-		return front+uint64(len(others)) < most
-	})
-	s.cut(s.findFront(front, t))
-	for _, id := range others {
-		s.remove(id)
-	}
-	return front + uint64(len(others))
 }

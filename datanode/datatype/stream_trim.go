@@ -14,6 +14,8 @@ type Trim struct {
 	// unless it covers all entries.
 	Limit uint64
 	Refs  RefPolicy
+	// Recurring means that the trim is repeated as entries are added, so an approximate one may leave work to the next.
+	Recurring bool
 }
 
 // TrimStep is the granularity of approximate trimming. It equals the default number of entries in a Redis stream node.

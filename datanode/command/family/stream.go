@@ -254,6 +254,7 @@ func xaddCommand(c *Ctx, w *dataCall) {
 		return
 	}
 	s.Append(id, fields)
+	o.Recurring = true
 	trimmed := o.trims && s.Trim(o.Trim) > 0
 	s.Save()
 	w.Tell("xadd", c.Args[1])
