@@ -3,7 +3,6 @@ package jsonpath
 import (
 	"bytes"
 	"cmp"
-	"slices"
 
 	"github.com/atolldb/atoll/datanode/internal/jsondoc"
 )
@@ -11,8 +10,9 @@ import (
 // operand is the result of an expression. Its zero value is what Redis calls Nothing: the result of a path without a
 // match, of a division by zero, or of a function with unsuitable arguments.
 type operand struct {
-	kind  operandKind
-	nodes []jsondoc.Node // A part of the Evaluator's stack.
+	kind     operandKind
+	nodes    []jsondoc.Node // A part of the Evaluator's stack, unless the operand is a constant.
+	constant *constant      // Set if the operand is the same for all candidates of a filter.
 }
 
 type operandKind uint8
@@ -35,12 +35,12 @@ func (o operand) is(kinds jsondoc.Kind) bool { return o.one() != nil && o.one().
 func (o operand) isList() bool               { return o.kind == sequence || len(o.nodes) > 1 }
 
 // some reports whether the test holds for the operand, or for any one of its matches.
-func (o operand) some(test func(operand) bool) bool {
-	if o.kind != matched {
+func (e *Evaluator) some(o operand, test func(operand) bool) bool {
+	if o.kind != matched || len(o.nodes) == 1 {
 		return test(o)
 	}
 	for i := range o.nodes {
-		if test(operand{nodes: o.nodes[i : i+1]}) {
+		if e.Spend(1); test(operand{nodes: o.nodes[i : i+1]}) {
 			return true
 		}
 	}
@@ -50,7 +50,7 @@ func (o operand) some(test func(operand) bool) bool {
 // value returns a scalar operand. No text may follow v.
 func (e *Evaluator) value(v jsondoc.Value) operand {
 	e.push(jsondoc.Node{Value: v})
-	return operand{scalar, e.stack[len(e.stack)-1:]}
+	return operand{kind: scalar, nodes: e.stack[len(e.stack)-1:]}
 }
 
 func (e *Evaluator) boolean(b bool) operand {
@@ -80,15 +80,24 @@ func (e *Evaluator) asOne(o operand) jsondoc.Value {
 }
 
 // elements returns the values of a list, or the elements of an array. ok is false for any other operand.
-func (e *Evaluator) elements(o operand) (nodes []jsondoc.Node, ok bool) {
-	if !o.is(jsondoc.Array) {
-		return o.nodes, o.isList()
+func (e *Evaluator) elements(o operand) (list operand, ok bool) {
+	switch {
+	case !o.is(jsondoc.Array):
+		return o, o.isList()
+	case o.constant == nil:
+		return e.pushElements(o.nodes[0]), true
+	case o.constant.elements.constant == nil:
+		o.constant.elements = e.retain(func() operand { return e.pushElements(o.nodes[0]) })
 	}
+	return o.constant.elements, true
+}
+
+func (e *Evaluator) pushElements(array jsondoc.Node) operand {
 	start := len(e.stack)
-	for _, element := range e.Items(o.one()) {
-		e.push(o.nodes[0].Child(nil, element))
+	for _, element := range e.Items(array.Value) {
+		e.push(array.Child(nil, element))
 	}
-	return e.stack[start:], true
+	return operand{nodes: e.stack[start:]}
 }
 
 // evaluate computes x with current as the node that "@" stands for.
@@ -97,13 +106,15 @@ func (e *Evaluator) evaluate(x *expression, current jsondoc.Node) operand {
 	switch x.operator {
 	case "":
 		return e.value(x.literal)
+	case "const":
+		return e.evaluateOnce(x.operands[0])
 	case "$", "@":
 		if x.operator == "$" {
 			current = e.root
 		}
 		start := len(e.stack)
 		e.walk(current, x.steps)
-		return operand{matched, e.stack[start:]}
+		return operand{kind: matched, nodes: e.stack[start:]}
 	case "()":
 		var few [2]operand
 		args := few[:0]
@@ -131,7 +142,7 @@ func (e *Evaluator) holds(x *expression, current jsondoc.Node) bool {
 		return e.holds(x.operands[0], current) && e.holds(x.operands[1], current)
 	case "||":
 		return e.holds(x.operands[0], current) || e.holds(x.operands[1], current)
-	case "", "$", "@", "()", "+", "-", "*", "/", "%":
+	case "", "const", "$", "@", "()", "+", "-", "*", "/", "%":
 		o := e.evaluate(x, current)
 		return len(o.nodes) > 0 && (o.kind != scalar || !o.is(jsondoc.Bool) || o.one().True())
 	}
@@ -142,6 +153,8 @@ func (e *Evaluator) holds(x *expression, current jsondoc.Node) bool {
 func (e *Evaluator) relates(operator string, a, b operand) bool {
 	e.Spend(jsondoc.ValueSteps)
 	switch operator {
+	case "==":
+		return e.intersect(a, b)
 	case "!=":
 		return !e.relates("==", a, b)
 	case "nin":
@@ -150,17 +163,17 @@ func (e *Evaluator) relates(operator string, a, b operand) bool {
 		return !e.relates("anyof", a, b)
 	case "in":
 		set, ok := e.elements(b)
-		return ok && a.kind != sequence && e.relates("==", a, operand{nodes: set})
+		return ok && a.kind != sequence && e.intersect(a, set)
 	case "anyof", "subsetof":
 		set, ok := e.elements(b)
 		if !ok {
-			set = nil
+			set = operand{}
 		}
-		return a.some(func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
+		return e.some(a, func(a operand) bool { return e.overlaps(a, set, operator == "subsetof") })
 	case "size", "sizeof", "empty":
-		return a.some(func(a operand) bool {
+		return e.some(a, func(a operand) bool {
 			size, ok := e.length(a)
-			return ok && b.some(func(b operand) bool { return e.hasSize(size, b, operator == "empty") })
+			return ok && e.some(b, func(b operand) bool { return e.hasSize(size, b, operator == "empty") })
 		})
 	case "=~":
 		if a.kind == sequence || b.kind == sequence {
@@ -168,6 +181,7 @@ func (e *Evaluator) relates(operator string, a, b operand) bool {
 		}
 	}
 	for _, left := range a.nodes {
+		e.Spend(1) // A constant may have many nodes that cost nothing to evaluate, and b may have none.
 		for _, right := range b.nodes {
 			if e.compares(operator, left.Value, right.Value) {
 				return true
@@ -177,16 +191,31 @@ func (e *Evaluator) relates(operator string, a, b operand) bool {
 	return false
 }
 
-// overlaps reports whether set contains any of the elements of a, or all of them.
-func (e *Evaluator) overlaps(a operand, set []jsondoc.Node, all bool) bool {
-	elements, ok := e.elements(a)
-	for _, element := range elements {
-		found := slices.ContainsFunc(set, func(n jsondoc.Node) bool { return e.compares("==", element.Value, n.Value) })
-		if found != all {
-			return ok && found
+// intersect reports whether a and b have a value in common.
+func (e *Evaluator) intersect(a, b operand) bool {
+	if a.constant != nil && len(a.nodes) > len(b.nodes) { // Search in the list that can get an index.
+		a, b = b, a
+	}
+	for _, n := range a.nodes {
+		if e.Spend(1); e.contains(b, n.Value) {
+			return true
 		}
 	}
-	return ok && all
+	return false
+}
+
+// overlaps reports whether set contains any of the elements of a, or all of them.
+func (e *Evaluator) overlaps(a, set operand, all bool) bool {
+	elements, ok := e.elements(a)
+	if !ok || !all {
+		return ok && e.intersect(elements, set)
+	}
+	for _, element := range elements.nodes {
+		if !e.contains(set, element.Value) {
+			return false
+		}
+	}
+	return true
 }
 
 // hasSize reports whether size is the number want or, for the operator empty, whether being 0 is the boolean want.

@@ -37,7 +37,7 @@ func (e *Evaluator) callWithOne(name string, arg operand) operand {
 		return e.number(jsondoc.Int(int64(len(arg.nodes))))
 	case "value":
 		if len(arg.nodes) == 1 && arg.kind != scalar {
-			return operand{matched, arg.nodes}
+			return operand{kind: matched, nodes: arg.nodes}
 		}
 	case "first":
 		return e.pick(arg, 0)
@@ -100,7 +100,8 @@ func (e *Evaluator) adjusted(name string, n jsondoc.Number) operand {
 
 // aggregate computes a statistic of an array or a list, which must have only numbers, and at least one.
 func (e *Evaluator) aggregate(name string, o operand) operand {
-	nodes, ok := e.elements(o)
+	list, ok := e.elements(o)
+	nodes := list.nodes
 	if !ok || len(nodes) == 0 {
 		return operand{}
 	}
@@ -132,14 +133,15 @@ func (e *Evaluator) aggregate(name string, o operand) operand {
 
 // pick returns an element of an array or a list. A negative index counts from the end.
 func (e *Evaluator) pick(o operand, index int64) operand {
-	nodes, ok := e.elements(o)
+	list, ok := e.elements(o)
+	nodes := list.nodes
 	if index < 0 {
 		index += int64(len(nodes))
 	}
 	if !ok || index < 0 || index >= int64(len(nodes)) {
 		return operand{}
 	}
-	return operand{matched, nodes[index : index+1]}
+	return operand{kind: matched, nodes: nodes[index : index+1]}
 }
 
 // keys returns the names of the members of an object, or of all objects among several matches.
@@ -155,7 +157,7 @@ func (e *Evaluator) keys(o operand) operand {
 			}
 		}
 	}
-	return operand{sequence, e.stack[start:]}
+	return operand{kind: sequence, nodes: e.stack[start:]}
 }
 
 // appended returns the elements of an array or a list, or else a single value, followed by last.
@@ -163,12 +165,13 @@ func (e *Evaluator) appended(o, last operand) operand {
 	if len(last.nodes) == 0 && last.kind != sequence {
 		return operand{}
 	}
-	nodes, _ := e.elements(o)
+	list, _ := e.elements(o)
+	nodes := list.nodes
 	start := len(e.stack)
 	e.Spend(len(nodes) * jsondoc.ValueSteps)
 	e.stack = append(jsondoc.Grow(&e.Scanner, e.stack, len(nodes)), nodes...)
 	e.value(e.asOne(last))
-	return operand{sequence, e.stack[start:]}
+	return operand{kind: sequence, nodes: e.stack[start:]}
 }
 
 func (e *Evaluator) concat(args []operand) operand {

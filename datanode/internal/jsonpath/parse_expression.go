@@ -9,7 +9,7 @@ import (
 // expression is a node in the syntax tree of a filter or a projection.
 type expression struct {
 	// operator is the operator's token, such as "&&" or "in". It is "$" or "@" for a path, "()" for a call of a function,
-	// and empty for a literal.
+	// "const" for an operand that is evaluated only once, and empty for a literal.
 	operator string
 	operands []*expression
 	steps    []step

@@ -143,7 +143,7 @@ func (r *parser) bracketed() step {
 	case r.take("*"):
 		return step{selector: selectAll}
 	case r.take("?"):
-		return step{selector: selectFilter, filter: r.or()}
+		return step{selector: selectFilter, filter: withConstants(r.or())}
 	}
 	first := r.alternative()
 	if r.peek() != ',' {

@@ -16,7 +16,7 @@ const PatternBytesMax = 1 << 10
 // ErrPattern means that a regular expression is longer than PatternBytesMax.
 var ErrPattern = errors.New("regular expression is too long")
 
-// Package regexp can't be interrupted, so its worst case is charged in advance.
+// Compiling a pattern can't be interrupted, so its worst case is charged in advance.
 const (
 	// parseSteps is the cost of parsing one byte of a pattern. It is classSteps in a pattern that may have Unicode
 	// classes or case-insensitive ranges, because these are expanded character by character.
@@ -27,44 +27,38 @@ const (
 	runeBytes = 6
 	// foldSteps is the cost of parsing a case-insensitive range that may end beyond ASCII.
 	foldSteps = 8 << 20
-	// matchSteps is the cost of one instruction for one byte of the subject.
-	matchSteps = 2
 )
 
 // foldFlag matches a flag group that turns on case-insensitive matching, such as (?i) or (?si:x).
 var foldFlag = regexp.MustCompile(`\(\?[msU]*i`)
 
 type patternKey struct {
-	text  string
+	text  string // The stored form of the expression.
 	whole bool
-}
-
-type pattern struct {
-	*regexp.Regexp
-	instructions int
 }
 
 // matches reports whether a regular expression matches a part of the subject, or the whole subject. As in Redis, an
 // invalid expression matches nothing.
 func (e *Evaluator) matches(subject, expression jsondoc.Value, whole bool) bool {
-	source := e.Unquote(expression)
-	if len(source) > PatternBytesMax {
-		panic(jsondoc.Abort{Err: ErrPattern})
-	}
-	p, known := e.patterns[patternKey{string(source), whole}]
+	expression = e.Trim(expression)
+	p, known := e.patterns[patternKey{string(expression), whole}]
 	if !known {
+		source := e.Unquote(expression)
+		if len(source) > PatternBytesMax {
+			panic(jsondoc.Abort{Err: ErrPattern})
+		}
 		if e.patterns == nil {
 			e.patterns = make(map[patternKey]*pattern)
 		}
 		p = e.compile(string(source), whole)
-		e.patterns[patternKey{string(source), whole}] = p
+		e.patterns[patternKey{string(expression), whole}] = p
 	}
-	if p == nil {
-		return false
-	}
-	text := e.Unquote(subject)
-	e.Spend(min(len(text)+1, jsondoc.StepsMax/p.instructions) * p.instructions * matchSteps)
-	return p.Match(text)
+	return p != nil && p.match(&e.Scanner, e.Unquote(subject))
+}
+
+func (e *Evaluator) chargePattern(bytes int) {
+	e.Use(bytes)
+	e.patternBytes += bytes
 }
 
 // compile returns nil if the expression is invalid.
@@ -73,7 +67,7 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 	if strings.Contains(source, `\p`) || strings.Contains(source, `\P`) || folds && strings.Contains(source, "[") {
 		cost = classSteps
 	}
-	e.Use((len(source) + 1) * cost)
+	e.chargePattern((len(source) + 1) * cost)
 	for i := 1; folds && i < len(source); i++ {
 		if source[i-1] == '-' && (source[i] >= utf8.RuneSelf || strings.HasPrefix(source[i:], `\x`)) {
 			e.Spend(foldSteps)
@@ -87,12 +81,12 @@ func (e *Evaluator) compile(source string, whole bool) *pattern {
 		return nil
 	}
 	size, runes := programSize(tree)
-	e.Use(size*instructionBytes + runes*runeBytes)
-	compiled, err := regexp.Compile(source)
+	e.chargePattern(size*instructionBytes + runes*runeBytes)
+	program, err := syntax.Compile(tree.Simplify())
 	if err != nil {
 		return nil
 	}
-	return &pattern{compiled, size}
+	return newPattern(program)
 }
 
 // programSize estimates the instructions of the program for a parsed expression, in which repetitions are unrolled, and

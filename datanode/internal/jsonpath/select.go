@@ -8,15 +8,18 @@ type Evaluator struct {
 	jsondoc.Scanner
 	root jsondoc.Node
 	// stack holds the matches so far. A filter keeps its operands above them, and removes these when it is done.
-	stack    []jsondoc.Node
-	computed []byte // The text of the values that expressions have computed. A filter truncates it like the stack.
-	patterns map[patternKey]*pattern
+	stack        []jsondoc.Node
+	computed     []byte                  // The text of the values that expressions have computed. A filter truncates it like the stack.
+	constants    map[*expression]operand // The results for the current document.
+	patterns     map[patternKey]*pattern
+	patternBytes int // The memory that was charged for patterns.
 }
 
 // Select returns the nodes of doc that the path matches, in Redis' order, or the values that a projection computes. The
 // result is valid until the next call.
 func (e *Evaluator) Select(p *Path, doc jsondoc.Value) []jsondoc.Node {
 	e.root, e.stack, e.computed = jsondoc.Node{Value: doc}, e.stack[:0], e.computed[:0]
+	e.constants = nil
 	if p.projection == nil {
 		e.walk(e.root, p.steps)
 		return e.stack
@@ -31,14 +34,22 @@ func (e *Evaluator) Select(p *Path, doc jsondoc.Value) []jsondoc.Node {
 // keptNodes is the size of the largest stack that an Evaluator keeps for the next command.
 const keptNodes = 16
 
-// End drops all references to the command's documents, and frees large buffers.
-func (e *Evaluator) End() {
+// EndDocument drops all references to the last document, and frees large buffers. Only the compiled patterns remain for
+// the next document, and the result is the memory that was charged for them.
+func (e *Evaluator) EndDocument() (retainedBytes int) {
 	stack := e.stack[:cap(e.stack)]
 	if len(stack) > keptNodes {
 		stack = nil
 	}
 	clear(stack)
-	*e = Evaluator{stack: stack}
+	e.root, e.stack, e.computed, e.constants = jsondoc.Node{}, stack, nil, nil
+	return e.patternBytes
+}
+
+// End drops all references to the command's documents, and frees large buffers.
+func (e *Evaluator) End() {
+	e.EndDocument()
+	*e = Evaluator{stack: e.stack}
 }
 
 func (e *Evaluator) push(n jsondoc.Node) { e.stack = append(jsondoc.Grow(&e.Scanner, e.stack, 1), n) }
