@@ -128,10 +128,16 @@ func onJSON(run func(*jsonCall) error) func(*Ctx) {
 		}
 		j.End()
 		j.path.Trim()
-		if j.Ctx, j.doc = nil, (datatype.JSON{}); cap(j.text) > stringListRetainBytes {
-			j.text = nil
-		}
+		j.dropBuffers()
+		j.Ctx = nil
 	})
+}
+
+// dropBuffers forgets the open document, and frees the reply's buffer if it is large.
+func (j *jsonCall) dropBuffers() {
+	if j.doc = (datatype.JSON{}); cap(j.text) > stringListRetainBytes {
+		j.text = nil
+	}
 }
 
 func totalBytes(args [][]byte) (n int) {

@@ -152,18 +152,25 @@ func (j *jsonCall) calculator(operator byte) jsonEditFunc {
 	} else if err == nil {
 		err = Error("bad input number")
 	}
-	return func(dst []byte, _ jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
+	isInteger := func(v jsondoc.Value, n jsondoc.Number) bool { return n.IsInt || n.Float >= 1<<63 && j.IsUnsigned(v) }
+	return func(dst []byte, node jsondoc.Node, old jsondoc.Value, r *jsonResult) ([]byte, error) {
 		left := j.Number(old)
-		n := jsondoc.Calculate(left, operator, right)
-		switch {
+		switch n := jsondoc.Calculate(left, operator, right); {
 		case err != nil:
 			return nil, err
-		case left.IsInt && right.IsInt && !n.IsInt:
-			return nil, Error("ERR numeric overflow")
+		case !n.IsInt && isInteger(old, left) && isInteger(operand, right):
+			// As in Redis, a signed integer may grow into the unsigned range only as an element of an array.
+			if !left.IsInt || !right.IsInt || node.Depth > 0 && node.Lead == 0 {
+				r.value = j.CalculateWide(old, operator, operand)
+			}
+			if r.value == nil {
+				return nil, Error("ERR numeric overflow")
+			}
 		case !n.Finite():
 			return nil, Error("ERR result is not a number")
+		default:
+			r.value = j.AppendNumber(nil, n)
 		}
-		r.value = j.AppendNumber(nil, n)
 		return j.Append(dst, r.value), nil
 	}
 }

@@ -240,13 +240,18 @@ func jsonMGet(j *jsonCall) error {
 		return malformed
 	}
 	j.Out.Array(len(keys))
+	needed := j.Tx.Working() // The memory of the path.
 	for _, key := range keys {
-		if j.open(key) != nil || j.doc.Text == nil || malformed != nil {
-			j.Out.Null()
-			continue
-		}
-		text, err := j.textOfPath()
-		j.Out.bulkOrNull(text, err == nil)
+		j.Tx.Borrow(j.DB, key, func() {
+			if j.open(key) != nil || j.doc.Text == nil || malformed != nil {
+				j.Out.Null()
+				return
+			}
+			text, err := j.textOfPath()
+			j.Out.bulkOrNull(text, err == nil)
+		})
+		j.dropBuffers()
+		j.Tx.Release(j.Tx.Working() - needed - j.EndDocument())
 	}
 	return nil
 }

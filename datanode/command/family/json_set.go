@@ -139,6 +139,29 @@ func checkJSONDepth(n jsondoc.Node, depth int) {
 	}
 }
 
+// jsonDraft is a document that JSON.MSET is changing.
+type jsonDraft struct {
+	old     datatype.JSON
+	text    jsondoc.Value
+	changed bool
+	charged int // The working memory that is freed when text is replaced.
+	stored  bool
+}
+
+// writtenToDraft is like written. Redis checks every path before the first write, so a path that an earlier write has
+// left without a match is no error.
+func (j *jsonCall) writtenToDraft(d *jsonDraft, w *jsonWrite) (jsondoc.Value, error) {
+	if d.changed {
+		j.Allow(len(d.text)) // Each write passes over the document again.
+	}
+	text, err := j.written(d.text, w)
+	unmatched := errors.Is(err, errJSONNoElement) || errors.Is(err, errJSONNotStatic)
+	if unmatched && d.changed && d.old.Text != nil && len(j.Select(&j.path, d.old.Text)) > 0 {
+		return nil, nil
+	}
+	return text, err
+}
+
 // jsonMSet applies its writes in order to copies of the documents, and stores these only if none has failed. As in
 // Redis, a path without a match is no failure: the other writes take effect, and the reply is nil.
 func jsonMSet(j *jsonCall) error {
@@ -148,13 +171,8 @@ func jsonMSet(j *jsonCall) error {
 	if err := j.MayStore(store.TypeJSON); err != nil {
 		return err
 	}
-	type draft struct {
-		old    datatype.JSON
-		text   jsondoc.Value
-		stored bool
-	}
 	const draftBytes = 256
-	drafts, growth := make(map[string]*draft), 0
+	drafts, growth := make(map[string]*jsonDraft), 0
 	applied := allocate[[]byte](j.Ctx, len(j.Args)/3)[:0] // The key of each write that has an effect.
 	for i := 1; i < len(j.Args); i += 3 {
 		d := drafts[string(j.Args[i])]
@@ -163,16 +181,19 @@ func jsonMSet(j *jsonCall) error {
 				return err
 			}
 			j.Use(len(j.Args[i]) + draftBytes)
-			d = &draft{old: j.doc, text: j.doc.Text}
+			d = &jsonDraft{old: j.doc, text: j.doc.Text}
 			drafts[string(j.Args[i])] = d
 		}
-		text, err := j.written(d.text, &jsonWrite{path: j.Args[i+1], value: j.Args[i+2]})
+		before := j.Tx.Working()
+		text, err := j.writtenToDraft(d, &jsonWrite{path: j.Args[i+1], value: j.Args[i+2]})
 		if err = cmp.Or(err, j.space.MayStoreJSON(len(d.text), len(text))); err != nil {
 			return err
 		}
 		if text != nil {
 			growth += len(text) - len(d.text)
-			d.text, applied = text, append(applied, j.Args[i])
+			charged := min(j.Tx.Working()-before, cap(text))
+			j.Tx.Release(d.charged)
+			d.text, d.changed, d.charged, applied = text, true, charged, append(applied, j.Args[i])
 		}
 	}
 	if err := j.checkGrowth(growth); err != nil {

@@ -1,0 +1,24 @@
+package store
+
+// Working returns the working memory that the current command has announced with Use and not released, in bytes.
+func (tx *Tx) Working() int { return tx.mem.working }
+
+// Release marks n bytes of working memory as free before the command ends. The command must no longer refer to them.
+func (tx *Tx) Release(n int) { tx.mem.working -= n }
+
+// Borrow calls read, which may read the value of one Redis key but must not write or read other keys. Afterwards the
+// transaction frees the key's main row, unless it had loaded the row before. This lets a command pass over more data than
+// it may hold. Nothing that read has obtained from the transaction is valid after the call.
+func (tx *Tx) Borrow(db DB, key []byte, read func()) {
+	p, _ := tx.row(db, key)
+	loaded := p.loaded
+	read()
+	// As in peek, a row keeps its value if it refers to further rows or has expiring fields.
+	if p, _ = tx.row(db, key); !loaded && p.loaded && p.exists && !p.dirty && p.old.NextMS == 0 {
+		var r Row
+		if r.mustDecode(p.value); !r.Spread {
+			tx.keys.Drop(p.value)
+			p.value, p.loaded = nil, false
+		}
+	}
+}
