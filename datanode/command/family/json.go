@@ -70,6 +70,7 @@ const (
 	errJSONWrongType  = Error("Existing key has wrong Redis type")
 	errJSONEncoding   = Error("Couldn't parse as UTF-8 string")
 	errJSONInteger    = Error("Couldn't parse as integer")
+	errJSONOverflow   = Error("ERR numeric overflow")
 	errJSONNoKey      = Error("ERR could not perform this operation on a key that doesn't exist")
 	errJSONNoPath     = Error("ERR Path does not exist")
 	errJSONNoArray    = errJSONNoPath + " or not an array"

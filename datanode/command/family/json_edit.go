@@ -158,14 +158,13 @@ func (j *jsonCall) calculator(operator byte) jsonEditFunc {
 		switch n := jsondoc.Calculate(left, operator, right); {
 		case err != nil:
 			return nil, err
-		case !n.IsInt && isInteger(old, left) && isInteger(operand, right):
-			// As in Redis, a signed integer may grow into the unsigned range only as an element of an array.
-			if !left.IsInt || !right.IsInt || node.Depth > 0 && node.Lead == 0 {
-				r.value = j.CalculateWide(old, operator, operand)
+		case !n.IsInt && node.Depth > 0 && node.Lead == 0 && isInteger(old, left) && isInteger(operand, right):
+			// As in Redis, the elements of an array also have the range of unsigned integers.
+			if r.value = j.CalculateWide(old, operator, operand); r.value == nil {
+				return nil, errJSONOverflow
 			}
-			if r.value == nil {
-				return nil, Error("ERR numeric overflow")
-			}
+		case !n.IsInt && left.IsInt && right.IsInt:
+			return nil, errJSONOverflow
 		case !n.Finite():
 			return nil, Error("ERR result is not a number")
 		default:
