@@ -7,7 +7,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -275,7 +274,7 @@ func TestSetNotifyFromManyClients(t *testing.T) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			clients.Go(func() { expect(t, b, s, "CONFIG SET notify-keyspace-events Egx", "+OK") })
 		}
-		synctest.Wait()
+		bubbletest.Wait()
 		notify(t, b, "Egx")
 		close(applied)
 		clients.Wait()
