@@ -99,7 +99,7 @@ func TestFormatIsRaised(t *testing.T) {
 	}
 
 	_, err = p.metadata().Join(t.Context(), old.join)
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "reads format versions up to 1, and the cluster has version 3") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), fmt.Sprint("reads format versions up to 1, and the cluster has version ", rpc.FormatNewest)) {
 		t.Errorf("an earlier program joins: %v", err)
 	}
 	upgraded.joins(p)

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"reflect"
@@ -142,7 +143,7 @@ func TestLaterProgramsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Apply(m.index+1, data); !errors.Is(err, ErrUnknownCommand) || !strings.Contains(err.Error(), "this program reads versions up to 3") {
+	if _, err := m.Apply(m.index+1, data); !errors.Is(err, ErrUnknownCommand) || !strings.Contains(err.Error(), fmt.Sprint("this program reads versions up to ", rpc.FormatNewest)) {
 		t.Error(err)
 	}
 	if m.State() != before {

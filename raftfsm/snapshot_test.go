@@ -86,7 +86,7 @@ func TestDamagedSnapshotsAreRefused(t *testing.T) {
 	other := bytes.Clone(good)
 	binary.LittleEndian.PutUint32(other[len(snapshotMagic):], 2+rpc.FormatNewest)
 	refuse("another format", other, ErrSnapshotFormat)
-	if err := m.Restore(bytes.NewReader(other)); !strings.Contains(err.Error(), "format 5, this version knows formats up to 4") {
+	if err := m.Restore(bytes.NewReader(other)); !strings.Contains(err.Error(), fmt.Sprintf("format %d, this version knows formats up to %d", 2+rpc.FormatNewest, 1+rpc.FormatNewest)) {
 		t.Errorf("another format: %v", err)
 	}
 	if err := m.Restore(bytes.NewReader(good)); err != nil {

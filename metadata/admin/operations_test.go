@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -395,7 +396,7 @@ func TestNodesAndGroups(t *testing.T) {
 		t.Errorf("groups %+v, %v", groups, err)
 	}
 	cluster, err := w.client.Cluster(ctx)
-	if err != nil || cluster.ClusterID != "c1" || len(cluster.Voters) != 1 || cluster.LeaderID != "m1" || cluster.FormatVersion != 3 || cluster.WaitsFor != nil {
+	if err != nil || cluster.ClusterID != "c1" || len(cluster.Voters) != 1 || cluster.LeaderID != "m1" || cluster.FormatVersion != rpc.FormatNewest || cluster.WaitsFor != nil {
 		t.Errorf("cluster %+v, %v", cluster, err)
 	}
 	w.waitsFor = []control.Behind{{NodeID: "m1", Role: atollpb.NodeRole_NODE_ROLE_META}, {NodeID: "n2", Role: atollpb.NodeRole_NODE_ROLE_DATA, Format: 1}}
