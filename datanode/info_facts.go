@@ -7,6 +7,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// livenessAgeMax is how long the metadata leader's list of nodes that are down is trusted. It covers an election.
+const livenessAgeMax = 10 * time.Second
+
 // Facts implements command.Node. It returns the node's status, for commands such as INFO.
 //
 // Facts must not call Store.Enter (register as a reader), which could deadlock. The caller is already a registered
@@ -16,7 +19,7 @@ func (n *Node) Facts() command.Facts {
 	f := command.Facts{
 		NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), RESPAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr,
 		State: stateName(st.State), Note: st.Note, SourceUp: st.SourceUp, Syncing: st.Syncing,
-		ViewAge: n.views.Silence(), Roster: n.member.Roster(),
+		ViewAge: n.views.Silence(), Roster: n.member.Roster(), Liveness: n.liveness.Within(n.cfg.TimeoutScale.Of(livenessAgeMax)),
 	}
 	if !st.Heard.IsZero() {
 		f.LagSeconds = int64(time.Since(st.Heard).Seconds())

@@ -50,6 +50,7 @@ type Node struct {
 	forwardClient *forward.Client
 	forwardServer *forward.Server
 	relay         *relay.Relay
+	liveness      membership.Liveness
 
 	moves    *move.Worker
 	restores *restore.Jobs

@@ -31,6 +31,7 @@ func (n *Node) reporter() *membership.Reporter {
 	usage.GroupID = n.member.GroupID
 	return &membership.Reporter{
 		Subject: &reportSource{n: n, usage: usage}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
+		Heard: &n.liveness,
 	}
 }
 

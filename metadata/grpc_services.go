@@ -159,7 +159,7 @@ func (s *metadataService) registerNode(ctx context.Context, r *atollpb.JoinReque
 		NodeID: r.NodeId, Incarnation: r.Incarnation, RESPAddr: r.RespAddr, ClusterAddr: r.ClusterAddr, Version: r.Version,
 		DataHistoryID: r.DataHistoryId, HasData: r.HasData, NewHistoryID: newID(), BeginEmpty: r.BeginEmpty,
 		DataEpoch: r.DataEpoch, FormatVersion: raft.State().Readable(r.FormatVersion), Boot: raft.State().Boot(r.Boot),
-		Group: raft.State().GroupField(r.GroupId),
+		Group: raft.State().GroupField(r.GroupId), RESPTLSAddr: raft.State().TLSAddr(r.RespTlsAddr),
 	}, consensus.ProposeOptions{Actor: r.NodeId})
 }
 

@@ -37,6 +37,8 @@ type RegisterNode struct {
 	Boot          string // The node's boot id, which changes at each reboot. Added in version 3 of the command.
 	// Group is the group that the node is configured for or has joined before, or 0. Added in version 4 of the command.
 	Group uint32
+	// RESPTLSAddr is the address for clients with TLS, if that isn't RESPAddr. Added in version 5 of the command.
+	RESPTLSAddr string
 }
 
 func (c *RegisterNode) fields(f *fields) {
@@ -59,6 +61,9 @@ func (c *RegisterNode) fields(f *fields) {
 	if f.version >= 4 {
 		enum(f, &c.Group)
 	}
+	if f.version >= 5 {
+		f.str(&c.RESPTLSAddr)
+	}
 }
 
 func (c *RegisterNode) validate() *Error {
@@ -66,6 +71,7 @@ func (c *RegisterNode) validate() *Error {
 		validateID("node_id", c.NodeID),
 		validateID("incarnation", c.Incarnation),
 		validateAddr("resp_addr", c.RESPAddr),
+		validateAddr("resp_tls_addr", cmp.Or(c.RESPTLSAddr, c.RESPAddr)),
 		validateAddr("cluster_addr", c.ClusterAddr),
 		validateText("version", c.Version, LabelBytesMax),
 		validateText("boot", c.Boot, LabelBytesMax),
@@ -112,12 +118,12 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if node == nil {
 		node = &atollpb.Node{Id: c.NodeID, RegisteredRevision: t.index, RegisteredMs: t.timeMs}
 	} else if bytes.Equal(node.KeySha256, key) && node.Incarnation == c.Incarnation && node.RespAddr == c.RESPAddr &&
-		node.ClusterAddr == c.ClusterAddr && node.Version == c.Version && node.DataEpoch == newer {
+		node.RespTlsAddr == c.RESPTLSAddr && node.ClusterAddr == c.ClusterAddr && node.Version == c.Version && node.DataEpoch == newer {
 		return t.done(), nil
 	}
 	node = clone(node)
 	node.Incarnation, node.RespAddr, node.ClusterAddr, node.Version = c.Incarnation, c.RESPAddr, c.ClusterAddr, c.Version
-	node.KeySha256, node.DataEpoch = key, newer
+	node.RespTlsAddr, node.KeySha256, node.DataEpoch = c.RESPTLSAddr, key, newer
 	t.putNode(node)
 	return t.done(), nil
 }

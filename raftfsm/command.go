@@ -106,7 +106,7 @@ func commandTable() []entry {
 		{6, []uint64{1, 1, 2}, func() Command { return new(CreateToken) }},
 		{7, []uint64{1, 1}, func() Command { return new(RevokeToken) }},
 		{8, []uint64{1}, func() Command { return new(ReplaceTokens) }},
-		{9, []uint64{1, 1, 2, 3}, func() Command { return new(RegisterNode) }},
+		{9, []uint64{1, 1, 2, 3, 4}, func() Command { return new(RegisterNode) }},
 		{10, []uint64{1}, func() Command { return new(RemoveNode) }},
 		{11, []uint64{1}, func() Command { return new(ReportPurged) }},
 		{12, []uint64{1}, func() Command { return new(DropTombstones) }},

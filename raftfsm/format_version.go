@@ -52,6 +52,15 @@ func (r reader) Boot(boot string) string {
 	return boot
 }
 
+// TLSAddr returns the value of RegisterNode.RESPTLSAddr. It is empty while the command has no such field. The node then
+// registers again when the format version has been raised.
+func (r reader) TLSAddr(addr string) string {
+	if r.Format() < rpc.FormatTLSAddr {
+		return ""
+	}
+	return addr
+}
+
 // beyond returns the error for data that a newer release has written in a format that this release can't read.
 func beyond(format uint64) error {
 	return fmt.Errorf("the cluster has format version %d, and this program reads versions up to %d", format, rpc.FormatNewest)

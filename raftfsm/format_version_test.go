@@ -150,3 +150,21 @@ func TestLaterProgramsLog(t *testing.T) {
 		t.Error("the state changed")
 	}
 }
+
+// A metadata node of format version 3 would stop at a registration with a TLS address.
+func TestTLSAddrNeedsFormat4(t *testing.T) {
+	for format, want := range map[uint64]string{3: "", 4: "n1:3"} {
+		m := clusterOf(t, format)
+		c := &RegisterNode{NodeID: "n1", Incarnation: "i1", RESPAddr: "n1:1", ClusterAddr: "n1:2", NewHistoryID: "h", FormatVersion: format, Boot: "b"}
+		m.do(c)
+		c.RESPTLSAddr = "n1:3"
+		if _, err := m.Encode(Proposal{Command: c}); errors.Is(err, &Error{Code: CodeUpgradePending}) != (want == "") {
+			t.Errorf("format version %d: %v", format, err)
+		}
+		c.RESPTLSAddr = m.State().TLSAddr(c.RESPTLSAddr)
+		m.do(c)
+		if got := m.State().Node("n1").GetRespTlsAddr(); got != want {
+			t.Errorf("format version %d: the TLS address is %q, want %q", format, got, want)
+		}
+	}
+}

@@ -24,3 +24,11 @@ func CheckWire(got uint32) error {
 // rejected. Once every node has told the leader that it reads a later version, raftfsm.RaiseFormat raises the cluster's
 // version. This can't be undone, because the earlier release may be unable to read what is written afterwards.
 const FormatNewest = 4
+
+// The format versions that features of both the metadata nodes and the data nodes need.
+const (
+	// FormatTLSAddr lets a data node register a second address, for clients with TLS.
+	FormatTLSAddr = 4
+	// FormatClusterPubSub lets data nodes relay the messages of a namespace in cluster mode to other groups.
+	FormatClusterPubSub = 4
+)

@@ -14,8 +14,12 @@ import (
 // are constants, because the real ones would reveal other tenants' activity. There is no cluster bus, so its port is 0.
 // cmd_cluster_routing.go has the redirections.
 
-// configEpoch is the configuration epoch of every node.
-const configEpoch = 1
+const (
+	// configEpoch is the configuration epoch of every node.
+	configEpoch = 1
+	// shardOffset is the replication offset of every node of the shard. Lettuce doesn't read from a replica at offset 0.
+	shardOffset = 1
+)
 
 func clusterModeSpecs() []family.Spec {
 	connection := func(name, summary string, more family.Flags, run func(*Session)) family.Spec {
@@ -109,7 +113,7 @@ func clusterShardID(c *Ctx) {
 // shard returns the nodes of the group that owns the session's namespace.
 func (c *Ctx) shard() *instances {
 	v, f := c.handle.View(), c.ex.node.Facts()
-	return c.ex.instancesIn(v, v.GroupOf(c.Session.auth.grant.NamespaceID), &f)
+	return c.ex.instancesIn(v, v.GroupOf(c.Session.auth.grant.NamespaceID), &f, c.Session.Peer.TLS)
 }
 
 // servedShard is like shard. If no primary is known, it replies with an error, which makes a client ask another node,
@@ -133,7 +137,7 @@ func clusterSlots(c *Ctx) {
 	if g == nil {
 		return
 	}
-	nodes := append([]*instance{g.primary}, slices.DeleteFunc(g.replicas, (*instance).down)...)
+	nodes := append([]*instance{g.primary}, slices.DeleteFunc(g.replicas, func(i *instance) bool { return i.failed })...)
 	c.Out.Array(1)
 	c.Out.Array(2 + len(nodes))
 	c.Out.Int(0)
@@ -161,11 +165,11 @@ func clusterShards(c *Ctx) {
 	c.Out.BulkString("nodes")
 	c.Out.Array(1 + len(g.replicas))
 	for _, i := range append([]*instance{g.primary}, g.replicas...) {
-		role, health := "replica", "online"
+		role, health, offset := "replica", "online", int64(shardOffset)
 		if i == g.primary { // The primary counts as online until the metadata service has replaced it.
 			role = "master"
-		} else if i.down() {
-			health = "fail"
+		} else if i.failed {
+			health, offset = "fail", 0
 		}
 		c.Out.Map(7)
 		textField(c.Out, "id", i.run)
@@ -173,19 +177,20 @@ func clusterShards(c *Ctx) {
 		textField(c.Out, "ip", i.host)
 		textField(c.Out, "endpoint", i.host)
 		textField(c.Out, "role", role)
-		intField(c.Out, "replication-offset", 0)
+		intField(c.Out, "replication-offset", offset)
 		textField(c.Out, "health", health)
 	}
 }
 
 // knownNodes returns the nodes that CLUSTER NODES lists. Tools expect a line for the node that they have asked, so a
-// node outside the shard lists itself as one more replica.
+// node outside the shard lists itself too.
 func (c *Ctx) knownNodes(g *instances) []*instance {
 	nodes := slices.Clone(g.replicas)
 	if g.primary != nil {
 		nodes = slices.Insert(nodes, 0, g.primary)
 	}
 	if self := g.instance(c.handle.View().Node(g.self)); self != nil && c.Session.outsideShard(c.handle) {
+		self.outside = true
 		nodes = append(nodes, self)
 	}
 	return nodes
@@ -198,11 +203,16 @@ func (g *instances) nodeLine(i *instance) string {
 		flags, primary, slots = "master", "-", " 0-"+strconv.Itoa(slotCount-1)
 	}
 	switch {
+	// Lettuce prefers the answer with the most healthy nodes, and Redisson reads from every replica of the primary. A
+	// failed replica of no primary attracts neither. Clients would send their commands for all primaries to a primary
+	// without slots.
+	case i.outside:
+		flags, primary = "myself,slave,fail", "-"
 	case i.id == g.self:
 		flags = "myself," + flags
 	case i.down() && i == g.primary:
 		flags, link = flags+",fail?", "disconnected"
-	case i.down():
+	case i.failed:
 		flags, link = flags+",fail", "disconnected"
 	}
 	return fmt.Sprintf("%s %s:%s@0 %s %s 0 0 %d %s%s", i.run, i.host, i.port, flags, primary, configEpoch, link, slots)

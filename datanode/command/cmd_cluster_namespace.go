@@ -186,7 +186,7 @@ func replicaOf(c *Ctx) {
 	address := net.JoinHostPort(host, port)
 	var target *atollpb.Node
 	for n := range v.Nodes() {
-		if n.GetRespAddr() == address {
+		if hasClientAddress(n, address) {
 			target = n
 		}
 	}

@@ -143,7 +143,7 @@ func (c *command) needsNoShard() bool {
 // redirect returns the error that sends a client to the primary of its namespace's owner.
 func (c *candidate) redirect(slot int) string {
 	v := c.handle.View()
-	host, port := splitAddress(v.Node(v.GroupOf(c.session.auth.grant.NamespaceID).GetPrimary()).GetRespAddr())
+	host, port := splitAddress(c.session.primaryAddress(v, v.GroupOf(c.session.auth.grant.NamespaceID)))
 	if host == "" {
 		return string(errClusterDown)
 	}

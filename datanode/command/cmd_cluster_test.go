@@ -197,7 +197,7 @@ func TestClusterNodes(t *testing.T) {
 	for owner, want := range map[uint32]string{
 		1: "ID 10.0.0.1:6379@0 myself,master - 0 0 1 connected 0-16383\nID 10.0.0.2:6380@0 slave ID 0 0 1 connected\n",
 		2: "ID 10.0.2.1:6379@0 master - 0 0 1 connected 0-16383\nID 10.0.2.2:6379@0 slave ID 0 0 1 connected\n" +
-			"ID 10.0.0.1:6379@0 myself,slave ID 0 0 1 connected\n",
+			"ID 10.0.0.1:6379@0 myself,slave,fail - 0 0 1 connected\n",
 	} {
 		c := clusterNode(t, nodeA, owner)
 		got := answer(t, c, "CLUSTER", "NODES").Text

@@ -116,7 +116,7 @@ func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
 		}
 		return ""
 	}
-	at := slices.IndexFunc(replicas, func(id string) bool { return handle.View().Node(id).GetRespAddr() == address })
+	at := slices.IndexFunc(replicas, func(id string) bool { return hasClientAddress(handle.View().Node(id), address) })
 	if at < 0 {
 		return "ERR FAILOVER target HOST and PORT is not a replica."
 	}

@@ -76,7 +76,7 @@ func role(c *Ctx) {
 }
 
 // replicationFacts returns the node's status, with the replicas sorted by address. Log indexes would reveal other
-// tenants' write activity, so they are 0 unless the caller is an admin.
+// tenants' write activity, so only an admin sees them.
 func (c *Ctx) replicationFacts() Facts {
 	if c.Session.outsideShard(c.handle) { // The node appears as a replica of the shard that isn't connected.
 		return Facts{}
@@ -84,11 +84,20 @@ func (c *Ctx) replicationFacts() Facts {
 	f := c.ex.node.Facts()
 	// Omit the replicas whose address this node's view doesn't have.
 	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" })
+	for i, s := range f.Followers {
+		if c.Session.Peer.TLS {
+			f.Followers[i].RESPAddr = cmp.Or(c.handle.View().Node(s.NodeID).GetRespTlsAddr(), s.RESPAddr)
+		}
+	}
 	slices.SortFunc(f.Followers, func(a, b FollowerFacts) int { return cmp.Compare(a.RESPAddr, b.RESPAddr) })
 	if !c.Session.auth.grant.Admin() {
-		f.AppliedIndex, f.Written.Index = 0, 0
+		offset := uint64(0)
+		if c.Session.ns.clusterMode {
+			offset = shardOffset
+		}
+		f.AppliedIndex, f.Written.Index = offset, offset
 		for i := range f.Followers {
-			f.Followers[i].AppliedIndex = 0
+			f.Followers[i].AppliedIndex = offset
 		}
 	}
 	return f
@@ -116,7 +125,7 @@ func (c *Ctx) primaryAddress() (host string, port int64) {
 	} else if c.handle.Primary() {
 		return "", 0
 	}
-	host, text := splitAddress(c.handle.View().Node(group.GetPrimary()).GetRespAddr())
+	host, text := splitAddress(c.Session.primaryAddress(c.handle.View(), group))
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
 }

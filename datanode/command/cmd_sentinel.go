@@ -1,17 +1,13 @@
 package command
 
 import (
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Redis Sentinel is a separate process that knows which server is the primary and performs failovers. Many clients ask
@@ -193,131 +189,6 @@ func (c *Ctx) namedGroup() *instances {
 		return nil
 	}
 	return g
-}
-
-// instances holds the nodes of the group that have an address for clients.
-type instances struct {
-	primary  *instance // Nil if there is no primary, or if it may have been replaced.
-	self     string    // This node's id.
-	replicas []*instance
-	roster   []*atollpb.RosterEntry
-}
-
-// instance describes one node in the terms of Redis Sentinel.
-type instance struct {
-	id, host, port string
-	run            string
-	silent         int64                // Seconds since the node was last heard from, or -1 if it is disconnected or not serving.
-	entry          *atollpb.RosterEntry // The node's entry in the primary's list of connected nodes, or nil.
-}
-
-// instances returns the nodes of the group that Sentinel describes to the session. It first publishes the events for
-// any changes, from the same facts. So a client that was told that a replica is up always gets the +sdown event,
-// however soon the replica fails.
-func (c *Ctx) instances() *instances {
-	v, group := c.handle.View(), c.handle.Group()
-	if grant := c.Session.Grant(); grant.TokenID != "" {
-		group = v.GroupOf(grant.NamespaceID)
-	}
-	f := c.ex.announceChanges(v)
-	return c.ex.instancesIn(v, group, &f)
-}
-
-// hasMember reports whether the node is the group's primary or one of its replicas.
-func hasMember(group *atollpb.Group, node string) bool {
-	return group.GetPrimary() == node || slices.Contains(group.GetReplicas(), node)
-}
-
-// instancesInView returns the state of the nodes of a group that this node doesn't belong to. Only the view describes
-// them. It is trusted however old it is, so that clients can connect while the metadata service is down.
-func instancesInView(v *tenant.View, group *atollpb.Group, self string) *instances {
-	g := &instances{self: self}
-	g.primary = g.instance(v.Node(group.GetPrimary()))
-	for _, id := range group.GetReplicas() {
-		if i := g.instance(v.Node(id)); i != nil {
-			if !slices.Contains(group.GetInSync(), id) {
-				i.silent = -1
-			}
-			g.replicas = append(g.replicas, i)
-		}
-	}
-	return g
-}
-
-// instancesIn returns the state of a group's nodes as this node knows it. It uses the roster, a list of the serving
-// nodes that the primary maintains and sends to its replicas.
-func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group, f *Facts) *instances {
-	if !hasMember(group, f.NodeID) {
-		return instancesInView(v, group, f.NodeID)
-	}
-	g := &instances{self: f.NodeID, roster: f.Roster}
-	leads := group.GetPrimary() == f.NodeID
-	linked := leads || f.SourceUp && f.LagSeconds < downAfter
-	current := f.hasRosterOf(group.GetPrimary())
-	// A node that is cut off from both its group and the metadata service wouldn't learn of a failover.
-	isolated := f.ViewAge > quorumSilence && (!linked || leads && !current)
-	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.sentinel.announcer.role.cutOff.Load()
-	if !isolated && !leaseless {
-		g.primary = g.instance(v.Node(group.GetPrimary()))
-	}
-	if g.primary != nil && !linked {
-		g.primary.silent = f.LagSeconds
-	}
-	for _, id := range group.GetReplicas() {
-		i := g.instance(v.Node(id))
-		if i == nil {
-			continue
-		}
-		serving := i.entry.GetServing()
-		if !current { // This primary has sent no list of connected nodes. It is new, or runs an older release.
-			serving = id == f.NodeID || slices.Contains(group.GetInSync(), id)
-		}
-		if !linked || !serving {
-			i.silent = -1
-		}
-		g.replicas = append(g.replicas, i)
-	}
-	return g
-}
-
-func (f *Facts) hasRosterOf(primary string) bool {
-	return len(f.Roster) > 0 && f.Roster[0].GetNodeId() == primary
-}
-
-// leaseExpired reports whether the given primary, which may be this node, has reported that its lease has expired. A
-// primary reports this in the roster, the list of connected nodes that it sends to its replicas.
-func (f *Facts) leaseExpired(primary string) bool {
-	return f.hasRosterOf(primary) && !f.Roster[0].GetServing()
-}
-
-// instance returns the description of a node, or nil if the node has no address for clients.
-func (g *instances) instance(n *atollpb.Node) *instance {
-	host, port := splitAddress(n.GetRespAddr())
-	if host == "" {
-		return nil
-	}
-	i := &instance{id: n.GetId(), host: host, port: port, run: runID(n.GetId())}
-	for _, entry := range g.roster { // A node that has just reconnected may be listed twice. Prefer the serving entry.
-		if entry.GetNodeId() == i.id && !i.entry.GetServing() {
-			i.entry = entry
-		}
-	}
-	return i
-}
-
-// runID returns a hash of the node's id in the form of a Redis run id, 40 hex digits, which some clients expect.
-func runID(node string) string {
-	sum := sha256.Sum256([]byte(node))
-	return hex.EncodeToString(sum[:20])
-}
-
-func (i *instance) address() string { return net.JoinHostPort(i.host, i.port) }
-
-func (i *instance) down() bool { return i.silent < 0 || i.silent >= downAfter }
-
-// others returns all nodes except this one.
-func (g *instances) others() []*instance {
-	return slices.DeleteFunc(append([]*instance{g.primary}, g.replicas...), func(i *instance) bool { return i.id == g.self })
 }
 
 func (g *instances) writeMaster(out *Reply, name string) {

@@ -231,6 +231,9 @@ type Facts struct {
 	// Roster lists the primary, followed by the replicas that are connected to it. A replica returns the last list that
 	// it received from a primary, which is empty if that primary runs an earlier release.
 	Roster []*atollpb.RosterEntry
+	// Liveness lists the nodes of all groups that the metadata leader considers down. It is nil if the leader hasn't said
+	// so lately.
+	Liveness *atollpb.Liveness
 }
 
 // FollowerFacts describe one replica that follows this node.

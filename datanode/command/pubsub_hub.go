@@ -277,8 +277,7 @@ type encodedMessage struct {
 	parts [4][]byte
 	n     int // The number of parts in use.
 	resp  messageForms
-	// otherPrimary is true if a primary has relayed the message. Subscribers that follow the primary get it on that node.
-	otherPrimary bool
+	only  func(*Session) bool // If set, it chooses the subscribers that get the message.
 }
 
 // in returns the message encoded for RESP version proto.
@@ -314,10 +313,11 @@ func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, b
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
-		if sub.session.push.tooSlow.Load() { // The session is being closed. Don't encode a copy for each of its patterns.
+		if o.only != nil && !o.only(sub.session) {
 			continue
 		}
-		if o.otherPrimary && sub.session.place.epoch.Load() != 0 {
+		receivers++
+		if sub.session.push.tooSlow.Load() { // The session is being closed. Don't encode a copy for each of its patterns.
 			continue
 		}
 		if len(o.parts[o.n-1]) > pushBytesHard {
@@ -331,7 +331,7 @@ func (t *topic) send(o *encodedMessage, disconnect func(*Session)) (receivers, b
 		}
 		bytes += len(m.resp)
 	}
-	return len(t.subs), bytes
+	return receivers, bytes
 }
 
 var (
@@ -341,8 +341,9 @@ var (
 )
 
 // send queues a message for the subscribers of its channel and, unless it is a shard message, of all matching patterns.
-// It returns the number of subscriptions matched and the bytes queued. It never waits for a client.
-func (h *hub) send(m *Message, disconnect func(*Session)) (receivers, bytes int) {
+// It returns the number of subscriptions matched and the bytes queued. It never waits for a client. only may be nil, or
+// chooses among the subscribers.
+func (h *hub) send(m *Message, only func(*Session) bool, disconnect func(*Session)) (receivers, bytes int) {
 	word := wordMessage
 	if m.Shard {
 		word = wordShardMessage
@@ -354,14 +355,13 @@ func (h *hub) send(m *Message, disconnect func(*Session)) (receivers, bytes int)
 	if exact == nil && len(patterns) == 0 {
 		return 0, 0
 	}
-	otherPrimary := m.Relayed && m.FromPrimary
 	h.order.Lock()
 	defer h.order.Unlock()
 	if exact != nil {
-		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3, otherPrimary: otherPrimary}, disconnect)
+		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3, only: only}, disconnect)
 	}
 	for _, t := range patterns {
-		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4, otherPrimary: otherPrimary}, disconnect)
+		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4, only: only}, disconnect)
 		receivers, bytes = receivers+n, bytes+size
 	}
 	return receivers, bytes
@@ -431,7 +431,11 @@ func (e *Executor) Deliver(m *Message) int {
 		defer r.mu.Unlock()
 		e.retain(&st.hub, m)
 	}
-	receivers, bytes := st.hub.send(m, e.disconnectSlow)
+	var only func(*Session) bool
+	if m.Relayed && m.FromPrimary { // Subscribers that follow the primary get the message on that node.
+		only = func(s *Session) bool { return s.place.epoch.Load() == 0 }
+	}
+	receivers, bytes := st.hub.send(m, only, e.disconnectSlow)
 	if n := st.hub.patternBudgetExceeded.Swap(0); n > 0 {
 		e.stats.patternBudgetExceeded.Add(n)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // Sentinel events.
@@ -137,9 +138,10 @@ func (c *Ctx) noteMasterName(name []byte) {
 
 // announcerState holds the topologies that were last announced to Sentinel clients.
 type announcerState struct {
-	mu        sync.Mutex          // Guards announced and view, and keeps the events in order.
+	mu        sync.Mutex          // Guards announced, view and liveness, and keeps the events in order.
 	announced map[uint32]topology // By group.
 	view      *tenant.View        // The view that announced comes from.
+	liveness  *atollpb.Liveness   // Likewise.
 	role      roleState
 }
 
@@ -147,7 +149,19 @@ type announcerState struct {
 type topology struct {
 	primary  string
 	replicas []string
-	down     []string // The replicas that are down.
+	down     []string          // The replicas that are down.
+	tls      map[string]string // The nodes' addresses for clients with TLS, by their other address.
+}
+
+// overTLS returns the topology as a client with TLS sees it.
+func (p *topology) overTLS() *topology {
+	translate := func(addresses []string) (list []string) {
+		for _, address := range addresses {
+			list = append(list, p.tls[address])
+		}
+		return list
+	}
+	return &topology{primary: p.tls[p.primary], replicas: translate(p.replicas), down: translate(p.down)}
 }
 
 func (p *topology) equal(other *topology) bool {
@@ -160,8 +174,11 @@ func (p *topology) differsFrom(old *topology) bool {
 }
 
 func (e *Executor) topologyOf(v *tenant.View, group *atollpb.Group, f *Facts) topology {
-	p := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
-	for _, i := range e.instancesIn(v, group, f).replicas {
+	primary := v.Node(group.GetPrimary())
+	p := topology{primary: clientAddress(primary, false)}
+	p.tls = map[string]string{p.primary: clientAddress(primary, true)}
+	for _, i := range e.instancesIn(v, group, f, false).replicas {
+		p.tls[i.address()] = clientAddress(v.Node(i.id), true)
 		p.replicas = append(p.replicas, i.address())
 		if i.down() {
 			p.down = append(p.down, i.address())
@@ -181,6 +198,7 @@ func (e *Executor) announceChanges(v *tenant.View) Facts {
 		return f
 	}
 	now, own, changed := make(map[uint32]topology, len(old)), uint32(0), false
+	othersChanged := v != oldView || !proto.Equal(f.Liveness, a.liveness)
 	for group := range v.Groups() {
 		id, member := group.GetId(), hasMember(group, f.NodeID)
 		if member {
@@ -188,14 +206,14 @@ func (e *Executor) announceChanges(v *tenant.View) Facts {
 		}
 		was := old[id]
 		now[id] = was
-		if !member && v == oldView { // Only a view changes what this node knows of another group.
+		if !member && !othersChanged {
 			continue
 		}
 		if p := e.topologyOf(v, group, &f); p.primary != "" {
 			now[id], changed = p, changed || !p.equal(&was)
 		}
 	}
-	a.announced, a.view = now, v
+	a.announced, a.view, a.liveness = now, v, f.Liveness
 	mayHaveMoved := v != oldView && max(len(old), len(now)) > 1
 	if oldView != nil && (changed || mayHaveMoved) {
 		e.announceToNamespaces(oldView, v, old, now)
@@ -280,11 +298,17 @@ func (e *Executor) announceToHosts(old, now topology) {
 	}
 }
 
+// announceTopology tells each subscriber of a hub about a change, with the addresses that suit its connection.
 func (e *Executor) announceTopology(h *hub, names []string, old, now *topology) {
-	for _, name := range names {
-		for _, ev := range now.since(old, name) {
-			receivers, _ := h.send(&Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}, e.disconnectSlow)
-			e.stats.delivered.Add(uint64(receivers))
+	announce := func(old, now *topology, tls bool) {
+		for _, name := range names {
+			for _, ev := range now.since(old, name) {
+				m := &Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}
+				receivers, _ := h.send(m, func(s *Session) bool { return s.Peer.TLS == tls }, e.disconnectSlow)
+				e.stats.delivered.Add(uint64(receivers))
+			}
 		}
 	}
+	announce(old, now, false)
+	announce(old.overTLS(), now.overTLS(), true)
 }

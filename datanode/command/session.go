@@ -98,6 +98,7 @@ type Peer struct {
 	// Loopback is true for a Unix socket, or if both ends and the listener are on the loopback interface.
 	Loopback bool
 	Socket   bool // The connection uses a Unix socket.
+	TLS      bool // The client uses TLS, so it is told the addresses of TLS ports.
 	// Sentinel is true if the connection came in on the Sentinel port.
 	Sentinel bool
 	// SameHost is true if the client is on this machine, whatever address the listener is bound to. A process

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -34,6 +35,26 @@ type Reporter struct {
 	Client    *Client
 	Views     *tenant.Views
 	Log       *slog.Logger
+	// Heard, if set, keeps what the leader answers about the other nodes.
+	Heard *Liveness
+}
+
+// Liveness is what the metadata leader has last said about the data nodes of all groups. Any goroutine may use it.
+type Liveness struct {
+	last atomic.Pointer[heardLiveness]
+}
+
+type heardLiveness struct {
+	*atollpb.Liveness
+	at time.Time
+}
+
+// Within returns the leader's last answer, or nil if there was none in the last ageMax. The caller must not change it.
+func (l *Liveness) Within(ageMax time.Duration) *atollpb.Liveness {
+	if last := l.last.Load(); last != nil && time.Since(last.at) <= ageMax {
+		return last.Liveness
+	}
+	return nil
 }
 
 // Run sends reports until ctx ends. It reports at once when the view changes, and otherwise every second. A change that
@@ -59,7 +80,10 @@ func (r *Reporter) Run(ctx context.Context) {
 			r.Subject.AddUses(report, failing)
 			report.UsesBegin, report.TimeMs = begin, time.Now().UnixMilli()
 			err := r.Client.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
-				_, err := m.Report(ctx, &atollpb.ReportRequest{ClusterId: r.ClusterID(), Report: report})
+				reply, err := m.Report(ctx, &atollpb.ReportRequest{ClusterId: r.ClusterID(), Report: report})
+				if err == nil && r.Heard != nil {
+					r.Heard.last.Store(&heardLiveness{reply.GetLiveness(), time.Now()})
+				}
 				return err
 			})
 			at, sent = time.Now(), report // After an error, the next periodic report is the retry.

@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -99,6 +100,8 @@ type Controller struct {
 	leadershipChecks *batcher                       // Shares one check of Raft leadership among concurrent lease requests.
 	failovers        map[uint32]*failoverController // Keyed by group id. They belong to failoverTerm.
 	failoverTerm     uint64
+
+	lastLiveness atomic.Pointer[timedLiveness]
 
 	behindIDs []string  // The nodes that blocked the format upgrade at the last check.
 	behindAt  time.Time // When behindIDs is logged next.
@@ -189,7 +192,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
-	return &atollpb.ReportResponse{Revision: state.Revision()}, nil
+	return &atollpb.ReportResponse{Revision: state.Revision(), Liveness: c.liveness()}, nil
 }
 
 // Lag lists the registered data nodes that have not applied a revision, according to their latest reports.

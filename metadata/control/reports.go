@@ -83,6 +83,32 @@ func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 	return reports
 }
 
+// livenessAgeMax is how long the answer of liveness is reused. After a change of the metadata all nodes report at once,
+// and each would otherwise cost a pass over all nodes.
+const livenessAgeMax = 100 * time.Millisecond
+
+type timedLiveness struct {
+	*atollpb.Liveness
+	at time.Time
+}
+
+// liveness lists the data nodes that can't serve clients. This node must be the leader.
+func (c *Controller) liveness() *atollpb.Liveness {
+	if last := c.lastLiveness.Load(); last != nil && time.Since(last.at) < livenessAgeMax {
+		return last.Liveness
+	}
+	l := &timedLiveness{new(atollpb.Liveness), time.Now()}
+	for _, r := range c.localReports(&atollpb.ReportsRequest{}) {
+		// The state LOADING alone says too little, because a node passes through it when its role changes.
+		empty := r.State == atollpb.NodeState_NODE_STATE_LOADING && r.Written == nil
+		if !r.Live || empty || r.State == atollpb.NodeState_NODE_STATE_SYNCING {
+			l.Down = append(l.Down, r.NodeId)
+		}
+	}
+	c.lastLiveness.Store(l)
+	return l.Liveness
+}
+
 // HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports.
 func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {

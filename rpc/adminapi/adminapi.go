@@ -53,6 +53,7 @@ type Node struct {
 	ID           string      `json:"id"`
 	Incarnation  string      `json:"incarnation" doc:"identifies the node's data directory; a new or wiped directory gets a new incarnation"`
 	RESPAddr     string      `json:"resp_addr"`
+	RESPTLSAddr  string      `json:"resp_tls_addr,omitempty" doc:"the address that clients with TLS are told, if that isn't resp_addr"`
 	ClusterAddr  string      `json:"cluster_addr"`
 	Version      string      `json:"version"`
 	RegisteredAt time.Time   `json:"registered_at"`

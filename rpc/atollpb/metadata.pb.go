@@ -471,6 +471,7 @@ type JoinRequest struct {
 	Boot          string `protobuf:"bytes,13,opt,name=boot,proto3" json:"boot,omitempty"`
 	GroupId       uint32 `protobuf:"varint,14,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`                // the group that the node is configured for, or has joined before; 0: that of its invitation, or 1
 	DataRevision  uint64 `protobuf:"varint,15,opt,name=data_revision,json=dataRevision,proto3" json:"data_revision,omitempty"` // the metadata revision that the node's data needs
+	RespTlsAddr   string `protobuf:"bytes,16,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"`   // see Node; ignored below format version 4
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -608,6 +609,13 @@ func (x *JoinRequest) GetDataRevision() uint64 {
 		return x.DataRevision
 	}
 	return 0
+}
+
+func (x *JoinRequest) GetRespTlsAddr() string {
+	if x != nil {
+		return x.RespTlsAddr
+	}
+	return ""
 }
 
 type LeaseRequest struct {
@@ -2904,6 +2912,7 @@ func (x *ReportRequest) GetForwarded() bool {
 type ReportResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"` // of the leader
+	Liveness      *Liveness              `protobuf:"bytes,2,opt,name=liveness,proto3" json:"liveness,omitempty"`  // unset from an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2945,6 +2954,58 @@ func (x *ReportResponse) GetRevision() uint64 {
 	return 0
 }
 
+func (x *ReportResponse) GetLiveness() *Liveness {
+	if x != nil {
+		return x.Liveness
+	}
+	return nil
+}
+
+// Liveness tells a data node which nodes of the cluster its clients should not be sent to.
+type Liveness struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Down          []string               `protobuf:"bytes,1,rep,name=down,proto3" json:"down,omitempty"` // sorted ids of the data nodes that have stopped reporting, or have no data to serve
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Liveness) Reset() {
+	*x = Liveness{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Liveness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Liveness) ProtoMessage() {}
+
+func (x *Liveness) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Liveness.ProtoReflect.Descriptor instead.
+func (*Liveness) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *Liveness) GetDown() []string {
+	if x != nil {
+		return x.Down
+	}
+	return nil
+}
+
 type BeginEpochRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -2961,7 +3022,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2973,7 +3034,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2986,7 +3047,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -3054,7 +3115,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3127,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3140,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -3110,7 +3171,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3122,7 +3183,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3135,7 +3196,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -3236,7 +3297,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3248,7 +3309,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3261,7 +3322,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -3310,7 +3371,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3383,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3396,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -3362,7 +3423,7 @@ type DataAccess struct {
 
 func (x *DataAccess) Reset() {
 	*x = DataAccess{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +3435,7 @@ func (x *DataAccess) String() string {
 func (*DataAccess) ProtoMessage() {}
 
 func (x *DataAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +3448,7 @@ func (x *DataAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DataAccess.ProtoReflect.Descriptor instead.
 func (*DataAccess) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DataAccess) GetAccess() string {
@@ -3409,7 +3470,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3421,7 +3482,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3434,7 +3495,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -3475,7 +3536,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3548,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3561,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -3527,7 +3588,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3539,7 +3600,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3552,7 +3613,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -3582,7 +3643,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3594,7 +3655,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3607,7 +3668,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -3651,7 +3712,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3663,7 +3724,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3676,7 +3737,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -3730,7 +3791,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3742,7 +3803,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3755,7 +3816,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -3823,7 +3884,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3896,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3909,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -3871,7 +3932,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3883,7 +3944,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3896,7 +3957,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -3942,7 +4003,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4015,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4028,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 type ReportsRequest struct {
@@ -3985,7 +4046,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3997,7 +4058,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4010,7 +4071,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -4067,7 +4128,7 @@ type PressureQuery struct {
 
 func (x *PressureQuery) Reset() {
 	*x = PressureQuery{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4079,7 +4140,7 @@ func (x *PressureQuery) String() string {
 func (*PressureQuery) ProtoMessage() {}
 
 func (x *PressureQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4092,7 +4153,7 @@ func (x *PressureQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PressureQuery.ProtoReflect.Descriptor instead.
 func (*PressureQuery) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PressureQuery) GetSearch() string {
@@ -4130,7 +4191,7 @@ type UsagePoint struct {
 
 func (x *UsagePoint) Reset() {
 	*x = UsagePoint{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4142,7 +4203,7 @@ func (x *UsagePoint) String() string {
 func (*UsagePoint) ProtoMessage() {}
 
 func (x *UsagePoint) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[43]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4155,7 +4216,7 @@ func (x *UsagePoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsagePoint.ProtoReflect.Descriptor instead.
 func (*UsagePoint) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UsagePoint) GetAtMs() int64 {
@@ -4205,7 +4266,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4217,7 +4278,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[44]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4230,7 +4291,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -4273,7 +4334,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4285,7 +4346,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4298,7 +4359,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -4333,7 +4394,7 @@ type FollowsRequest struct {
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4406,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4419,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -4393,7 +4454,7 @@ type FollowsResponse struct {
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4405,7 +4466,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[47]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4418,7 +4479,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -4452,7 +4513,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4525,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[48]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4538,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -4508,7 +4569,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4520,7 +4581,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[49]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4533,7 +4594,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -4582,7 +4643,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4594,7 +4655,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[50]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4607,7 +4668,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -4690,7 +4751,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4702,7 +4763,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[53]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4715,7 +4776,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{44, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{45, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -4752,7 +4813,7 @@ type GroupState_Failover struct {
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +4825,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[54]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +4838,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{49, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{50, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -4868,7 +4929,7 @@ var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
-	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\xe2\x03\n" +
+	"\x17atoll/v1/metadata.proto\x12\batoll.v1\x1a\x18atoll/v1/enrolment.proto\x1a\x14atoll/v1/types.proto\"\x86\x04\n" +
 	"\vJoinRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4888,7 +4949,8 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0eformat_version\x18\f \x01(\x04R\rformatVersion\x12\x12\n" +
 	"\x04boot\x18\r \x01(\tR\x04boot\x12\x19\n" +
 	"\bgroup_id\x18\x0e \x01(\rR\agroupId\x12#\n" +
-	"\rdata_revision\x18\x0f \x01(\x04R\fdataRevision\"\xd1\x01\n" +
+	"\rdata_revision\x18\x0f \x01(\x04R\fdataRevision\x12\"\n" +
+	"\rresp_tls_addr\x18\x10 \x01(\tR\vrespTlsAddr\"\xd1\x01\n" +
 	"\fLeaseRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
@@ -5124,9 +5186,12 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
 	"\x06report\x18\x02 \x01(\v2\x14.atoll.v1.NodeReportR\x06report\x12\x1c\n" +
-	"\tforwarded\x18\x03 \x01(\bR\tforwarded\",\n" +
+	"\tforwarded\x18\x03 \x01(\bR\tforwarded\"\\\n" +
 	"\x0eReportResponse\x12\x1a\n" +
-	"\brevision\x18\x01 \x01(\x04R\brevision\"\x83\x02\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\x12.\n" +
+	"\bliveness\x18\x02 \x01(\v2\x12.atoll.v1.LivenessR\bliveness\"\x1e\n" +
+	"\bLiveness\x12\x12\n" +
+	"\x04down\x18\x01 \x03(\tR\x04down\"\x83\x02\n" +
 	"\x11BeginEpochRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -5386,7 +5451,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(MoveChange)(0),               // 1: atoll.v1.MoveChange
@@ -5422,62 +5487,63 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*NamespaceActivity)(nil),     // 31: atoll.v1.NamespaceActivity
 	(*ReportRequest)(nil),         // 32: atoll.v1.ReportRequest
 	(*ReportResponse)(nil),        // 33: atoll.v1.ReportResponse
-	(*BeginEpochRequest)(nil),     // 34: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 35: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 36: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 37: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 38: atoll.v1.WrittenBack
-	(*DataAccess)(nil),            // 39: atoll.v1.DataAccess
-	(*NamespacesResponse)(nil),    // 40: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 41: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 42: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 43: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 44: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 45: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 46: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 47: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 48: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 49: atoll.v1.ReportsRequest
-	(*PressureQuery)(nil),         // 50: atoll.v1.PressureQuery
-	(*UsagePoint)(nil),            // 51: atoll.v1.UsagePoint
-	(*ReportsResponse)(nil),       // 52: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 53: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 54: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 55: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 56: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 57: atoll.v1.GroupState
-	(*MemberState)(nil),           // 58: atoll.v1.MemberState
-	nil,                           // 59: atoll.v1.DataHealth.ImportIdleMsEntry
-	nil,                           // 60: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 61: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 62: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 63: atoll.v1.Member
-	(*Group)(nil),                 // 64: atoll.v1.Group
-	(*Node)(nil),                  // 65: atoll.v1.Node
-	(*MetadataNode)(nil),          // 66: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 67: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 68: atoll.v1.Namespace
-	(*Token)(nil),                 // 69: atoll.v1.Token
-	(*Position)(nil),              // 70: atoll.v1.Position
-	(*Label)(nil),                 // 71: atoll.v1.Label
-	(NodeRole)(0),                 // 72: atoll.v1.NodeRole
+	(*Liveness)(nil),              // 34: atoll.v1.Liveness
+	(*BeginEpochRequest)(nil),     // 35: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 36: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 37: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 38: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 39: atoll.v1.WrittenBack
+	(*DataAccess)(nil),            // 40: atoll.v1.DataAccess
+	(*NamespacesResponse)(nil),    // 41: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 42: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 43: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 44: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 45: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 46: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 47: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 48: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 49: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 50: atoll.v1.ReportsRequest
+	(*PressureQuery)(nil),         // 51: atoll.v1.PressureQuery
+	(*UsagePoint)(nil),            // 52: atoll.v1.UsagePoint
+	(*ReportsResponse)(nil),       // 53: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 54: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 55: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 56: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 57: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 58: atoll.v1.GroupState
+	(*MemberState)(nil),           // 59: atoll.v1.MemberState
+	nil,                           // 60: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 61: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 62: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 63: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 64: atoll.v1.Member
+	(*Group)(nil),                 // 65: atoll.v1.Group
+	(*Node)(nil),                  // 66: atoll.v1.Node
+	(*MetadataNode)(nil),          // 67: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 68: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 69: atoll.v1.Namespace
+	(*Token)(nil),                 // 70: atoll.v1.Token
+	(*Position)(nil),              // 71: atoll.v1.Position
+	(*Label)(nil),                 // 72: atoll.v1.Label
+	(NodeRole)(0),                 // 73: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	63, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	63, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	64, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	64, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	63, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	64, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
 	1,  // 4: atoll.v1.ChangeMoveRequest.change:type_name -> atoll.v1.MoveChange
-	64, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	65, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	66, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	67, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	68, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	69, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	65, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	64, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	65, // 5: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	66, // 6: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	67, // 7: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	68, // 8: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	69, // 9: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	70, // 10: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	66, // 11: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	65, // 12: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	2,  // 13: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	70, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	71, // 14: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
 	29, // 15: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
 	30, // 16: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
 	28, // 17: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
@@ -5487,67 +5553,68 @@ var file_atoll_v1_metadata_proto_depIdxs = []int32{
 	21, // 21: atoll.v1.NodeReport.moves:type_name -> atoll.v1.MoveProgress
 	22, // 22: atoll.v1.NodeReport.stray_copies:type_name -> atoll.v1.CopyReport
 	3,  // 23: atoll.v1.MoveProgress.phase:type_name -> atoll.v1.MovePhase
-	59, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	60, // 24: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
 	25, // 25: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	25, // 26: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
 	31, // 27: atoll.v1.NamespaceUse.activity:type_name -> atoll.v1.NamespaceActivity
 	20, // 28: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	4,  // 29: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	37, // 30: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	5,  // 31: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	53, // 32: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	60, // 33: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	6,  // 34: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	50, // 35: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
-	71, // 36: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
-	31, // 37: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
-	61, // 38: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	51, // 39: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
-	72, // 40: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	24, // 41: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
-	58, // 42: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	62, // 43: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	7,  // 44: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	63, // 45: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	70, // 46: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	20, // 47: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	8,  // 48: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	18, // 49: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	32, // 50: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	34, // 51: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	9,  // 52: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	11, // 53: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	15, // 54: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	36, // 55: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	13, // 56: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
-	41, // 57: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	43, // 58: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	45, // 59: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	49, // 60: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	47, // 61: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	54, // 62: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	56, // 63: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	17, // 64: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	19, // 65: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	33, // 66: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	35, // 67: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	10, // 68: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	12, // 69: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	16, // 70: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	40, // 71: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	14, // 72: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
-	42, // 73: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	44, // 74: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	46, // 75: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	52, // 76: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	48, // 77: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	55, // 78: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	57, // 79: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	64, // [64:80] is the sub-list for method output_type
-	48, // [48:64] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	34, // 29: atoll.v1.ReportResponse.liveness:type_name -> atoll.v1.Liveness
+	4,  // 30: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	38, // 31: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	5,  // 32: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	54, // 33: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	61, // 34: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	6,  // 35: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	51, // 36: atoll.v1.ReportsRequest.pressure:type_name -> atoll.v1.PressureQuery
+	72, // 37: atoll.v1.PressureQuery.labels:type_name -> atoll.v1.Label
+	31, // 38: atoll.v1.UsagePoint.activity:type_name -> atoll.v1.NamespaceActivity
+	62, // 39: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	52, // 40: atoll.v1.ReportsResponse.history:type_name -> atoll.v1.UsagePoint
+	73, // 41: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	24, // 42: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	59, // 43: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	63, // 44: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	7,  // 45: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	64, // 46: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	71, // 47: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	20, // 48: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	8,  // 49: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	18, // 50: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	32, // 51: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	35, // 52: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	9,  // 53: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	11, // 54: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	15, // 55: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	37, // 56: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	13, // 57: atoll.v1.MoveControl.ChangeMove:input_type -> atoll.v1.ChangeMoveRequest
+	42, // 58: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	44, // 59: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	46, // 60: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	50, // 61: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	48, // 62: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	55, // 63: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	57, // 64: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	17, // 65: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	19, // 66: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	33, // 67: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	36, // 68: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	10, // 69: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	12, // 70: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	16, // 71: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	41, // 72: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	14, // 73: atoll.v1.MoveControl.ChangeMove:output_type -> atoll.v1.ChangeMoveResponse
+	43, // 74: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	45, // 75: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	47, // 76: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	53, // 77: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	49, // 78: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	56, // 79: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	58, // 80: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	65, // [65:81] is the sub-list for method output_type
+	49, // [49:65] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -5563,7 +5630,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -1360,6 +1360,7 @@ type Node struct {
 	KeySha256          []byte                 `protobuf:"bytes,9,opt,name=key_sha256,json=keySha256,proto3" json:"key_sha256,omitempty"` // of the public key that it enrolled with; empty: it has not enrolled
 	// The epoch of the data that the node joined with, if that was above the group's because the metadata was restored from an older backup.
 	DataEpoch     uint64 `protobuf:"varint,10,opt,name=data_epoch,json=dataEpoch,proto3" json:"data_epoch,omitempty"`
+	RespTlsAddr   string `protobuf:"bytes,11,opt,name=resp_tls_addr,json=respTlsAddr,proto3" json:"resp_tls_addr,omitempty"` // since format version 4; host:port for clients with TLS, if that isn't resp_addr
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1462,6 +1463,13 @@ func (x *Node) GetDataEpoch() uint64 {
 		return x.DataEpoch
 	}
 	return 0
+}
+
+func (x *Node) GetRespTlsAddr() string {
+	if x != nil {
+		return x.RespTlsAddr
+	}
+	return ""
 }
 
 // EpochStart says at which log index an epoch begins.
@@ -2508,7 +2516,7 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"created_ms\x18\a \x01(\x03R\tcreatedMs\x12+\n" +
 	"\x11modified_revision\x18\b \x01(\x04R\x10modifiedRevision\x12\x1f\n" +
 	"\vreplaced_by\x18\t \x01(\tR\n" +
-	"replacedBy\"\xd3\x02\n" +
+	"replacedBy\"\xf7\x02\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\tR\vincarnation\x12\x1b\n" +
@@ -2522,7 +2530,8 @@ const file_atoll_v1_types_proto_rawDesc = "" +
 	"key_sha256\x18\t \x01(\fR\tkeySha256\x12\x1d\n" +
 	"\n" +
 	"data_epoch\x18\n" +
-	" \x01(\x04R\tdataEpoch\"C\n" +
+	" \x01(\x04R\tdataEpoch\x12\"\n" +
+	"\rresp_tls_addr\x18\v \x01(\tR\vrespTlsAddr\"C\n" +
 	"\n" +
 	"EpochStart\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12\x1f\n" +

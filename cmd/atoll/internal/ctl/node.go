@@ -106,6 +106,9 @@ func nodeDetails(n adminapi.Node) *cli.Table {
 	t.Add("state", nodeState(n))
 	t.Add("note", r.Note)
 	t.Add("resp address", n.RESPAddr)
+	if n.RESPTLSAddr != "" {
+		t.Add("resp tls address", n.RESPTLSAddr)
+	}
 	t.Add("cluster address", n.ClusterAddr)
 	t.Add("version", n.Version)
 	t.Add("incarnation", n.Incarnation)
