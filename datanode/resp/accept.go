@@ -18,6 +18,8 @@ const (
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 
+	handoffFormat = 3 // The format version of the first release with handoffs.
+
 	errMaxClients = command.Error("ERR max number of clients reached")
 )
 
@@ -58,7 +60,7 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 		peer.Loopback, peer.SameHost = false, false
 	}
 	c := s.register(nc, peer, 0, func(c *conn) {
-		c.balanced = l.Balanced
+		c.balanced = l.Balanced && s.allTakeHandoffs()
 		if l.Certificates != nil {
 			c.useTLS(l.Certificates)
 		}
@@ -77,6 +79,13 @@ func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
 		c.joinBarrier(s.openNamespace())
 	}
 	go c.begin()
+}
+
+// allTakeHandoffs reports whether every node's release accepts handoffs. Until then, a listener for balancers serves its
+// clients as the node's own address does.
+func (s *Server) allTakeHandoffs() bool {
+	v := s.Views.Current()
+	return v == nil || v.Format() >= handoffFormat
 }
 
 // register adds a connection on a socket, or returns nil if there are too many clients. id is the client's ID on
