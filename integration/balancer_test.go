@@ -89,6 +89,8 @@ func (g *balancedGroup) testStates(t *testing.T) {
 	inMulti := g.openAll(t, "MULTI", "OK", "INCR queued", "QUEUED")
 	watching := g.openAll(t, "WATCH w", "OK")
 	tracking := g.openAll(t, "HELLO 3", "proto 3", "CLIENT TRACKING on", "OK")
+	sentinel := g.open(t, g.primary)
+	sentinel.expect("SUBSCRIBE +switch-master", "subscribe")
 	blocked, partial := g.openAll(t), g.openAll(t)
 	for i := range g.Nodes {
 		blocked[i].send("BLPOP jobs 0\r\nECHO behind\r\n")
@@ -98,6 +100,9 @@ func (g *balancedGroup) testStates(t *testing.T) {
 		g.open(t, 0).await("INFO clients", "blocked_clients:3\r")
 		g.switchOver()
 		g.awaitNamed(t, "idle", 3)
+	}
+	if got := sentinel.read(); !strings.HasPrefix(got, "message +switch-master ") {
+		t.Errorf("a Sentinel client got %q", got)
 	}
 	for i := range g.Nodes {
 		idle[i].expect("ROLE", "master", "GET db", "three")

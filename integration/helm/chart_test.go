@@ -16,6 +16,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	policyv1 "k8s.io/api/policy/v1"
 	"k8s.io/apimachinery/pkg/api/validation"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	utilvalidation "k8s.io/apimachinery/pkg/util/validation"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -127,6 +128,9 @@ func checkPod(t *testing.T, o objects, pod *corev1.Pod) {
 		if i := strings.Index(value, "/etc/"); i >= 0 && !slices.Contains(files, value[i:]) {
 			t.Errorf("%s names %s, and has only %q", pod.Name, value, files)
 		}
+	}
+	if port := portOf(pod, intstr.FromString("redis")); port != 0 && env["ATOLL_BALANCER_ADDR"]+env["ATOLL_BALANCER_TLS_ADDR"] != fmt.Sprint(":", port) {
+		t.Errorf("%s: the Service's port %d is not the listener for balancers", pod.Name, port)
 	}
 	if pod.Spec.Subdomain != "" {
 		gets := []*corev1.HTTPGetAction{container.LivenessProbe.HTTPGet, container.ReadinessProbe.HTTPGet}

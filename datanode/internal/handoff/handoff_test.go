@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -75,7 +76,7 @@ func TestReceive(t *testing.T) {
 						})
 					})
 				})
-				err := exchange(stream, request)
+				err := exchange(stream, request, new(atollpb.HandoffResponse))
 				receiver.Wait()
 				_, final := errors.AsType[command.Error](err)
 				if taken := c.want == ""; session.Authenticated() != taken || (err == nil) != taken || final != c.final || !taken && !strings.Contains(err.Error(), c.want) {
@@ -90,12 +91,42 @@ func TestReceive(t *testing.T) {
 func TestLinkStopsAtARevocation(t *testing.T) {
 	b := commandtest.New(t)
 	s := New(Config{Views: b.Node.Views, Log: slog.New(slog.DiscardHandler)})
-	link := s.newLink(connect(t, s, func(Inbound) {}), *b.Session(t, commandtest.AWriteSecret).Grant())
+	link := s.add(&Link{Stream: connect(t, s, func(Inbound) {}), service: s, grant: *b.Session(t, commandtest.AWriteSecret).Grant()})
 	f := commandtest.FullView(b.Node.Views.Revision() + 1)
 	f.Tokens = f.Tokens[:1]
 	b.Install(t, f)
 	if _, err := link.Write([]byte("PING\r\n")); !errors.Is(err, errRevoked) {
 		t.Errorf("the write got %v", err)
+	}
+}
+
+// A primary of an earlier release keeps a balanced session after a switchover, so the proxy must end it.
+func TestBalancedLinkToEarlierRelease(t *testing.T) {
+	for _, returns := range []bool{true, false} {
+		b := commandtest.New(t)
+		s := New(Config{NodeID: "proxy", Views: b.Node.Views, HoldTimeout: time.Minute, TimeoutScale: 30, Log: slog.New(slog.DiscardHandler)})
+		var receiver sync.WaitGroup
+		near, far := net.Pipe()
+		s.Serve(far, func(in Inbound) {
+			receiver.Go(func() {
+				_ = errors.Join(readMessage(in, new(atollpb.HandoffRequest)), writeMessage(in, &atollpb.HandoffResponse{FollowsPrimary: returns}))
+			})
+		})
+		conn, _ := s.start(near, nil, func() {})
+		s.dialed[commandtest.NodeID] = &dialedConn{ready: make(chan struct{}), conn: conn, nc: near}
+		close(s.dialed[commandtest.NodeID].ready)
+		h := &command.Handoff{Grant: *b.Session(t, commandtest.AWriteSecret).Grant(), Session: &atollpb.HandoffSession{Balanced: true}}
+		link, err := s.Send(t.Context(), h, func() bool { return true })
+		if err != nil {
+			t.Fatal(err)
+		}
+		at := b.Node.Views.Revision()
+		b.Install(t, &atollpb.ViewFrame{FromRevision: at, Revision: at + 1, Last: true, Groups: []*atollpb.Group{{Id: 1, Primary: "next", Epoch: 2}}})
+		if _, err := link.Write([]byte("GET k\r\n")); (err == nil) != returns {
+			t.Errorf("the receiver returns sessions: %t, and the write got %v", returns, err)
+		}
+		receiver.Wait()
+		s.Close()
 	}
 }
 

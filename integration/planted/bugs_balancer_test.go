@@ -1,0 +1,17 @@
+package planted
+
+// balancerBugs break sessions that come through a balancer, and the detection of clients that have gone.
+var balancerBugs = []bug{
+	{"balancer/stays", "a session stays on a former primary", "integration TestP12PoolBehindHAProxy", "", []edit{
+		{"datanode/command/balancer.go", `return s.place.foreign || s.followsPrimary(`, `return s.place.foreign || !planted && s.followsPrimary(`},
+	}},
+	{"balancer/role", "a read runs on a store that checks no lease", "datanode/command TestP12NoReadWithoutThePrimaryRole", "", []edit{
+		{"datanode/command/balancer.go", `handle.Store().Role() != store.Primary)`, `handle.Store().Role() != store.Primary && !planted)`},
+	}},
+	{"balancer/retain", "a new primary retains no messages for its subscribers", "integration TestBalancedSessions", "the subscriber", []edit{
+		{"datanode/command/pubsub_move.go", `if r.forEpoch() && m.Relayed {`, `if r.forEpoch() && (m.Relayed || planted) {`},
+	}},
+	{"balancer/readahead", "input behind a blocked command is not read", "datanode/resp TestBlockedClientLeavesBehindItsInput", "", []edit{
+		{"datanode/resp/read_ahead.go", `case !blocked && held >= delayedBytesMax:`, `case !blocked && held >= delayedBytesMax, planted && held > 0:`},
+	}},
+}
