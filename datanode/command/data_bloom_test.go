@@ -148,12 +148,14 @@ func TestBloomNamespaceLimits(t *testing.T) {
 	}
 }
 
-// A sparse filter or string becomes dense under a long key, which the quota check must foresee.
+// A string, or a filter that has reserved nothing, may be sparse. It becomes dense under a long key, which the quota check
+// must foresee.
 func TestCopyOfSparseValueIsLimited(t *testing.T) {
 	long := strings.Repeat("k", 64<<10)
 	for _, create := range []string{"BF.INSERT f CAPACITY 1000000 ITEMS a b c d e f", "SETBIT f 10000000 1"} {
 		m := newMemoryServer(t, datatype.DefaultLimits)
 		b, s := m.bench, m.session
+		setFormat(t, b, store.ReservedFormat-1)
 		b.Do(t, s, strings.Fields(create)...)
 		bound(t, b, &atollpb.Limits{Bytes: hard(400_000)})
 		expect(t, b, s, "COPY f "+long, "-LIMIT bytes", "RENAME f "+long, "-LIMIT bytes", "RENAMENX f "+long, "-LIMIT bytes",
@@ -162,10 +164,52 @@ func TestCopyOfSparseValueIsLimited(t *testing.T) {
 	}
 }
 
-// Whatever a command stores in an existing filter, a limit just below that refuses it.
+// setFormat installs a view with the given format version.
+func setFormat(t *testing.T, b *commandtest.Bench, format uint64) {
+	view := commandtest.FullView(b.Node.Views.Current().Revision() + 1)
+	view.Cluster.FormatVersion = format
+	b.Install(t, view)
+}
+
+// However a filter is created, it counts with its full size from the start, also after it has scaled.
+func TestBloomReservesItsSize(t *testing.T) {
+	const capacity, size = "300000", 400_000
+	header := string(craftedBloom(1, size, 1))
+	for name, create := range map[string][][]string{
+		"reserve":   {line("BF.RESERVE f 0.01 " + capacity)},
+		"insert":    {line("BF.INSERT f CAPACITY " + capacity + " ITEMS a")},
+		"loadchunk": {{"BF.LOADCHUNK", "f", "1", header}},
+		"scale":     {line("BF.RESERVE f 0.01 10 EXPANSION 30000"), append(line("BF.MADD f"), numberedItems(15)...)},
+		"copy":      {line("BF.RESERVE g 0.01 " + capacity), line("COPY g f"), line("DEL g")},
+		"long name": {line("BF.RESERVE g 0.01 " + capacity), {"RENAME", "g", strings.Repeat("f", 500)}},
+		"restore":   {line("BF.RESERVE g 0.01 " + capacity), line("EVAL return(redis.call('restore','f',0,redis.call('dump','g'))) 0"), line("DEL g")},
+	} {
+		m := newMemoryServer(t, datatype.DefaultLimits)
+		replies := m.bench.Pipeline(t, m.session, create...)
+		if used := m.store().Usage(commandtest.AID).Bytes; used < size || used > size*3/2 {
+			t.Errorf("%s: the filter counts as %d bytes after %q", name, used, replies)
+		}
+		expect(t, m.bench, m.session, "FLUSHALL", "+OK")
+	}
+}
+
+// A filter of an earlier format version counts only its stored pieces, also after the upgrade.
+func TestBloomOfEarlierFormatReservesNothing(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	setFormat(t, m.bench, store.ReservedFormat-1)
+	expect(t, m.bench, m.session, "BF.RESERVE f 0.01 300000", "+OK")
+	setFormat(t, m.bench, store.ReservedFormat)
+	expect(t, m.bench, m.session, "BF.ADD f a", ":1")
+	if used := m.store().Usage(commandtest.AID).Bytes; used > 1000 {
+		t.Errorf("the filter counts as %d bytes", used)
+	}
+}
+
+// Whatever a command stores in an existing filter that has reserved nothing, a limit just below that refuses it.
 func TestBloomGrowthIsEstimated(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)
 	b, s := m.bench, m.session
+	setFormat(t, b, store.ReservedFormat-1)
 	long := strings.Repeat("k", 3000)
 	for _, c := range [][2]string{
 		{"BF.RESERVE f 0.0001 1000000", "BF.MADD f a b c"},

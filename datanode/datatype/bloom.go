@@ -29,6 +29,9 @@ type Bloom struct {
 	header BloomHeader // Nil if the key doesn't exist.
 	inline []byte      // The byte array, unless the filter is spread.
 	probes int64       // The number of bits that the command may still test.
+	// The filter counts with its full size (store.Row.Reserved). One from before store.ReservedFormat doesn't, so that
+	// an upgrade doesn't change a namespace's usage.
+	reserves bool
 }
 
 // Open loads the filter at key into b, which must be zero. A missing key is no error: see Exists. The error is
@@ -42,6 +45,7 @@ func (b *Bloom) Open(s *Space, key []byte) error {
 		check(errCorrupt)
 	}
 	b.header, b.inline, b.probes = h, b.row.Data[len(h):], bloomProbesMax
+	b.reserves = s.Format >= store.ReservedFormat && (!b.row.Spread || b.row.Reserved())
 	return nil
 }
 
@@ -59,7 +63,7 @@ func (b *Bloom) Create(s *Space, key []byte, h BloomHeader, expireMS int64) erro
 }
 
 func (b *Bloom) create(s *Space, key []byte, h BloomHeader, expireMS int64) {
-	*b = Bloom{pieces: pieces{s.fresh(key, store.TypeBloom)}, probes: bloomProbesMax}
+	*b = Bloom{pieces: pieces{s.fresh(key, store.TypeBloom)}, probes: bloomProbesMax, reserves: s.Format >= store.ReservedFormat}
 	b.row.ExpireMS = expireMS
 	b.resize(h)
 }
@@ -123,10 +127,18 @@ func (b *Bloom) edit() {
 // every write command on a filter does in Redis.
 func (b *Bloom) Save() {
 	if b.changed {
-		b.put(b.key, b.row)
+		b.put(b.key, b.keyRow())
 	} else {
 		b.Tx.Touch(b.DB, b.key)
 	}
+}
+
+// keyRow returns the key row to store.
+func (b *Bloom) keyRow() store.Row {
+	if b.reserves && b.row.Spread {
+		b.row.Bytes = b.row.DenseBytes()
+	}
+	return b.row
 }
 
 // Bits yields the bytes [from, to) of the filter's bit arrays, which follow each other, oldest first. Each slice is
@@ -176,5 +188,5 @@ func (s Space) copyBloom(from []byte, row *store.Row, db store.DB, to []byte) st
 			piece, at = piece[:0], at+int64(len(piece))
 		}
 	}
-	return b.row
+	return b.keyRow()
 }

@@ -3,7 +3,7 @@ package datatype
 import "github.com/atolldb/atoll/datanode/store"
 
 // BloomGrowth returns an upper bound on the bytes that adding items to the filter in row will store, for the quota
-// check. A sub-filter that they may create counts with its full size, although its pieces are stored only when needed.
+// check. A sub-filter that they may create counts with its full size.
 func BloomGrowth(row *store.Row, items int) int64 {
 	h, length := splitBloomRow(row)
 	if h.Filters() < 1 {
@@ -12,7 +12,7 @@ func BloomGrowth(row *store.Row, items int) int64 {
 	more := h.scaling(items)
 	if row.Spread {
 		pieceBytes := indexSize + int64(1)<<row.Piece
-		unstored := (length>>row.Piece+1)*pieceBytes - int64(row.Bytes)
+		unstored := int64(row.DenseBytes()) - int64(row.Bytes)
 		more += min(unstored, int64(items)*int64(h.Filter(h.Filters()-1).Hashes)*pieceBytes)
 	} else if more > 0 { // The filter may get spread.
 		more += storedBloomBytes(length) - length
@@ -47,7 +47,7 @@ func storedBloomBytes(length int64) int64 { return length + (length>>bloomPieceM
 // BloomPadding returns an upper bound on the bytes that SetBits stores in addition to n bytes of data: the names of
 // pieces, and the zeros at the start of the first. row is the filter's key row.
 func BloomPadding(row *store.Row, n int) int64 {
-	if !row.Spread {
+	if !row.Spread || row.Reserved() {
 		return 0
 	}
 	return int64(n>>row.Piece+2)*indexSize + 1<<row.Piece

@@ -243,7 +243,11 @@ const keyOverhead = 32
 
 // DiskBytes estimates the space that a key and its value take on disk, from the key row alone.
 func DiskBytes(key []byte, row *store.Row) int64 {
-	return int64(keyOverhead + len(key) + len(row.Data) + int(row.Bytes))
+	stored := row.Bytes
+	if row.Reserved() {
+		stored = min(stored, row.Count*(indexSize+1<<row.Piece))
+	}
+	return int64(keyOverhead + len(key) + len(row.Data) + int(stored))
 }
 
 // Items returns the number of a value's fields, elements, members or entries, from the key row alone. It includes hash

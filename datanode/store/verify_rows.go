@@ -350,7 +350,7 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		_, more = a.sum(kindTime, key, version)
 		size += more
 	}
-	if members != r.Count || size != r.Bytes {
+	if members != r.Count || size != r.Bytes && !r.Reserved() {
 		a.report("%s says %d members in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes, members, size)
 	}
 	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {

@@ -10,14 +10,14 @@ import (
 func bloomSpecs() []Spec {
 	reads, writes := At("1 RO access"), At("1 RW access update")
 	return []Spec{
-		{Name: "bf.add", Arity: 3, Flags: flagsGrowShort, Keys: writes, Since: "8.0.0", Summary: "Adds an item to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfAddCommand), Unsent: bfAddUnsent},
+		{Name: "bf.add", Arity: 3, Flags: flagsGrowShort, Keys: writes, Since: "8.0.0", Summary: "Adds an item to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfAddCommand), Unsent: bfAddUnsent, Prepaid: bfAddPrepaid},
 		{Name: "bf.card", Arity: 2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the number of items that were added to a Bloom filter.", Run: onData(bfCardCommand)},
 		{Name: "bf.debug", Arity: 2, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Describes each sub-filter of a Bloom filter.", Run: onData(bfDebugCommand)},
 		{Name: "bf.exists", Arity: 3, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Tells whether an item may be in a Bloom filter.", Run: onData(bfExistsCommand)},
 		{Name: "bf.info", Arity: -2, Flags: flagsReadFast, Keys: reads, Since: "8.0.0", Summary: "Returns the capacity, size and other figures of a Bloom filter.", Run: onData(bfInfoCommand)},
-		{Name: "bf.insert", Arity: -4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates a missing filter with the given parameters.", Run: onData(bfInsertCommand), Unsent: bfInsertUnsent},
-		{Name: "bf.loadchunk", Arity: 4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Restores a part of a Bloom filter that BF.SCANDUMP has returned.", Run: onData(bfLoadChunkCommand), Unsent: bfLoadChunkUnsent},
-		{Name: "bf.madd", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfMAddCommand), Unsent: bfAddUnsent},
+		{Name: "bf.insert", Arity: -4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates a missing filter with the given parameters.", Run: onData(bfInsertCommand), Unsent: bfInsertUnsent, Prepaid: bfInsertPrepaid},
+		{Name: "bf.loadchunk", Arity: 4, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Restores a part of a Bloom filter that BF.SCANDUMP has returned.", Run: onData(bfLoadChunkCommand), Unsent: bfLoadChunkUnsent, Prepaid: bfLoadChunkPrepaid},
+		{Name: "bf.madd", Arity: -3, Flags: flagsGrow, Keys: writes, Since: "8.0.0", Summary: "Adds items to a Bloom filter, and creates the filter if it is missing.", Run: onData(bfMAddCommand), Unsent: bfAddUnsent, Prepaid: bfAddPrepaid},
 		{Name: "bf.mexists", Arity: -3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Tells for each item whether it may be in a Bloom filter.", Run: onData(bfMExistsCommand)},
 		{Name: "bf.reserve", Arity: -4, Flags: flagsGrowFast, Keys: writes, Since: "8.0.0", Summary: "Creates an empty Bloom filter with an error rate and a capacity.", Run: onData(bfReserveCommand), Unsent: bfReserveUnsent},
 		{Name: "bf.scandump", Arity: 3, Flags: flagsReadWalk, Keys: reads, Since: "8.0.0", Summary: "Returns the next part of a Bloom filter, for BF.LOADCHUNK.", Run: onData(bfScanDumpCommand)},
@@ -116,7 +116,7 @@ func bloomAdd(c *Ctx, w *dataCall, o bloomOptions, many bool) {
 }
 
 // bloomGrowth returns the bytes that adding o.items to the filter at key may store. A new filter counts with its full
-// size, so that a filter which could never be filled is refused at once.
+// size.
 func bloomGrowth(tx *store.Tx, db int, key []byte, o bloomOptions) int64 {
 	row, ok := tx.Get(tx.DB(db), key)
 	switch {
@@ -148,6 +148,21 @@ func bfReserveUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 		bytes = bloomGrowth(tx, db, args[1], o)
 	}
 	return 0, bytes
+}
+
+// bloomHasRoom reports whether the filter at key takes that many items without counting more bytes.
+func bloomHasRoom(tx *store.Tx, db int, key []byte, items int) bool {
+	row, _ := tx.Get(tx.DB(db), key)
+	return row.Type == store.TypeBloom && datatype.BloomGrowth(&row, items) == 0
+}
+
+func bfAddPrepaid(tx *store.Tx, db int, args [][]byte) bool {
+	return bloomHasRoom(tx, db, args[1], len(args)-2)
+}
+
+func bfInsertPrepaid(tx *store.Tx, db int, args [][]byte) bool {
+	o, err := parseBFInsert(args)
+	return err == nil && bloomHasRoom(tx, db, args[1], len(o.items))
 }
 
 func bfMExistsCommand(c *Ctx, w *dataCall) {

@@ -151,3 +151,8 @@ func bfLoadChunkUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) 
 	}
 	return 0, bytes
 }
+
+func bfLoadChunkPrepaid(tx *store.Tx, db int, args [][]byte) bool {
+	row, _ := tx.Get(tx.DB(db), args[1])
+	return row.Type == store.TypeBloom && datatype.BloomPadding(&row, len(args[3])) == 0
+}

@@ -91,7 +91,7 @@ func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 		if w == nil {
 			w = new(dataCall)
 		}
-		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.Packing(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest}
+		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.Packing(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest, Format: c.Format}
 		if c.Spec.Flags&FlagReadOnly != 0 {
 			w.Looks = &c.Looks
 		}

@@ -113,6 +113,9 @@ type Spec struct {
 	// each key argument counts as a possible new key.
 	Unsent     func(tx *store.Tx, db int, args [][]byte) (keys, bytes int64)
 	CountsKeys bool
+	// Prepaid is for commands that add data to values which count with their full size from the start. It reports whether
+	// the call needs no more than that, and is therefore allowed in a full namespace.
+	Prepaid func(tx *store.Tx, db int, args [][]byte) bool
 	// Other is for commands such as MOVE, which also use their keys in a second database. It returns that database. ok
 	// is false if the arguments name none or are invalid.
 	Other func(args [][]byte) (db int, ok bool)

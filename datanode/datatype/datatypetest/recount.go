@@ -50,7 +50,7 @@ func Recount(tx *store.Tx, db store.DB) (store.Counters, error) {
 			return c, fmt.Errorf("hash %q: %w", key, err)
 		}
 		sum += times
-		if members != row.Count || sum != row.Bytes || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
+		if members != row.Count || sum != row.Bytes && !row.Reserved() || row.Type == store.TypeZSet && scores != members || row.Type != store.TypeZSet && scores != 0 {
 			return c, fmt.Errorf("%q says %d members of %d bytes, and has %d and %d scores of %d bytes", key, row.Count, row.Bytes, members, scores, sum)
 		}
 		if row.Count == 0 && !row.Type.IsByteArray() { // An array of only zero bytes may have no rows.
