@@ -36,6 +36,8 @@ import (
 //     no tenant's writes wait for room because of another tenant. An event loop evicts in steps of at most 512 keys, and
 //     another goroutine takes over its other tenants if a step stalls on a lock or the disk.
 //   - Data that has always fitted into the limits loses no key.
+//   - Spare room costs only a small share of the keys that the policy may evict, and none that was just used.
+//   - Expired keys are deleted before any key is evicted.
 //
 // Package evict chooses the victims, and store.Evictor deletes them.
 
@@ -56,6 +58,8 @@ const (
 	spareShare    = 64
 	spareKeysMax  = 16 << 10
 	spareBytesMax = 64 << 20
+	// The spare room is also at most 1/spareCandidates of what the policy may evict, which can be a small part of the data.
+	spareCandidates = 32
 	// The worker reviews all caches this often, and soon after a change of the view.
 	reviewEvery = time.Second
 	reviewDelay = 50 * time.Millisecond
@@ -74,11 +78,13 @@ type cache struct {
 	revision uint64 // Of the namespace's record with that policy.
 	tracker  *evict.Tracker
 
-	evictLock chan struct{} // A semaphore for evictor and for resizing the tracker.
-	evictor   *store.Evictor
-	released  chan struct{} // Signaled when a batch releases its reserved quota.
-	full      atomic.Bool   // A write has found no room, and the cache has stayed nearly full since.
-	queued    atomic.Bool   // The cache is in evictionState.queue.
+	evictLock   chan struct{} // A semaphore for evictor and for resizing the tracker.
+	evictor     *store.Evictor
+	released    chan struct{} // Signaled when a batch releases its reserved quota.
+	full        atomic.Bool   // A write has found no room, and the cache has stayed nearly full since.
+	queued      atomic.Bool   // The cache is in evictionState.queue.
+	victimBytes atomic.Int64  // The mean size of the last step's victims.
+	progress    atomic.Int64  // The number of transactions that have freed room.
 }
 
 // evictionState is the state of a node's background worker.
@@ -114,10 +120,15 @@ func (r *rules) excess(now store.Counters, more usage) usage {
 
 // spare returns the room that eviction keeps free.
 func (c *cache) spare(r *rules, now store.Counters) usage {
-	if now.Keys <= evict.ExactKeys || !c.full.Load() {
+	candidates := c.evictor.Candidates(now)
+	if candidates <= evict.ExactKeys || !c.full.Load() {
 		return usage{}
 	}
-	return r.spareMax()
+	spare, victims := r.spareMax(), candidates/spareCandidates
+	if spare.keys = min(spare.keys, victims); r.limits.Bytes.Hard != 0 {
+		spare.bytes = min(spare.bytes, victims*c.victimBytes.Load())
+	}
+	return spare
 }
 
 // spareMax returns the room that eviction keeps free in a cache that is full and has many keys.
@@ -234,8 +245,9 @@ func (e *Executor) evictStep(c *cache, more usage) (freed usage, needed bool, er
 	return e.evictBatch(c, handle, more, nil)
 }
 
-// evictBatch evicts one batch of keys if the cache lacks room for more, besides its spare room. It returns what it has
-// freed, and whether there was anything to do. waits is as in store.TxOptions. The caller holds c.evictLock.
+// evictBatch deletes one batch of keys if the cache lacks room for more, besides its spare room. It evicts only once no
+// expired key is left. It returns what it has freed, and whether there was anything to do. waits is as in
+// store.TxOptions. The caller holds c.evictLock.
 func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits func()) (freed usage, needed bool, err error) {
 	ns := handle.View().Namespace(c.state.id)
 	if !handle.Primary() || !evicts(ns) || ns.ReadOnly || ns.Suspended || ns.Eviction != c.policy || c.state.cache.Load() != c ||
@@ -247,6 +259,12 @@ func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits fu
 	if !r.excess(now, more.plus(spare)).positive() {
 		return freed, false, nil
 	}
+	expired, expiredLeft, err := c.data.DeleteExpired(waits)
+	freed, now = c.noteFreed(expired), c.data.Counters()
+	// Evict can skip the keys that a script has locked, so ErrLocked doesn't end the step.
+	if !errors.Is(err, store.ErrLocked) && (err != nil || expiredLeft) || !r.excess(now, more.plus(spare)).positive() {
+		return freed, true, err
+	}
 	goal := r.excess(now, more.plus(spare).plus(spare.half()))
 	sc, _ := e.eviction.scratch.Get().(*store.EvictScratch)
 	if sc == nil {
@@ -257,7 +275,19 @@ func (e *Executor) evictBatch(c *cache, handle StoreHandle, more usage, waits fu
 	defer func() { sc.Waits = nil }()
 	c.data.Promise(durabilities[ns.Durability], sc.Revision)
 	done, err := c.evictor.Evict(sc, store.Counters{Keys: goal.keys, Bytes: goal.bytes})
-	return usage{done.Keys, done.Bytes}, true, err
+	if done.Keys > 0 {
+		c.victimBytes.Store(done.Bytes / done.Keys)
+	}
+	return freed.plus(c.noteFreed(done)), true, err
+}
+
+// noteFreed records the progress of a transaction that has deleted keys, and returns what it has freed.
+func (c *cache) noteFreed(done store.Counters) usage {
+	freed := usage{done.Keys, done.Bytes}
+	if freed.positive() {
+		c.progress.Add(1)
+	}
+	return freed
 }
 
 // evicts reports whether a namespace is served and has a policy that this node knows. ns may be nil.

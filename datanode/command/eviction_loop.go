@@ -19,8 +19,9 @@ func (c *cache) loopRefills(r *rules, now store.Counters) bool {
 }
 
 // refillInLoop is called after each cross-connection batch. It does one step of eviction if the batch has left a cache
-// short of room, and wakes the worker if that was too little.
+// short of room, and wakes the worker if that was too little. It also deletes expired keys if the sweeper is behind.
 func (e *Executor) refillInLoop(sc *scratch, handle StoreHandle) {
+	sc.tx.PaceExpiry(sc.onWait)
 	c := sc.refill
 	if sc.refill = nil; c == nil || !e.tryEvictBatch(c, handle, sc.onWait) {
 		return
@@ -50,7 +51,7 @@ func (e *Executor) tryEvictBatch(c *cache, handle StoreHandle, waits func()) boo
 // cache.evictLock for too long, so that the batch's other sessions need not try.
 func (e *Executor) evictInLoop(sc *scratch, s *Session, handle StoreHandle) (busy bool) {
 	c, need := s.ns.state.cache.Load(), s.room.need
-	if c == nil || s.room.measure {
+	if c == nil || s.room.measure || s.room.expiry {
 		return false
 	}
 	c.noteFull(s.ns.rules, need, need)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -41,6 +42,7 @@ type roomState struct {
 	reserved quotaReservation // Set if makeRoom has made room.
 	refusal  Error            // Set if makeRoom has failed.
 	measure  bool             // The command runs beyond the limit, and checkOverdraft then checks its real growth.
+	expiry   bool             // The session only deletes expired keys (eviction_expired.go).
 	declined bool             // makeRoom has already found once that the namespace doesn't evict.
 }
 
@@ -61,11 +63,15 @@ func isQuotaError(refusal Error) bool {
 }
 
 // atLimit decides about a command for which there is too little quota. It returns noRefusal if the command may run,
-// or if it must wait for eviction, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because their users expect all
-// of the data to be there afterwards.
+// or if keys must be evicted or expired first, which s.room.wanted then says. Imports and UNFLUSH evict nothing, because
+// their users expect all of the data to be there afterwards.
 func (sc *scratch) atLimit(s *Session, cmd *command, refusal Error) Error {
 	switch {
-	case sc.tx.Importing() || cmd.Exchange != nil:
+	case sc.tx.Importing():
+		return refusal
+	case !s.multi.running && (!s.ns.rules.evicts || cmd.Exchange != nil) && sc.wantExpiry(s, sc.reserved.refused):
+		return noRefusal
+	case cmd.Exchange != nil && !(s.multi.running && sc.tx.CountedExpired()):
 		return refusal
 	case s.multi.running, s.room.measure && s.room.refusal == noRefusal: // multi.running covers scripts too.
 		sc.reserved.overdrawn = true
@@ -125,6 +131,9 @@ func (sc *scratch) checkOverdraft(s *Session) error {
 	case sc.ctx.shared && !s.room.measure: // The growth includes other commands' writes, so run the script by itself first.
 		return errRestartBatch
 	case !s.ns.rules.evicts, sc.reserved.exchanged: // UNFLUSH evicts nothing, as in atLimit.
+		if sc.wantExpiry(s, need) {
+			return errRestartBatch
+		}
 		refusal = family.ErrLimitBytes
 		if s.ns.rules.lacks(sc.ctx.NS.Counters(), usage{keys: need.keys}, others.plus(need)) {
 			refusal = errLimitKeys
@@ -164,19 +173,19 @@ func (st *namespaceState) reserved() usage {
 	return usage{st.reservedKeys.Load(), st.reservedBytes.Load()}
 }
 
-// makeRoom evicts until the session's next command fits, for at most Limits.EvictTimeout. The next attempt at the
-// command finds the result in s.room. If the namespace or the node's role has changed, there is no result, and that
-// attempt takes the new path. If that attempt comes here again, as an admin's write to a suspended namespace does, the
-// command gets OOM. The caller must hold no lock and no store handle.
+// makeRoom deletes keys until the session's next command fits. The next attempt at the command finds the result in
+// s.room. If the namespace or the node's role has changed, there is no result, and that attempt takes the new path. If
+// that attempt comes here again, as an admin's write to a suspended namespace does, the command gets OOM. The caller must
+// hold no lock and no store handle.
 func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	s.room.wanted = false
-	c := s.ns.state.cache.Load()
-	if c == nil || s.room.needUnknown() {
-		return
+	var err error
+	if c := s.ns.state.cache.Load(); s.room.expiry {
+		var progress atomic.Int64
+		err = e.whileFreeing(ctx, s, &progress, func(ctx context.Context) error { return e.expireFor(ctx, s, &progress) })
+	} else if c != nil && !s.room.needUnknown() {
+		err = e.whileFreeing(ctx, s, &c.progress, func(ctx context.Context) error { return e.evictFor(ctx, s, c) })
 	}
-	ctx, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
-	defer done()
-	err := e.evictFor(ctx, s, c)
 	if err == nil {
 		return
 	}
@@ -187,10 +196,33 @@ func (e *Executor) makeRoom(ctx context.Context, s *Session) {
 	case isPrimaryChange(err) && e.scheduleRetry(s, s.group()):
 	case errors.Is(err, placement.ErrSealed) || errors.Is(err, placement.ErrNotArrived):
 		s.holdForMove(err)
-	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, errNotEvicting) || ctx.Err() != nil:
+	case errors.Is(err, store.ErrNoVictim) || errors.Is(err, errNotEvicting) || errors.Is(err, errNoProgress):
 		s.room.refusal = errOOM
 	default:
 		s.room.refusal = Error(ErrorText(err))
+	}
+}
+
+// errNoProgress means that a write has stopped waiting for room.
+var errNoProgress = errors.New("no room was freed in time")
+
+// whileFreeing calls free with a timeout of Limits.EvictTimeout, and again as long as progress has advanced during that
+// time. Other writers get their turn between two calls.
+func (e *Executor) whileFreeing(ctx context.Context, s *Session, progress *atomic.Int64, free func(context.Context) error) error {
+	for {
+		before := progress.Load()
+		round, done := s.conn.withTimeout(ctx, e.limits.EvictTimeout)
+		err, ended := free(round), round.Err()
+		done()
+		switch {
+		case err == nil || !errors.Is(err, ended):
+			return err
+		case ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) || progress.Load() == before:
+			return errNoProgress
+		}
+		if s.output.flush != nil {
+			s.flushBeforeWait()
+		}
 	}
 }
 
@@ -203,8 +235,10 @@ func (e *Executor) evictFor(ctx context.Context, s *Session, c *cache) error {
 	}
 	defer func() { <-c.evictLock }()
 	st, need := c.state, s.room.need
-	s.room.reserved.stats, s.room.reserved.waiting = st, true
-	s.room.reserved.add(need.keys, need.bytes)
+	if s.room.reserved.stats == nil {
+		s.room.reserved.stats, s.room.reserved.waiting = st, true
+		s.room.reserved.add(need.keys, need.bytes)
+	}
 	// After a limit was lowered, the worker may need minutes to reach it. Until then a write evicts only as much as
 	// it adds.
 	lowered := s.ns.rules.excess(c.data.Counters(), usage{}).positive()

@@ -6,57 +6,82 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// randomSeeksMax bounds the work of RandomKey.
-const randomSeeksMax = 1024
+// randomSeeksMax and randomExpiredMax, the expired keys that it passes, bound the work of RandomKey.
+const randomSeeksMax, randomExpiredMax = 1024, 4096
 
 // RandomKey returns a random key of the database. It treats the keys as a trie and descends it, picking uniformly among
 // the next bytes at each branch. So the choice isn't uniform: a key that shares its prefix with few others is more
 // likely. Every key can be returned, as long as keys differ within their first few hundred bytes. random(n) must return
 // a number in [0, n).
+//
+// If it meets only expired keys, it returns the key that expires next. If there is none, but there are keys without an
+// expiry, it returns an expired key, as a replica of Redis does. So it reports no key only if none is left.
 func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
-	return s.randomKey(random, false)
+	d := keyDescent{Space: s}
+	key := d.descend(random)
+	if key == nil && d.expiredSeen > randomExpiredMax {
+		key = s.Tx.UnexpiredKey(s.DB)
+		if c := s.Tx.Counters(s.DB); key == nil && c.Keys > c.Expires {
+			key = s.RandomPosition(random)
+		}
+	}
+	return key, key != nil
 }
 
-// RandomPosition is like RandomKey, but may return a key that has expired. It doesn't have to skip such keys, so its
-// work is bounded however many there are.
+// RandomPosition is like RandomKey, but treats expired keys like all others.
 func (s Space) RandomPosition(random func(int64) int64) []byte {
-	key, _ := s.randomKey(random, true)
-	return key
+	d := keyDescent{Space: s, withExpired: true}
+	return d.descend(random)
 }
 
-func (s Space) randomKey(random func(int64) int64, expired bool) ([]byte, bool) {
+// keyDescent is one search for a random key.
+type keyDescent struct {
+	Space
+	withExpired bool
+	expiredSeen int
+}
+
+// descend returns a random key, or nil if it finds none.
+func (d *keyDescent) descend(random func(int64) int64) (chosen []byte) {
 	prefix := []byte{}
 	for seeks := 0; ; {
 		var branches [][]byte
 		for from := prefix; from != nil && seeks < randomSeeksMax; seeks++ {
-			key, alone := s.firstKey(store.KeyBounds{From: from, Prefix: prefix, Loose: true, Expired: expired})
+			key, alone := d.firstKey(from, prefix)
 			if key == nil {
 				break
 			}
 			if alone && len(branches) == 0 {
-				return key, true
+				return key
 			}
 			branches = append(branches, key)
 			from = nextBranch(key, len(prefix))
 		}
 		if len(branches) == 0 {
-			return nil, false
+			return chosen
 		}
-		key := branches[random(int64(len(branches)))]
-		if len(key) == len(prefix) || seeks >= randomSeeksMax {
-			return key, true
+		chosen = branches[random(int64(len(branches)))]
+		if len(chosen) == len(prefix) || seeks >= randomSeeksMax {
+			return chosen
 		}
-		prefix = key[:len(prefix)+1]
+		prefix = chosen[:len(prefix)+1]
 	}
 }
 
-// firstKey returns a copy of the first key within the bounds, and whether it is the only one.
-func (s Space) firstKey(b store.KeyBounds) (key []byte, alone bool) {
-	for k := range s.Tx.Keys(s.DB, b) {
-		if key != nil {
+// firstKey returns a copy of the first key with a prefix that isn't less than from, and whether it is the only one. It
+// gives up once the search has passed too many expired keys.
+func (d *keyDescent) firstKey(from, prefix []byte) (key []byte, alone bool) {
+	for k, row := range d.Tx.Keys(d.DB, store.KeyBounds{From: from, Prefix: prefix, Loose: true, Expired: true}) {
+		switch {
+		case !d.withExpired && d.Tx.Expired(&row):
+			if d.expiredSeen++; d.expiredSeen > randomExpiredMax {
+				return key, false
+			}
+		case key != nil:
 			return key, false
+		default:
+			key = append([]byte{}, k...) // Not nil, even for the empty key.
 		}
-		key = append([]byte{}, k...) // Not nil, even for the empty key.
 	}
 	return key, key != nil
 }

@@ -14,7 +14,7 @@ import (
 // Evictor deletes the keys that a namespace's tracker chooses. It finds candidates without locks, and then checks each
 // victim again under its lock. The log sees plain deletions, so replicas and recovery know nothing of eviction.
 //
-// Only InMemory is safe for concurrent use.
+// Only InMemory and Candidates are safe for concurrent use.
 type Evictor struct {
 	tracker *evict.Tracker
 	cursor  keyCursor
@@ -27,12 +27,20 @@ type Evictor struct {
 
 // NewEvictor returns an Evictor for the tracker that was passed to Track.
 func (n *Namespace) NewEvictor(t *evict.Tracker) *Evictor {
-	return &Evictor{tracker: t, cursor: keyCursor{ns: n, policy: t.Policy()}}
+	return &Evictor{tracker: t, cursor: keyCursor{ns: n, tracker: t, policy: t.Policy()}}
 }
 
 // InMemory reports whether Evict is likely to need no disk: the tracker has the names of the keys, and the row cache had
 // nearly all of the recent victims.
 func (e *Evictor) InMemory() bool { return e.missScore.Load() <= missScoreMax && e.tracker.InMemory() }
+
+// Candidates returns the number of keys that the policy may evict, given the namespace's counters.
+func (e *Evictor) Candidates(now Counters) int64 {
+	if e.cursor.policy.Volatile {
+		return now.Expires
+	}
+	return now.Keys
+}
 
 // EvictScratch holds the options and the working memory of Evict. It can be reused.
 type EvictScratch struct {
@@ -54,6 +62,10 @@ var (
 // evictKeysMax is the most keys that one transaction evicts.
 const evictKeysMax = 512
 
+// One transaction evicts at most 1/evictShare of many candidates. The goal may include spare room, and it may turn out
+// that the candidates are too small to give that.
+const evictShare = 16
+
 // While InMemory is true, one in missWeight victims may miss the row cache, and a few more in a burst. Even a row cache
 // with free room loses a row now and then.
 const (
@@ -70,10 +82,7 @@ const evictKeysExtra = 32
 func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err error) {
 	n := e.cursor.ns
 	now := n.Counters()
-	keys := now.Keys
-	if e.cursor.policy.Volatile {
-		keys = now.Expires
-	}
+	keys := e.Candidates(now)
 	if err := n.Copy().Writable(); err != nil {
 		return freed, err
 	}
@@ -91,7 +100,10 @@ func (e *Evictor) Evict(sc *EvictScratch, goal Counters) (freed Counters, err er
 	}
 	mean := max(now.Bytes/max(now.Keys, 1), 1)
 	want := min(max(goal.Keys, (goal.Bytes+mean-1)/mean, 1), evictKeysMax)
-	skipLocked := e.lockedOut()
+	if keys > evict.ExactKeys {
+		want = min(want, keys/evictShare)
+	}
+	skipLocked := stillLocked(&e.lockFreed)
 	if skipLocked {
 		want = min(want+evictKeysExtra, evictKeysMax)
 	}
@@ -130,14 +142,15 @@ func (n *Namespace) unlockedVictims(victims []evict.Victim) []evict.Victim {
 	return victims[:free]
 }
 
-// lockedOut reports whether the lock on which Begin last gave up is still held.
-func (e *Evictor) lockedOut() bool {
+// stillLocked reports whether the lock on which a Begin has given up is still held. freed points to that transaction's
+// Tx.Freed, or to nil.
+func stillLocked(freed *<-chan struct{}) bool {
 	select {
-	case <-e.lockFreed:
-		e.lockFreed = nil
+	case <-*freed:
+		*freed = nil
 	default:
 	}
-	return e.lockFreed != nil
+	return *freed != nil
 }
 
 // deleteVictims deletes the victims that still qualify, in their order, until the goal is reached.
@@ -191,12 +204,13 @@ func (e *Evictor) deleteVictims(sc *EvictScratch, victims []evict.Victim, goal C
 // keyCursor implements evict.Cursor. It goes through the main rows of a namespace's keys or, for a volatile policy,
 // through the expiry index. It holds no locks, and nothing between calls but its position.
 type keyCursor struct {
-	ns     *Namespace
-	policy evict.Policy
-	db     int
-	from   []byte // The next row of the database, without its prefix.
-	row    []byte // Scratch space.
-	waits  func() // May be nil.
+	ns      *Namespace
+	tracker *evict.Tracker
+	policy  evict.Policy
+	db      int
+	from    []byte // The next row of the database, without its prefix.
+	row     []byte // Scratch space.
+	waits   func() // May be nil.
 }
 
 // Rewind implements evict.Cursor.
@@ -291,19 +305,19 @@ func (c *keyCursor) nextToExpire(yield func(evict.Key) bool) {
 	}
 }
 
-// byExpiry yields a database's keys in the order of their expiry. It shares the sweeper's cursor, so neither steps over
-// the tombstones of earlier deletions again.
+// byExpiry yields a database's keys in the order of their expiry, except those that the tracker spares. It shares the
+// sweeper's cursor, so neither steps over the tombstones of earlier deletions again.
 func (c *keyCursor) byExpiry(db DB, yield func(ms int64, k evict.Key) bool) {
 	db.ks.expiryScan.Lock()
 	defer db.ks.expiryScan.Unlock()
 	from := db.ks.expiryCursor.take()
-	defer func() { db.ks.expiryCursor.lower(from) }()
+	defer func() { db.ks.expiryCursor.putBack(from) }()
 	empty := true
 	for name := range c.rows(db.ks, kindExpiry, from) {
 		if empty {
 			from, empty = bytes.Clone(name), false
 		}
-		if k, ok := c.key(db, name[expiryBytes:]); ok && !yield(int64(binary.BigEndian.Uint64(name)), k) {
+		if k, ok := c.key(db, name[expiryBytes:]); ok && !c.tracker.Spares(k.Hash) && !yield(int64(binary.BigEndian.Uint64(name)), k) {
 			return
 		}
 	}

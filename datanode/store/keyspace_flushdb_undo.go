@@ -324,10 +324,10 @@ func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next i
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
-	return 1, now, s.sweepTx(tx, ks, nil, func() {
+	return 1, now, s.sweepTx(tx, ks, func() {
 		// Check again under the lock, because Adopt may have given the keyspace back to a database.
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now {
 			tx.dropNow(ks)
 		}
-	}, nil)
+	})
 }

@@ -45,6 +45,7 @@ type Namespace struct {
 	purged              atomic.Bool   // The namespace was permanently deleted, so all further writes fail.
 	due                 dueTime       // When the namespace next has expired keys or garbage to delete.
 	preloadWaste        preloadWaste
+	expiry              expiryCounts
 	watches             watches
 	tracker             atomic.Pointer[evict.Tracker] // Nil unless the namespace has an eviction policy.
 	// On a replica, this namespace's locks for the log entry that is being applied. Only the applying goroutine
@@ -89,7 +90,7 @@ type keyspace struct {
 	removed         atomic.Int64 // Bytes deleted since compactEmptied last compacted the keyspace.
 	due             dueTime
 	expiryCursor    sweepCursor // Where the background deletion resumes in the expiry index.
-	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is lowered again. Eviction uses it too.
+	expiryScan      sync.Mutex  // Held from taking expiryCursor until it is put back. Writers and eviction use it too.
 	garbageCursor   sweepCursor // Where the background deletion resumes in the list of deleted values.
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // Set while no database maps to the keyspace but its rows are retained.
@@ -99,8 +100,10 @@ type keyspace struct {
 	// Bytes deleted in the active write buffer that later writes haven't replaced. Guarded by applyState.mu.
 	unreplaced int64
 	// The number of expired keys that the background deletion removes per transaction, or 0 for the default, sweepKeys.
-	// Only that goroutine accesses the field.
+	// Guarded by expiryScan.
 	sweepBatch int
+	// Tx.Freed of the last deletion of expired keys that a script has kept from starting. Guarded by expiryScan.
+	expiryLockFreed <-chan struct{}
 }
 
 // dueTime is the earliest time, in Unix milliseconds, at which there are expired keys or garbage to delete in the

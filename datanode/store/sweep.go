@@ -30,6 +30,7 @@ type sweeper struct {
 	wake signal
 	mu   sync.Mutex // Serializes passes.
 	due  dueTime    // The earliest time at which any namespace has something to delete.
+	txs  sync.Pool  // Of *Tx, for writers that delete expired keys.
 }
 
 func (w *sweeper) trigger() { w.wake.notify() }
@@ -197,20 +198,25 @@ type SweptKey struct {
 var errScript = errors.New("a script holds the locks")
 
 // sweepTx runs f in a write transaction and commits it. Role changes wait for the transaction, so the rows that f has
-// read are still current at the commit. done, if not nil, is called after a successful commit, while the locks are
-// still held.
-func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) error {
+// read are still current at the commit.
+func (s *Store) sweepTx(tx *Tx, ks *keyspace, f func()) error {
 	in := s.Enter()
 	if in == nil {
 		return ErrClosed
 	}
 	defer in.Leave()
-	if !ks.ns.Begin(tx, TxOptions{Write: true, Hashes: hashes, Frees: true}) {
+	return ks.ns.runSweep(tx, TxOptions{}, f, nil)
+}
+
+// runSweep is sweepTx for a caller that has called Store.Enter. done, if not nil, is called after a successful commit,
+// while the locks are still held.
+func (n *Namespace) runSweep(tx *Tx, o TxOptions, f, done func()) error {
+	if o.Write, o.Frees = true, true; !n.Begin(tx, o) {
 		return errScript
 	}
 	defer tx.End()
 	// Write even if an import from another server forbids other writes. That is safe: either no key refers to the
-	// deleted rows, or sweepKeyspace has checked that no import is running.
+	// deleted rows, or the caller has checked that no import is running.
 	tx.isImport = true
 	f()
 	err := tx.deleteRangesInSteps()
@@ -225,10 +231,10 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) e
 
 // sweepDropped deletes the rows of a keyspace that FLUSHDB has left behind.
 func (s *Store) sweepDropped(tx *Tx, ks *keyspace) error {
-	return s.sweepTx(tx, ks, nil, func() {
+	return s.sweepTx(tx, ks, func() {
 		tx.ranges = append(tx.ranges, span{ks.prefix, prefixEnd(ks.prefix)})
 		tx.remove(systemRow(sysDropped, ks.ns.id, ks.number))
-	}, nil)
+	})
 }
 
 // sweepGarbage deletes the leftover rows of a batch of large values. Each such value is listed in a garbage marker, a
@@ -241,7 +247,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	n := len(lower)
 	from := ks.garbageCursor.take()
 	rest := []byte(rowsEnd) // The name of the first marker that this pass leaves in place. The next pass starts there.
-	defer func() { ks.garbageCursor.lower(from) }()
+	defer func() { ks.garbageCursor.putBack(from) }()
 	for k, v := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		_, w := binary.Uvarint(v)
 		if w <= 0 || len(k) != n+8 {
@@ -264,7 +270,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 			}
 			continue
 		}
-		if err := s.sweepTx(tx, ks, nil, func() { s.sweepCollection(tx, ks, d.row, d.key) }, nil); err != nil {
+		if err := s.sweepTx(tx, ks, func() { s.sweepCollection(tx, ks, d.row, d.key) }); err != nil {
 			return done, err
 		}
 		done++
@@ -298,101 +304,6 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	}
 	tx.remove(row)
 	tx.delta(ks).Garbage--
-}
-
-// sweepExpired deletes a batch of expired keys and hash fields, and returns when the next expiry is due. It reads the
-// expiry index without locks, and then checks each key again under its lock.
-func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
-	if !ks.expiryScan.TryLock() { // Waiting for this namespace's eviction would delay the sweep of all others.
-		return 0, now + 1, nil
-	}
-	defer ks.expiryScan.Unlock()
-	from := ks.expiryCursor.take()
-	defer func() { ks.expiryCursor.lower(from) }() // The cursor must be restored after a failure too.
-	list, next, rest := s.dueRows(ks, from, now)
-	db, ok := ks.database()
-	if len(list) == 0 {
-		from = rest
-		return 0, next, nil
-	}
-	if !ok { // No database maps to the keyspace: a SWAPDB is half applied, or FLUSHDB has emptied the database.
-		return 0, now, nil
-	}
-	hashes := make([]uint64, len(list))
-	for i, r := range list {
-		hashes[i] = HashKey(db.i, r.key)
-	}
-	s.preloadDue(db, list)
-	swept := Swept{Namespace: ks.ns.id, Database: db.i, Store: s}
-	err = s.sweepTx(tx, ks, hashes, func() {
-		if tx.DB(db.i).ks != ks {
-			next, rest = now, from // FLUSHDB or SWAPDB has remapped the database in the meantime.
-			return
-		}
-		stays := func(r *dueRow) { // stays makes the next pass start early enough to find r again.
-			if name := r.name(); bytes.Compare(name, rest) < 0 {
-				rest = name
-			}
-		}
-		for _, r := range list {
-			if r.ms > tx.now { // The clock was set back.
-				next = min(next, r.ms)
-				stays(&r)
-				continue
-			}
-			p := tx.peek(db, r.key) // Read only the metadata, because a whole batch of values might not fit into memory.
-			if !p.exists || earliest(p.old.ExpireMS, p.old.NextMS) != r.ms {
-				continue
-			}
-			fields := p.old.ExpireMS == 0 || p.old.ExpireMS > tx.now
-			if !fields || p.loaded && p.expired(tx.now) {
-				tx.Delete(db, r.key)
-			} else if !s.opts.DropFields(tx, db, r.key) {
-				next = now
-				stays(&r)
-			}
-			p = tx.peek(db, r.key)
-			p.quiet = true // WATCH detects an expiry by itself, so this write must not count as a change.
-			swept.Keys = append(swept.Keys, SweptKey{Key: r.key, Fields: fields, Gone: !p.exists})
-		}
-	}, func() { s.notifySwept(tx, ks, &swept) })
-	if err == nil {
-		from = rest
-	}
-	return len(swept.Keys), next, err
-}
-
-// preloadDue reads the keys that are about to be deleted, so that their locks aren't held during one disk read after another.
-func (s *Store) preloadDue(db DB, list []dueRow) {
-	if !db.ks.ns.WantsPreload() {
-		return
-	}
-	in := s.Enter()
-	if in == nil {
-		return
-	}
-	defer in.Leave()
-	p := Preload{ns: db.ks.ns, sweeper: true}
-	for i := range list {
-		p.Key(db.i, list[i].key, true)
-	}
-	p.Wait()
-}
-
-// notifySwept passes the deleted keys to Options.Swept. If the call is slow, it shrinks the keyspace's next batch, and
-// otherwise it lets the batch size grow back.
-func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
-	if s.opts.Swept == nil || len(swept.Keys) == 0 {
-		return
-	}
-	began := time.Now()
-	swept.Index = tx.index
-	s.opts.Swept(*swept)
-	if took := time.Since(began); took > sweepNotifyBudget {
-		ks.sweepBatch = max(1, int(int64(len(swept.Keys))*int64(sweepNotifyBudget)/int64(took)))
-	} else if ks.sweepBatch *= 2; ks.sweepBatch >= sweepKeys {
-		ks.sweepBatch = 0
-	}
 }
 
 // database returns the database that is currently mapped to the keyspace, or false if there is none.

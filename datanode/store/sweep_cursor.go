@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"math"
 	"sync"
+	"sync/atomic"
 )
 
 // sweepCursor remembers where the background deletion resumes its scan of a keyspace's expiry index, or of its list of
@@ -14,6 +15,8 @@ import (
 type sweepCursor struct {
 	mu   sync.Mutex
 	name string
+	// first is the number with which the position begins, such as a time. Unlike name, it stays in place during a pass.
+	first atomic.Int64
 }
 
 // rowsEnd sorts after every row name, because names begin with a big-endian time or version whose first byte never
@@ -27,11 +30,26 @@ func (e *sweepCursor) lower(name []byte) {
 	defer e.mu.Unlock()
 	if string(name) < e.name {
 		e.name = string(name[:min(len(name), nameMax)])
+		e.first.Store(min(e.first.Load(), leadingNumber(e.name)))
 	}
 }
 
+// putBack ends a pass. name is the position at which it has stopped.
+func (e *sweepCursor) putBack(name []byte) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.name = min(e.name, string(name[:min(len(name), nameMax)]))
+	e.first.Store(leadingNumber(e.name))
+}
+
+func leadingNumber(name string) int64 {
+	var b [8]byte
+	copy(b[:], name)
+	return int64(min(binary.BigEndian.Uint64(b[:]), math.MaxInt64))
+}
+
 // take returns the name at which a pass must start, and moves the cursor to the end. Rows that are written during the
-// pass lower the cursor again. After the pass, the caller must call lower with the name at which it stopped.
+// pass lower the cursor again. After the pass, the caller must call putBack.
 func (e *sweepCursor) take() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -118,7 +118,7 @@ type Tx struct {
 	changes   txChanges
 	access    txAccess
 	functions txFunctions
-	expired   struct{ keys, fields int } // Expired keys and hash fields that the transaction removes or replaces.
+	expired   txExpiry
 	entry     txEntry
 	queue     commitRequest
 }
@@ -169,7 +169,8 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
 	tx.now = tx.clock
 	tx.dependsOn = 0
-	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.expired.fields, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0, 0
+	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0
+	tx.expired = txExpiry{batches: n.expiry.batches.Load()}
 	return true
 }
 
@@ -510,9 +511,7 @@ func (tx *Tx) Commit(d Durability) error {
 		tx.reportToTracker(t)
 	}
 	tx.recordReplicatedWrite()
-	if tx.expired.keys+tx.expired.fields > 0 && tx.store.opts.Expired != nil {
-		tx.store.opts.Expired(tx.ns.id, tx.expired.keys, tx.expired.fields)
-	}
+	tx.noteExpiries()
 	return tx.Await(d)
 }
 

@@ -133,6 +133,7 @@ func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	if after != 0 {
 		tx.key = appendExpiryRow(tx.key[:0], ks.prefix, after, key)
 		tx.write(tx.key, nil)
+		tx.expired.added++
 	}
 }
 

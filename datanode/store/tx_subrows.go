@@ -94,7 +94,9 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	}
 	var p *txRow
 	if s.counted(name) {
-		p = tx.toggleCounted(k, true)
+		if p = tx.toggleCounted(k, true); s == SubTime {
+			tx.expired.added++
+		}
 	} else {
 		p = tx.write(k, value)
 	}

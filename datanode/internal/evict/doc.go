@@ -15,7 +15,7 @@
 // Candidates pass by in a circle, as in CLOCK. Neighbouring keys tend to be equally hot, so the victim can't be the
 // coldest of a few neighbours. Instead, a sample of the table gives the rank below which the coldest quarter of all keys
 // lies (an eighth for LFU), and every candidate below that threshold is a victim (select.go). In a cache of few keys, all
-// keys are compared, and the order is exact.
+// keys are compared, and the order is exact. Otherwise no order takes one of the most recently used keys.
 //
 // For LFU, the record of an evicted key stays until its slot is needed, so a key that returns continues its count.
 // Counts are halved whenever the cache has replaced its keys a few times, as in TinyLFU (Einziger, Friedman and Manes,

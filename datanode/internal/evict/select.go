@@ -11,7 +11,8 @@ const (
 	// Victims come from the coldest 1/coldShare of the keys, so each victim costs about coldShare candidates. Under LFU,
 	// that share fills with keys that were used once, so it must be smaller.
 	coldShare, coldShareLFU = 4, 8
-	// Under LFU, the most recently used 1/newShare of the keys are no victims, so that a new key can collect hits.
+	// The most recently used 1/newShare of the keys are no victims. Under LFU, a new key can then collect hits. Under any
+	// order, a key such as a lock isn't evicted right after it was written, only to gain spare room.
 	newShare = 32
 	// Counters are halved whenever the number of evictions reaches ageingTurns times the number of keys.
 	ageingTurns = 4
@@ -71,6 +72,9 @@ type selection struct {
 	passKeys, passBytes int64 // The keys that the cursor has yielded in this pass, and the length of their names.
 	fruitless           int64 // Candidates since the last victim.
 	evictions           int64 // Evictions in this ageing period.
+	// For the order TTL: Spares protects the keys with this stamp or a later one, up to sparesLeft times.
+	newFrom    uint64
+	sparesLeft int
 }
 
 // search is the state of one call of Select.
@@ -94,12 +98,7 @@ func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
 	}
 	s := search{ranking: t.ranking(), tab: t.table.Load(), out: v, want: want, newFrom: math.MaxUint64, threshold: math.MaxUint64}
 	if t.policy.Order == TTL {
-		c.Rewind()
-		c.Next(func(k Key) bool {
-			_, r := s.tab.find(k.Hash)
-			v.add(k, r, 0)
-			return len(v.List) < want
-		})
+		t.selectByExpiry(&s, c, keys)
 		return
 	}
 	s.exact, s.ignore = keys <= ExactKeys, t.policy.Order == Random
@@ -125,6 +124,48 @@ func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
 	}
 }
 
+// selectByExpiry takes the first keys of the cursor. If Spares has left none in the last call, it spares none.
+func (t *Tracker) selectByExpiry(s *search, c Cursor, keys int64) {
+	if t.sparesLeft = 0; keys > ExactKeys && t.fruitless == 0 {
+		s.protectNewest(keys)
+		t.newFrom, t.sparesLeft = s.newFrom, candidatesMax
+	}
+	c.Rewind()
+	c.Next(func(k Key) bool {
+		_, r := s.tab.find(k.Hash)
+		s.out.add(k, r, 0)
+		return len(s.out.List) < s.want
+	})
+	if t.fruitless = 0; len(s.out.List) == 0 {
+		t.fruitless = 1
+	}
+}
+
+// Spares reports whether a key was used so recently that the cursor for the order TTL must leave it out. Only Cursor.Next
+// may call it.
+func (t *Tracker) Spares(hash uint64) bool {
+	if _, r := t.table.Load().find(hash); t.sparesLeft == 0 || r.state() != candidate || r.stamp() < t.newFrom {
+		return false
+	}
+	t.sparesLeft--
+	return true
+}
+
+// protectNewest sets newFrom from a sample of the records.
+func (s *search) protectNewest(keys int64) {
+	var buf [sampleSize + ways]uint64
+	stamps, recorded := s.tab.sample(buf[:0]), s.tab.candidates.Load()
+	n := int64(len(stamps))
+	if min(n, keys) < newShare || recorded <= 0 {
+		return
+	}
+	for i, r := range stamps {
+		stamps[i] = record(r).stamp()
+	}
+	slices.Sort(stamps)
+	s.newFrom = stamps[n-max(1, n*min(keys, recorded)/recorded/newShare)]
+}
+
 // setThreshold estimates the rank up to which the coldest keys go. It counts from the hot end, because the table may
 // also have records of keys that vanished without notice, for example by FLUSHDB. These records soon are the coldest.
 func (s *search) setThreshold(keys int64) {
@@ -136,6 +177,9 @@ func (s *search) setThreshold(keys int64) {
 	default:
 		cold = max(cold, keys/coldShare)
 	}
+	if s.byHits || s.ignore && !s.exact {
+		s.protectNewest(keys)
+	}
 	if s.ignore {
 		recorded = 0
 	}
@@ -146,21 +190,13 @@ func (s *search) setThreshold(keys int64) {
 		}
 		return
 	}
-	var buf [2][sampleSize + ways]uint64
-	records := s.tab.sample(buf[0][:0])
-	n := int64(len(records))
+	var buf [sampleSize + ways]uint64
+	ranks := s.tab.sample(buf[:0])
+	n := int64(len(ranks))
 	if n == 0 || recorded <= 0 {
 		return
 	}
-	ranks := buf[1][:n]
-	if s.byHits && min(n, keys) >= newShare {
-		for i, r := range records {
-			ranks[i] = record(r).stamp()
-		}
-		slices.Sort(ranks)
-		s.newFrom = ranks[n-max(1, n*min(keys, recorded)/recorded/newShare)]
-	}
-	for i, r := range records {
+	for i, r := range ranks {
 		ranks[i] = s.rankOf(record(r))
 	}
 	slices.Sort(ranks)
@@ -184,10 +220,10 @@ func (t *table) sample(records []uint64) []uint64 {
 
 func (s *search) rankOf(r record) uint64 {
 	switch {
+	case r.state() == candidate && r.stamp() >= s.newFrom:
+		return 1<<stateShift | r.stamp()
 	case s.ignore || r.state() != candidate:
 		return rand.Uint64N(unrecordedRanks)
-	case r.stamp() >= s.newFrom:
-		return 1<<stateShift | r.stamp()
 	}
 	return s.rank(r)
 }

@@ -1,0 +1,62 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// Expired keys count towards the quota until they are deleted. A write that may have been refused because of them takes
+// the path of eviction_wait.go, also in a namespace without a policy: it leaves its batch, deletes expired keys, and is
+// tried again. It reserves no quota for that, so each attempt passes the ordinary check. It is refused once it has found
+// that it doesn't fit although no expired key is left.
+
+// wantExpiry makes the session delete expired keys before it tries its command again, and reports whether that may help.
+func (sc *scratch) wantExpiry(s *Session, need usage) bool {
+	if s.room.refusal != noRefusal || !sc.tx.CountedExpired() || sc.exceedsCache(s, need) != noRefusal {
+		return false
+	}
+	s.room.reserved.release()
+	s.room = roomState{active: true, wanted: true, expiry: true, need: need, declined: s.room.declined}
+	return true
+}
+
+// expireFor deletes expired keys until the session's next command fits. It returns store.ErrNoVictim if they are too few.
+func (e *Executor) expireFor(ctx context.Context, s *Session, progress *atomic.Int64) error {
+	for ctx.Err() == nil {
+		fits, more, err := e.expireStep(s, progress)
+		switch {
+		case fits:
+			return nil
+		case errors.Is(err, store.ErrLocked):
+			awaitSignal(ctx, nil, releaseWait)
+		case err != nil:
+			return err
+		case !more:
+			return store.ErrNoVictim
+		}
+	}
+	return ctx.Err()
+}
+
+// expireStep deletes one batch of expired keys. more reports whether any may be left.
+func (e *Executor) expireStep(s *Session, progress *atomic.Int64) (fits, more bool, err error) {
+	st := s.ns.state
+	handle, err := e.node.Acquire(st.id)
+	if err != nil {
+		return false, false, errNotEvicting
+	}
+	defer handle.Release()
+	if !handle.Primary() {
+		return false, false, errNotEvicting
+	}
+	data := handle.Store().Namespace(st.id)
+	freed, more, err := data.DeleteExpired(nil)
+	if freed.Keys > 0 || freed.Bytes > 0 {
+		progress.Add(1)
+	}
+	total := st.reserved().plus(s.room.need) // Before the counters, as in rules.reserve.
+	return !s.ns.rules.lacks(data.Counters(), s.room.need, total), more, err
+}

@@ -1,0 +1,119 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
+	"github.com/tidwall/redcon"
+)
+
+// unswept is a node whose store's clock can be advanced without waking the sweeper.
+type unswept struct {
+	*commandtest.Bench
+	s     *command.Session
+	ahead atomic.Int64
+}
+
+// runUnswept runs f in a bubble, where the sweeper's ticker fires only if f sleeps.
+func runUnswept(t *testing.T, name string, f func(t *testing.T, n *unswept)) {
+	t.Run(name, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
+			n := new(unswept)
+			n.Bench = commandtest.NewClocked(t, func() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) })
+			n.s = n.Session(t, commandtest.AWriteSecret)
+			bubbletest.Wait()
+			f(t, n)
+		})
+	})
+}
+
+func (n *unswept) advance(d time.Duration) { n.ahead.Add(int64(d)) }
+func (n *unswept) keys() int64             { return n.Node.Data.Usage(commandtest.AID).Keys }
+
+// writeForms are the ways to send a SET. Each returns the replies, which end with that of the SET.
+var writeForms = map[string]func(t *testing.T, n *unswept, set string) string{
+	"command": func(t *testing.T, n *unswept, set string) string { return n.Do(t, n.s, line(set)...) },
+	"multi": func(t *testing.T, n *unswept, set string) string {
+		return n.Pipeline(t, n.s, line("MULTI"), line(set), line("EXEC"))
+	},
+	"script": func(t *testing.T, n *unswept, set string) string {
+		return n.Pipeline(t, n.s, line("PING"), line("EVAL return(redis.call(unpack(ARGV))) 0 "+set))
+	},
+	"shared batch": func(t *testing.T, n *unswept, set string) string {
+		j := n.Executor.NewJoint()
+		if n.s.Out.Reset(1 << 20); !j.Begin() || !added(j, n.s, pipelineOf(set)) {
+			t.Fatal("the command doesn't join the batch")
+		}
+		var rest []redcon.Command
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { rest = r.Rests[0] })
+		j.End()
+		if err := n.Executor.Execute(t.Context(), n.s, rest, func() error { return nil }); err != nil {
+			t.Fatal(err)
+		}
+		return string(n.s.Out.Bytes())
+	},
+	"forwarded": func(_ *testing.T, n *unswept, set string) string {
+		from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2}
+		return string(command.NewForwarder(n.Executor).Execute(from, pipelineOf(set)[0].Args).RESP)
+	},
+}
+
+// A write at the limit deletes expired keys before it is refused, and before a live key is evicted.
+func TestExpiredKeysMakeRoom(t *testing.T) {
+	value := strings.Repeat("v", 100)
+	for form, write := range writeForms {
+		for _, policy := range []string{"noeviction", "allkeys-lru"} {
+			for _, limit := range []string{"keys", "bytes"} {
+				runUnswept(t, fmt.Sprint(form, "/", policy, "/", limit), func(t *testing.T, n *unswept) {
+					settle(t, n.Bench, asCache(t, policy, 1<<30, 0))
+					setMany(t, n.Bench, n.s, "live", 0, 10, value)
+					expect(t, n.Bench, n.s, "SELECT 1", "+OK")
+					setMany(t, n.Bench, n.s, "old", 0, 600, value, "PX", "100")
+					expect(t, n.Bench, n.s, "SELECT 0", "+OK")
+					set, used := "SET new v", n.Node.Data.Usage(commandtest.AID)
+					if settle(t, n.Bench, asCache(t, policy, uint64(used.Keys), 0)); limit == "bytes" {
+						set += strings.Repeat(value, 600) // This needs several batches.
+						settle(t, n.Bench, asCache(t, policy, 0, uint64(used.Bytes)))
+					}
+					n.advance(100 * time.Millisecond)
+					if got := write(t, n, set); !strings.HasSuffix(got, "+OK\r\n") {
+						t.Errorf("got %q", got)
+					}
+					expect(t, n.Bench, n.s, "DBSIZE", ":11")
+				})
+			}
+		}
+	}
+}
+
+func TestExpiredKeysAtTheLimit(t *testing.T) {
+	runUnswept(t, "too few", func(t *testing.T, n *unswept) {
+		bound(t, n.Bench, &atollpb.Limits{Keys: hard(3)})
+		expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "SET c 1 PX 10", "+OK", "SET d 1", "-LIMIT keys")
+		n.advance(time.Second)
+		expect(t, n.Bench, n.s, "MSET d 1 e 1", "-LIMIT keys", "DBSIZE", ":2", "SET d 1 PX 10", "+OK")
+		n.advance(time.Second)
+		expect(t, n.Bench, n.s, "EVAL redis.call('incr','a');redis.call('mset','e',1,'f',1) 0", "-LIMIT keys", "GET a", "$1\r\n1", "DBSIZE", ":2")
+	})
+	runUnswept(t, "hash fields", func(t *testing.T, n *unswept) {
+		value := strings.Repeat("v", 6000)
+		bound(t, n.Bench, &atollpb.Limits{Bytes: hard(10_000)})
+		expect(t, n.Bench, n.s, "HSET h old "+value+" live 1", ":2", "HPEXPIRE h 10 FIELDS 1 old", "*1", "SET k "+value, "-LIMIT bytes")
+		n.advance(time.Second)
+		expect(t, n.Bench, n.s, "SET k "+value, "+OK", "HLEN h", ":1")
+	})
+	runUnswept(t, "unflush", func(t *testing.T, n *unswept) {
+		bound(t, n.Bench, &atollpb.Limits{Keys: hard(2)})
+		expect(t, n.Bench, n.s, "MSET a 1 b 1", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "SET c 1 PX 10", "+OK", "UNFLUSH", "-LIMIT keys")
+		n.advance(time.Second)
+		n.Do(t, n.s, "UNFLUSH")
+		expect(t, n.Bench, n.s, "SELECT 0", "+OK", "EXISTS a b", ":2")
+	})
+}
