@@ -20,8 +20,8 @@ import (
 //
 //   - The primary executes everything.
 //   - A replica executes reads without keys, and reads with keys after READONLY. It forwards nothing.
-//   - A node of another group executes only commands about the connection and the topology. Redis Cluster has no such
-//     nodes, so its MOVED for a command without keys, which names slot 0, is an extension.
+//   - A node of another group executes only commands about the connection, the topology, channels and cached scripts.
+//     Redis Cluster has no such nodes, so its MOVED for a command without keys, which names slot 0, is an extension.
 //
 // One shard could serve keys of any slots together. CROSSSLOT is enforced anyway, so that an application that works
 // here also works with several shards.
@@ -68,6 +68,7 @@ func (c *candidate) route() string {
 	case !ok:
 		return string(errCrossSlot)
 	case c.runsHere(slot):
+		s.noteClusterSubscriber(c.cmd)
 		return ""
 	case slot == noSlot && c.cmd.Flags&family.FlagWrite != 0 && !s.outsideShard(c.handle):
 		return string(errReadOnly)
@@ -120,7 +121,7 @@ func (c *candidate) runsHere(slot int) bool {
 	flags := c.cmd.Flags
 	switch {
 	case c.session.outsideShard(c.handle):
-		return c.cmd.needsNoShard()
+		return c.cmd.needsNoShard() || c.cmd.usesClusterChannels() && c.session.channelsSpanGroups()
 	case c.primary:
 		return true
 	case flags&(family.FlagWrite|family.FlagWatch) != 0, c.cmd.Blocks(c.args), flags&family.FlagScript != 0 && c.scriptWrites():
@@ -130,11 +131,12 @@ func (c *candidate) runsHere(slot int) bool {
 }
 
 // needsNoShard reports whether a node outside the namespace's owner can answer the command. These are the commands
-// that a cluster client sends to a seed node before it knows the shard, and those that end a connection's state.
+// that a cluster client sends to a seed node before it knows the shard, those that it sends to all nodes that it knows,
+// and those that end a connection's state.
 func (c *command) needsNoShard() bool {
 	container, _, _ := strings.Cut(c.full, "|")
 	switch container {
-	case "acl", "command", "config", "info", "namespace", "role", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
+	case "acl", "command", "config", "info", "namespace", "pubsub", "role", "script", "time", "unwatch", "unsubscribe", "punsubscribe", "sunsubscribe":
 		return true
 	}
 	return c.Group == "connection" || c.Group == "cluster" || c.Group == "sentinel"

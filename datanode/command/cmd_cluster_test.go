@@ -213,7 +213,10 @@ func TestClusterModeOutsideShard(t *testing.T) {
 	c := clusterNode(t, nodeA, 2)
 	converse(t, c, otherPrimary, [][2]string{
 		{"READONLY", "OK"}, {"GET a", movedA}, {"SPUBLISH a m", movedA}, {"MGET a b", crossSlot}, {"PING", "PONG"},
-		{"DBSIZE", "(error) MOVED 0 " + nodeA}, {"SUBSCRIBE news", "(error) MOVED 0 " + nodeA}, {"SCRIPT LOAD return(1)", "(error) MOVED 0 " + nodeA},
+		{"DBSIZE", "(error) MOVED 0 " + nodeA}, {"SSUBSCRIBE a", movedA}, {"FUNCTION LIST", "(error) MOVED 0 " + nodeA},
+		// Redisson probes a seed node with the first two, and Lettuce sends SCRIPT to every node that it knows.
+		{"PUBSUB NUMPAT", "(integer) 0"}, {"PUBSUB SHARDNUMSUB 0", "array of 2\n  \"0\"\n  (integer) 0"},
+		{"SCRIPT LOAD return(1)", `"930269f31393d0be681588b6ab08dccee7d6bb67"`}, {"SCRIPT FLUSH", "OK"},
 		{"ROLE", "array of 5\n  \"slave\"\n  \"10.0.2.1\"\n  (integer) 6379\n  \"connect\"\n  (integer) -1"},
 	})
 	for _, info := range answer(t, c, "COMMAND").List {

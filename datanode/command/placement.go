@@ -75,7 +75,7 @@ func (e *Executor) applyPlacement(s *Session, v *tenant.View, ns *tenant.Namespa
 	if !entered && movedSince(&p.admission, ns) {
 		s.writes = sessionWrites{}
 		p.watchLost = p.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0
-		subscribes := s.Subscribed() && !s.Peer.Sentinel
+		subscribes := s.subscribesAtOwner(ns)
 		s.conn.closing = s.conn.closing || s.boundToNode(ns.ClusterMode) || subscribes && !e.leavesFor(s, v, &s.auth.grant)
 		s.handoff.mustRelocate.Store(subscribes)
 	}
@@ -293,6 +293,7 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 	ns := v.Namespace(st.id)
 	e.prepareArrival(st, ns)
 	e.expireRetained(st, v)
+	e.endClusterSubscriptions(st, ns)
 	if ns == nil || ns.Placement.GetPlacedBy() == 0 || st.count() == 0 && st.blocked.total.Load() == 0 {
 		return
 	}
@@ -313,13 +314,13 @@ func (e *Executor) followMove(v *tenant.View, st *namespaceState) {
 		s.info.mu.Unlock()
 		switch w := s.block.waiter.Load(); {
 		case !moved:
-		case s.boundToNode(ns.ClusterMode), s.Subscribed() && !s.Peer.Sentinel && (ns.ClusterMode || !s.handoff.allowed):
+		case s.boundToNode(ns.ClusterMode), s.subscribesAtOwner(ns) && (ns.ClusterMode || !s.handoff.allowed):
 			e.log.Debug("session ended: its namespace has moved", "session", s.ID)
 			e.stats.handoffs.closed.Add(1)
 			s.Close()
 		case w != nil:
 			w.end(errMoved, false)
-		case s.Subscribed() && !s.Peer.Sentinel:
+		case s.subscribesAtOwner(ns):
 			s.handoff.mustRelocate.Store(true)
 			s.push.notify()
 		}

@@ -31,17 +31,18 @@ type Session struct {
 	activity activity
 
 	// The state of individual features.
-	multi         transaction
-	block         blockState
-	script        scriptState
-	room          roomState
-	push          pushState
-	pubsub        pubsubState
-	tracking      trackingState
-	replconf      replconfOptions
-	replicaReads  bool        // In cluster mode, the client has sent READONLY.
-	askedSentinel atomic.Bool // The client has asked the Sentinel interface for the primary.
-	noTouch       atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.
+	multi             transaction
+	block             blockState
+	script            scriptState
+	room              roomState
+	push              pushState
+	pubsub            pubsubState
+	tracking          trackingState
+	replconf          replconfOptions
+	replicaReads      bool        // In cluster mode, the client has sent READONLY.
+	clusterSubscriber atomic.Bool // The client has subscribed in cluster mode (cmd_cluster_pubsub.go).
+	askedSentinel     atomic.Bool // The client has asked the Sentinel interface for the primary.
+	noTouch           atomic.Bool // CLIENT NO-TOUCH is on: no command but TOUCH counts as an access for eviction.
 
 	// Replication.
 	writes      sessionWrites

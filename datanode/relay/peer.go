@@ -12,12 +12,18 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// peer is the send queue and stream to another node of the group.
-type peer struct {
-	relay       *Relay
+// destination is another node.
+type destination struct {
 	id, address string
-	stop        context.CancelFunc
-	ready       chan struct{} // Signalled while the queue is not empty.
+	group       uint32
+}
+
+// peer is the send queue and stream to another node.
+type peer struct {
+	destination
+	relay *Relay
+	stop  context.CancelFunc
+	ready chan struct{} // Signalled while the queue is not empty.
 
 	mu      sync.Mutex
 	waiting []published

@@ -66,11 +66,13 @@ type Config struct {
 }
 
 // Relay forwards the messages that are published on this node to every other node of the group, in order and on one
-// stream per node. It forwards all messages, because only the receiver knows its subscribers. Messages from other nodes
+// stream per node. In cluster mode they go to other groups too (other_groups.go). It forwards all messages, because only the receiver knows its subscribers. Messages from other nodes
 // are never forwarded again, so there are no loops.
 type Relay struct {
 	cfg   Config
 	peers atomic.Pointer[[]*peer] // Nil if the group has no other nodes.
+	// outsiders are the nodes of the other groups. It is nil if there are none, or if they may run an earlier release.
+	outsiders atomic.Pointer[[]*peer]
 
 	sent, received, dropped atomic.Uint64 // Numbers of messages.
 	nextWarning             atomic.Int64  // The earliest time of the next warning about drops, in Unix nanoseconds.
@@ -79,8 +81,9 @@ type Relay struct {
 // New returns a Relay; Run starts it.
 func New(c Config) *Relay { return &Relay{cfg: c} }
 
-// Publish queues a copy of m for the other nodes of the group. It never blocks.
+// Publish queues a copy of m for the other nodes that may have subscribers. It never blocks.
 func (r *Relay) Publish(m *Message) {
+	r.publishOutside(m)
 	peers := r.peers.Load()
 	if peers == nil {
 		return
@@ -101,11 +104,11 @@ func (r *Relay) drop(peer string, n int, err error) {
 	r.dropped.Add(uint64(n))
 	now, next := time.Now(), r.nextWarning.Load()
 	if now.UnixNano() >= next && r.nextWarning.CompareAndSwap(next, now.Add(warnEvery).UnixNano()) {
-		r.cfg.Log.Warn("dropped published messages for another node of the group", "node_id", peer, "dropped", r.dropped.Load(), "err", err)
+		r.cfg.Log.Warn("dropped published messages for another node", "node_id", peer, "dropped", r.dropped.Load(), "err", err)
 	}
 }
 
-// Run keeps a stream to each other node of the group that the newest view names, until ctx ends.
+// Run keeps a stream to each other node that the newest view names, until ctx ends.
 func (r *Relay) Run(ctx context.Context) error {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -115,51 +118,77 @@ func (r *Relay) Run(ctx context.Context) error {
 	return nil
 }
 
-// updatePeers starts and stops peers to match the group's members in v.
+// updatePeers starts and stops peers to match the nodes in v. A node that isn't in its group has no peers.
 func (r *Relay) updatePeers(ctx context.Context, v *tenant.View, all *sync.WaitGroup) {
-	var was, now []*peer
-	if list := r.peers.Load(); list != nil {
-		was = *list
-	}
-	for _, id := range r.membersOf(v) {
-		address := v.Node(id).GetClusterAddr()
-		if id == r.cfg.NodeID || address == "" {
-			continue
+	unused := make(map[destination]*peer)
+	for _, list := range []*[]*peer{r.peers.Load(), r.outsiders.Load()} {
+		if list != nil {
+			for _, p := range *list {
+				unused[p.destination] = p
+			}
 		}
-		at := slices.IndexFunc(was, func(p *peer) bool { return p.id == id && p.address == address })
-		if at >= 0 {
-			now = append(now, was[at])
-			continue
-		}
-		ctx, stop := context.WithCancel(ctx)
-		p := &peer{relay: r, id: id, address: address, stop: stop, ready: make(chan struct{}, 1)}
-		all.Go(func() { p.run(ctx) })
-		now = append(now, p)
 	}
-	if len(now) > 0 && slices.Contains(r.membersOf(v), r.cfg.NodeID) {
-		r.peers.Store(&now)
-	} else {
-		r.peers.Store(nil)
-		was, now = append(was, now...), nil
-	}
-	for _, p := range was {
-		if !slices.Contains(now, p) {
-			p.stop()
+	var members, outsiders []*peer
+	for _, to := range r.destinations(v) {
+		p := unused[to]
+		if delete(unused, to); p == nil {
+			ctx, stop := context.WithCancel(ctx)
+			p = &peer{relay: r, destination: to, stop: stop, ready: make(chan struct{}, 1)}
+			all.Go(func() { p.run(ctx) })
 		}
+		if to.group == r.groupID() {
+			members = append(members, p)
+		} else {
+			outsiders = append(outsiders, p)
+		}
+	}
+	r.peers.Store(nilIfEmpty(members))
+	r.outsiders.Store(nilIfEmpty(outsiders))
+	for _, p := range unused {
+		p.stop()
 	}
 }
+
+func nilIfEmpty(list []*peer) *[]*peer {
+	if len(list) == 0 {
+		return nil
+	}
+	return &list
+}
+
+// destinations returns the nodes that this node may send messages to.
+func (r *Relay) destinations(v *tenant.View) (list []destination) {
+	if !slices.Contains(r.membersOf(v), r.cfg.NodeID) {
+		return nil
+	}
+	for g := range v.Groups() {
+		if g.GetId() != r.groupID() && !relaysOutside(v) {
+			continue
+		}
+		for _, id := range nodesOf(g) {
+			if address := v.Node(id).GetClusterAddr(); id != r.cfg.NodeID && address != "" {
+				list = append(list, destination{id, address, g.GetId()})
+			}
+		}
+	}
+	return list
+}
+
+func (r *Relay) groupID() uint32 {
+	if r.cfg.JoinedGroup != nil {
+		return r.cfg.JoinedGroup()
+	}
+	return r.cfg.GroupID
+}
+
+func nodesOf(g *atollpb.Group) []string { return append(slices.Clone(g.GetReplicas()), g.GetPrimary()) }
 
 // membersOf returns the IDs of the group's nodes, or nil if v is nil.
 func (r *Relay) membersOf(v *tenant.View) []string {
 	if v == nil {
 		return nil
 	}
-	id := r.cfg.GroupID
-	if r.cfg.JoinedGroup != nil {
-		id = r.cfg.JoinedGroup()
-	}
-	g := v.Group(id)
-	return append(slices.Clone(g.GetReplicas()), g.GetPrimary())
+	return nodesOf(v.Group(r.groupID()))
 }
 
 // Receive implements Publish of atollpb.ReplicationServer. It delivers another node's messages to this node's
@@ -181,11 +210,15 @@ func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest
 		if err := recipient.Of(req).Check(r.cfg.ClusterID(), r.cfg.NodeID); err != nil {
 			return err
 		}
-		if !slices.Contains(r.membersOf(r.cfg.Views.Current()), req.GetNodeId()) {
+		v := r.cfg.Views.Current()
+		member := slices.Contains(r.membersOf(v), req.GetNodeId())
+		if !member && (!relaysOutside(v) || v.Node(req.GetNodeId()) == nil) {
 			return status.Errorf(codes.PermissionDenied, "node_id: node %s is not a member of this node's group", req.GetNodeId())
 		}
 		for _, m := range req.GetMessages() {
-			late.deliver(m)
+			if member || acceptsFromOutside(v, m) {
+				late.deliver(m)
+			}
 		}
 		r.received.Add(uint64(len(req.GetMessages())))
 	}

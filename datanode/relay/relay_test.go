@@ -128,6 +128,20 @@ func eventually(t *testing.T, what string, yes func() bool) {
 // group starts nodes n1, n2 and so on, as members of one group.
 func group(t *testing.T, size int) []*node {
 	t.Helper()
+	list := startNodes(t, size)
+	for _, n := range list {
+		n.show(3, list...)
+	}
+	run(t, list)
+	for _, n := range list {
+		eventually(t, "the peers", func() bool { return n.peers.Load() != nil })
+	}
+	return list
+}
+
+// startNodes starts the servers of nodes n1, n2 and so on, which have no view yet.
+func startNodes(t *testing.T, size int) []*node {
+	t.Helper()
 	var list []*node
 	for i := range size {
 		views, err := tenant.OpenViews(vfs.NewMem(), "")
@@ -156,6 +170,11 @@ func group(t *testing.T, size int) []*node {
 		})
 		list = append(list, n)
 	}
+	return list
+}
+
+// run runs the nodes' relays until the test ends.
+func run(t *testing.T, list []*node) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
 	t.Cleanup(func() {
@@ -163,11 +182,8 @@ func group(t *testing.T, size int) []*node {
 		running.Wait()
 	})
 	for _, n := range list {
-		n.show(3, list...)
 		running.Go(func() { _ = n.Run(ctx) }) // Always returns nil.
-		eventually(t, "the peers", func() bool { return n.peers.Load() != nil })
 	}
-	return list
 }
 
 // conns returns a function for Config.Conn. Its connections are closed when the test ends.

@@ -1,0 +1,47 @@
+package command
+
+import (
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc"
+)
+
+// Cluster mode: channels.
+//
+// Cluster clients subscribe and publish at any node that they know, and most ignore a MOVED for a subscription. So every
+// node serves the channels of a namespace in cluster mode, and package relay sends its messages to all groups. A
+// subscriber therefore stays where it is when the namespace moves. Shard channels belong to the owner, like keys.
+
+// usesClusterChannels reports whether the command subscribes or publishes to channels that are not shard channels.
+func (c *command) usesClusterChannels() bool {
+	return c.Name == "subscribe" || c.Name == "psubscribe" || c.Name == "publish"
+}
+
+// channelsSpanGroups reports whether all nodes relay messages to other groups.
+func (s *Session) channelsSpanGroups() bool { return s.ns.format >= rpc.FormatClusterPubSub }
+
+// noteClusterSubscriber records that a session in cluster mode is about to subscribe, if cmd does that.
+func (s *Session) noteClusterSubscriber(cmd *command) {
+	if (cmd.Name == "subscribe" || cmd.Name == "psubscribe") && s.channelsSpanGroups() && !s.handoff.balanced {
+		s.clusterSubscriber.Store(true)
+	}
+}
+
+// subscribesAtOwner reports whether the session has subscriptions that only the owner of its namespace ns can serve. Any
+// goroutine may call it.
+func (s *Session) subscribesAtOwner(ns *tenant.Namespace) bool {
+	anywhere := ns.ClusterMode && s.clusterSubscriber.Load() && s.pubsub.counts[toShard].Load() == 0
+	return s.Subscribed() && !s.Peer.Sentinel && !anywhere
+}
+
+// endClusterSubscriptions closes the subscribers outside the owner of a namespace that has left cluster mode, because no
+// more messages will reach them. Those in the owner become ordinary subscribers. ns may be nil.
+func (e *Executor) endClusterSubscriptions(st *namespaceState, ns *tenant.Namespace) {
+	if ns == nil || ns.ClusterMode || st.hub.listeners.Load() == 0 {
+		return
+	}
+	for _, s := range st.sessionsWhere(func(s *Session) bool { return s.clusterSubscriber.Load() && s.Subscribed() }) {
+		if s.clusterSubscriber.Store(false); ns.Owner() != e.groupID() {
+			s.Close()
+		}
+	}
+}

@@ -1,0 +1,69 @@
+package relay
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Messages for other groups.
+//
+// In Redis Cluster every node takes SUBSCRIBE and PUBLISH, and each message is broadcast to all nodes. Clients rely on
+// that: they subscribe at any node that they know, and don't follow a MOVED. So the messages of a namespace in cluster
+// mode go to the nodes of all groups. There are two exceptions:
+//
+//   - Shard messages stay in the owner, as they stay in their shard in Redis.
+//   - Keyspace events may be as many as the writes, and in Redis they don't leave their node. They go to the groups that
+//     own or have owned the namespace, where a client may have subscribed because it was told that they have the keys.
+
+// relaysOutside reports whether all nodes take messages from other groups. v may be nil.
+func relaysOutside(v *tenant.View) bool { return v != nil && v.Format() >= rpc.FormatClusterPubSub }
+
+// inClusterMode returns a namespace if it is in cluster mode, and otherwise nil.
+func inClusterMode(v *tenant.View, id uint64) *tenant.Namespace {
+	if ns := v.Namespace(id); ns != nil && ns.ClusterMode {
+		return ns
+	}
+	return nil
+}
+
+// publishOutside queues a copy of m for the nodes of other groups that may have subscribers.
+func (r *Relay) publishOutside(m *Message) {
+	peers := r.outsiders.Load()
+	if peers == nil || m.Shard {
+		return
+	}
+	ns := inClusterMode(r.cfg.Views.Current(), m.Namespace)
+	if ns == nil {
+		return
+	}
+	event := bytes.HasPrefix(m.Channel, []byte("__keyspace@")) || bytes.HasPrefix(m.Channel, []byte("__keyevent@"))
+	var sent published
+	for _, p := range *peers {
+		if event && !hasOwned(p.group, ns) {
+			continue
+		}
+		if sent.m == nil { // It has no log index, and names no primary, because both only have a meaning within a group.
+			sent = published{at: time.Now(), size: m.size(), m: &atollpb.PublishedMessage{
+				NamespaceId: m.Namespace, Channel: bytes.Clone(m.Channel), Payload: bytes.Clone(m.Payload),
+			}}
+		}
+		if !p.add(sent) {
+			r.drop(p.id, 1, nil)
+		}
+	}
+}
+
+// hasOwned reports whether a group is the namespace's owner, or one of the past owners that its placement remembers.
+func hasOwned(group uint32, ns *tenant.Namespace) bool {
+	return group == ns.Owner() || slices.ContainsFunc(ns.Placement.GetPast(), func(p *atollpb.PastOwner) bool { return p.GetGroup() == group })
+}
+
+// acceptsFromOutside reports whether a message from another group's node is delivered.
+func acceptsFromOutside(v *tenant.View, m *atollpb.PublishedMessage) bool {
+	return inClusterMode(v, m.GetNamespaceId()) != nil
+}
