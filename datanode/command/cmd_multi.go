@@ -301,6 +301,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 		return true
 	}
 	e.transact(&s.scratch, part[:], handle, t.watched.Len() > 0 || usesData(part[0].plan))
+	s.scratch.tx.PaceExpiry(nil)
 	return !s.script.needsOwnBatch || s.room.wanted
 }
 

@@ -193,6 +193,23 @@ func TestBloomReservesItsSize(t *testing.T) {
 	}
 }
 
+// A filter that was accepted can be filled, whatever else takes the rest of the quota.
+func TestReservedBloomFillsAtTheLimit(t *testing.T) {
+	m := newMemoryServer(t, datatype.DefaultLimits)
+	b, s := m.bench, m.session
+	bound(t, b, &atollpb.Limits{Bytes: hard(1 << 20)})
+	expect(t, b, s, "BF.RESERVE a 0.01 300000", "+OK", "BF.RESERVE b 0.01 300000", "+OK", "BF.RESERVE c 0.01 300000", "-LIMIT bytes",
+		"BF.RESERVE small 0.01 2", "+OK")
+	bound(t, b, &atollpb.Limits{Bytes: hard(uint64(m.store().Usage(commandtest.AID).Bytes))})
+	bloomCount(t, m, "BF.MADD", "a", 0, 5000)
+	expect(t, b, s, "BF.ADD a x", ":1", "BF.INSERT a ITEMS y", "*1\r\n:1", "BF.LOADCHUNK b 10001 "+strings.Repeat("x", 10_000), "+OK",
+		"MULTI", "+OK", "BF.MADD b x y z", "+QUEUED", "EXEC", "*1\r\n*3", "EVAL return(redis.call('bf.add','b','w')) 0", ":1",
+		"BF.MADD small x y", "*2\r\n:1\r\n:1", "BF.ADD small z", "-LIMIT bytes", "BF.ADD new x", "-LIMIT bytes", "DEL a b small", ":3")
+	if used := m.store().Usage(commandtest.AID); used != (store.Counters{}) {
+		t.Errorf("%+v are left", used)
+	}
+}
+
 // A filter of an earlier format version counts only its stored pieces, also after the upgrade.
 func TestBloomOfEarlierFormatReservesNothing(t *testing.T) {
 	m := newMemoryServer(t, datatype.DefaultLimits)

@@ -92,8 +92,8 @@ type Limits struct {
 	// EvictionBytes is the memory for the access records of all namespaces with an eviction policy; default
 	// evict.DefaultBytes.
 	EvictionBytes int
-	// EvictTimeout is how long a write to a full cache may wait for eviction before it gets OOM; default 3 s, which
-	// TimeoutScale multiplies.
+	// EvictTimeout is how long a write to a full cache may wait while eviction frees nothing, before it gets OOM; default
+	// 3 s, which TimeoutScale multiplies.
 	EvictTimeout time.Duration
 	// ScriptBytes limits the memory of scripts: the Lua values of one script may use a quarter of it; default 256 MiB.
 	// All scripts together are limited by BudgetBytes.

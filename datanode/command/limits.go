@@ -342,7 +342,7 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 		if keys > 0 || bytes > 0 {
 			return r.reserve(sc, st, db, cmd, args, keys, bytes)
 		}
-	case r.counted && cmd.adds():
+	case r.counted && cmd.adds() && (cmd.Prepaid == nil || !cmd.Prepaid(&sc.tx, db, args)):
 		keys, bytes := sc.estimateGrowth(db, cmd, args)
 		return r.reserve(sc, st, db, cmd, args, keys, bytes)
 	}

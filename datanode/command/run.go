@@ -136,6 +136,7 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
 	e.transact(sc, sc.parts[:], handle, data)
+	sc.tx.PaceExpiry(nil)
 	part.session, part.cmds = nil, nil
 	return part.done
 }

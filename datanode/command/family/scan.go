@@ -39,6 +39,9 @@ func randomkeyCommand(c *Ctx, w *dataCall) {
 // scanDefault is the default COUNT of the SCAN commands.
 const scanDefault = 10
 
+// scanExpiredMax is the number of expired keys after which a SCAN returns, unless its COUNT is larger.
+const scanExpiredMax = 1000
+
 // scanKind identifies a scan command.
 type scanKind uint8
 
@@ -176,8 +179,14 @@ func scanCommand(c *Ctx, w *dataCall) {
 // scanKeys examines COUNT keys that follow the key after, and collects those that match. If the last one is too long to
 // store in a cursor, it continues to a shorter one. It returns the last key examined, or nil at the end of the database.
 func (o *scanOptions) scanKeys(c *Ctx, w *dataCall, after []byte) (last []byte) {
-	var seen int64
-	for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: nameAfter(after), Prefix: o.Prefix, Loose: true}) {
+	var seen, expired int64
+	for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: nameAfter(after), Prefix: o.Prefix, Loose: true, Expired: true}) {
+		if w.Tx.Expired(&row) {
+			if expired++; expired >= max(o.count, scanExpiredMax) && len(key) <= cursorNameMax {
+				return append([]byte{}, key...)
+			}
+			continue
+		}
 		match := o.Match(key)
 		if match && o.hasType { // Redis looks the key up to check its type, which counts as a hit.
 			c.Looks.Hits++
