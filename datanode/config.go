@@ -32,6 +32,7 @@ type Config struct {
 	Group       uint32 // The group to join. 0 means the data directory's group, else the invitation's, else group 1.
 	Version     string
 	RESPAddr    string // The host:port that is advertised to clients.
+	RESPTLSAddr string // The host:port that is advertised to clients with TLS, if that isn't RESPAddr.
 	ClusterAddr string // The host:port that is advertised to other nodes.
 	// The listeners for clients: plain TCP, TLS, and a Unix socket. At least one must be set.
 	RESPListener, RESPTLSListener, RESPSocket net.Listener

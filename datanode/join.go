@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/placement"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -15,15 +16,21 @@ import (
 func (n *Node) registration() *membership.Registration {
 	return &membership.Registration{
 		Identity: n.identity, Client: n.meta, Views: n.views, ClusterAddr: n.cfg.ClusterAddr, Request: n.joinRequest,
-		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.member.Enlisted, TimeoutScale: n.cfg.TimeoutScale,
+		KeepJoining: n.cfg.KeepJoining, Log: n.cfg.Log, Enlisted: n.enlisted, TimeoutScale: n.cfg.TimeoutScale,
 	}
+}
+
+// enlisted reports whether the view has all that this node registers. A node that has joined below the format version
+// for TLS addresses must join again once the cluster has that version.
+func (n *Node) enlisted(v *tenant.View) bool {
+	return n.member.Enlisted(v) && (v.Format() < rpc.FormatTLSAddr || v.Node(n.cfg.NodeID).GetRespTlsAddr() == n.cfg.RESPTLSAddr)
 }
 
 // joinRequest describes this node's identity and the data on its disk.
 func (n *Node) joinRequest() *atollpb.JoinRequest {
 	r := &atollpb.JoinRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
-		RespAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr, Version: n.cfg.Version, HasData: n.identity.HasData(),
+		RespAddr: n.cfg.RESPAddr, RespTlsAddr: n.cfg.RESPTLSAddr, ClusterAddr: n.cfg.ClusterAddr, Version: n.cfg.Version, HasData: n.identity.HasData(),
 		BeginEmpty: n.cfg.BeginEmpty, WireVersion: rpc.WireVersion, FormatVersion: rpc.FormatNewest, Boot: n.member.Boot(),
 		GroupId: cmp.Or(n.identity.Joined().GetGroup().GetId(), n.cfg.Group),
 	}

@@ -172,7 +172,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
 	state := &atollpb.HandoffSession{
-		RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, ClientId: s.ID,
+		RemoteAddr: s.Peer.Remote, LocalAddr: s.Peer.Local, Tls: s.Peer.TLS, ClientId: s.ID,
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,

@@ -42,7 +42,7 @@ func (i *internalSession) enter(namespace uint64) (refused string) {
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"
 	case ns.Owner() != i.ex.groupID():
-		return otherGroupError(v, namespace)
+		return otherGroupError(v, namespace, false)
 	case i.s.DB < 0 || i.s.DB >= databases:
 		return refusedMalformed
 	}

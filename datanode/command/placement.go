@@ -143,7 +143,7 @@ func (c *candidate) checkOwner() string {
 	case s.retry.gaveUp != "" && (needsOwner || c.cmd.Name == "exec"):
 		return string(s.retry.gaveUp)
 	case s.place.foreign && !s.staysOnNode() && (needsOwner || c.needsChannels()):
-		return otherGroupError(s.auth.view, s.auth.grant.NamespaceID)
+		return otherGroupError(s.auth.view, s.auth.grant.NamespaceID, s.Peer.TLS)
 	}
 	return ""
 }
@@ -160,9 +160,9 @@ func (c *candidate) needsChannels() bool {
 }
 
 // otherGroupError returns the error reply that directs a client to the group that owns its namespace.
-func otherGroupError(v *tenant.View, namespace uint64) string {
+func otherGroupError(v *tenant.View, namespace uint64, tls bool) string {
 	text := fmt.Sprintf("ERR this node doesn't store the namespace, which is in group %d", v.Namespace(namespace).Owner())
-	if addr := v.Node(v.GroupOf(namespace).GetPrimary()).GetRespAddr(); addr != "" {
+	if addr := clientAddress(v.Node(v.GroupOf(namespace).GetPrimary()), tls); addr != "" {
 		return text + ": connect to " + addr
 	}
 	return text + ": that group has no primary"

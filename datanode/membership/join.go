@@ -109,8 +109,8 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 //
 //   - The view has another address for this node. Either the metadata was restored from before the node moved, or
 //     another process runs on a copy of this data directory. In the second case one of the two processes must exit.
-//   - The view lacks the node's boot ID. The cluster records boot IDs only once all nodes run a release that reports
-//     them.
+//   - The view lacks the node's boot ID or TLS address. The cluster records them only once all nodes run a release that
+//     reports them.
 func (r *Registration) Stay(ctx context.Context) error {
 	for v := range r.Views.Updates(ctx) {
 		if ctx.Err() != nil || v == nil || v.Revision() < r.Identity.Joined().GetRevision() {

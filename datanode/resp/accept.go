@@ -52,7 +52,8 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 
 // start serves a new connection, or rejects it if there are too many clients.
 func (s *Server) start(l Listener, nc net.Conn, peer command.Peer) {
-	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
+	peer.TLS = l.Certificates != nil
+	peer.Loopback = peer.Loopback || s.OpenHere && !peer.TLS && peer.SameHost
 	if peer.Sentinel = l.Sentinel; peer.Sentinel {
 		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
 	}

@@ -32,7 +32,7 @@ func (s *Server) receive(ctx context.Context, in handoff.Inbound) {
 		if s.draining.Load() {
 			return errors.New("the node is stopping")
 		}
-		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr()}
+		peer := command.Peer{Remote: state.GetRemoteAddr(), Local: state.GetLocalAddr(), TLS: state.GetTls()}
 		if c = s.register(in.Stream, peer, state.GetClientId(), func(c *conn) { c.stream, c.balanced = in.Stream, state.GetBalanced() }); c == nil {
 			return errMaxClients
 		}

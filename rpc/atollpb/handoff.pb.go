@@ -181,6 +181,7 @@ type HandoffSession struct {
 	Queued        uint32                `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"` // with HANDOFF_MULTI_QUEUED: the number of leading commands that were already answered with QUEUED
 	Subscriptions *HandoffSubscriptions `protobuf:"bytes,19,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	Balanced      bool                  `protobuf:"varint,20,opt,name=balanced,proto3" json:"balanced,omitempty"` // the client came through a balancer, so a tenant's session must follow the primary
+	Tls           bool                  `protobuf:"varint,21,opt,name=tls,proto3" json:"tls,omitempty"`           // the client uses TLS, and is told the addresses of TLS ports
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +356,13 @@ func (x *HandoffSession) GetBalanced() bool {
 	return false
 }
 
+func (x *HandoffSession) GetTls() bool {
+	if x != nil {
+		return x.Tls
+	}
+	return false
+}
+
 // HandoffSubscriptions are the subscriptions of a session whose namespace has moved, or has a new primary.
 type HandoffSubscriptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -504,7 +512,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\x8e\x05\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xa0\x05\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -533,7 +541,8 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x05multi\x18\x11 \x01(\x0e2\x16.atoll.v1.HandoffMultiR\x05multi\x12\x16\n" +
 	"\x06queued\x18\x12 \x01(\rR\x06queued\x12D\n" +
 	"\rsubscriptions\x18\x13 \x01(\v2\x1e.atoll.v1.HandoffSubscriptionsR\rsubscriptions\x12\x1a\n" +
-	"\bbalanced\x18\x14 \x01(\bR\bbalanced\"\xa8\x01\n" +
+	"\bbalanced\x18\x14 \x01(\bR\bbalanced\x12\x10\n" +
+	"\x03tls\x18\x15 \x01(\bR\x03tls\"\xa8\x01\n" +
 	"\x14HandoffSubscriptions\x12\x1a\n" +
 	"\bchannels\x18\x01 \x03(\fR\bchannels\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\fR\bpatterns\x12%\n" +

@@ -66,6 +66,7 @@ var table = []Key{
 	{Name: ContainerKey, Kind: kindBool, Default: "false", Help: "container mode, set by Atoll's images: unless the container uses the host network, resp-addr and http-addr default to all interfaces (resp-addr only if resp-tls-addr isn't set either), and only clients inside the container can connect without a token"},
 	{Name: "advertise-host", Kind: kindText, Help: "host name or IP address that clients and other nodes use to reach this node; required when an address listens on all interfaces"},
 	{Name: "advertise-resp-addr", Kind: kindAddr, optional: true, Help: "host:port that Redis clients use to reach this node, if it differs from the listening port, as with a published container port; defaults to advertise-host and the port of resp-addr, or else of resp-tls-addr"},
+	{Name: "advertise-resp-tls-addr", Kind: kindAddr, optional: true, Help: "like advertise-resp-addr, for the clients of resp-tls-addr; defaults to the advertised host and the port of resp-tls-addr, or to advertise-resp-addr if that has another port than resp-addr"},
 	{Name: "join", Kind: kindAddrs, Help: "cluster-addr of one or more metadata nodes of the cluster to join; with bootstrap-expect, of all of them"},
 	{Name: "cluster-secret", Kind: kindText, secret: true, Help: "secret of 32 to 512 bytes that all nodes share, from atoll cluster secret; with it a node joins without a join token, and replaces itself after it has lost its disk; prefer the environment variable or a file"},
 	{Name: "cluster-secret-file", Kind: kindText, Help: "file that contains cluster-secret; used if that is not set"},
@@ -160,7 +161,7 @@ func MetaKeys() []string {
 // DataKeys returns NodeKeys and the keys of a data node, followed by more.
 func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
-		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
+		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr", "advertise-resp-tls-addr",
 		"sentinel-addr", "sentinel-names", "sentinel-token", "balancer-addr", "balancer-tls-addr", "trusted-proxies",
 		"group", "discard-data", "begin-empty", "replica-writes", MemoryKey, "direct-reads", "block-cache", "row-cache", "write-buffer", "log-segment", "log-retain", "log-retain-age",
 		"disk-reserve", "flush-grace", "sync-rate", "compare-rate", "saves-kept", "auto-saves-every", "auto-saves-kept", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate", "backup-log-every",

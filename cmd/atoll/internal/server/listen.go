@@ -19,7 +19,7 @@ import (
 type listeners struct {
 	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics, probes net.Listener
 	balancer, balancerTLS                                                         net.Listener
-	advertised                                                                    struct{ resp, http, cluster string }
+	advertised                                                                    struct{ resp, respTLS, http, cluster string }
 }
 
 // listen opens the listeners of the roles that the process has.
@@ -59,15 +59,14 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 	return l, err
 }
 
-// listenRESP opens the listeners for Redis clients. The plain port is advertised, or the TLS port if there is no plain
-// one.
+// listenRESP opens the listeners for Redis clients. A node with both a plain and a TLS port advertises both.
 func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 	plain, useTLS := n.config.Text("resp-addr") != "", n.config.Text("resp-tls-addr") != ""
 	if !plain && !useTLS {
 		return errors.New("--resp-addr and --resp-tls-addr are empty: other nodes and clients need one of them to reach this node")
 	}
 	if useTLS {
-		if l.respTLS, l.advertised.resp, err = n.listenTCP(ctx, "resp-tls-addr", true); err != nil {
+		if l.respTLS, l.advertised.respTLS, err = n.listenTCP(ctx, "resp-tls-addr", true); err != nil {
 			return err
 		}
 	}
@@ -75,6 +74,9 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 		if l.resp, l.advertised.resp, err = n.listenTCP(ctx, "resp-addr", false); err != nil {
 			return err
 		}
+	}
+	if err = n.advertiseTLS(l); err != nil {
+		return err
 	}
 	if n.config.Text("sentinel-addr") != "" {
 		if l.sentinel, _, err = n.listenTCP(ctx, "sentinel-addr", !plain); err != nil {
