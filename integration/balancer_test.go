@@ -91,15 +91,22 @@ func (g *balancedGroup) testStates(t *testing.T) {
 	tracking := g.openAll(t, "HELLO 3", "proto 3", "CLIENT TRACKING on", "OK")
 	sentinel := g.open(t, g.primary)
 	sentinel.expect("SUBSCRIBE +switch-master", "subscribe")
+	waiting := g.open(t, g.primary)
+	waitingID := waiting.ask("CLIENT ID")
+	waiting.send("WAIT 9 0\r\n")
 	blocked, partial := g.openAll(t), g.openAll(t)
 	for i := range g.Nodes {
 		blocked[i].send("BLPOP jobs 0\r\nECHO behind\r\n")
 		partial[i].send("*2\r\n$4\r\nECHO\r\n$5\r\nwh")
 	}
 	for range 2 {
-		g.open(t, 0).await("INFO clients", "blocked_clients:3\r")
+		g.open(t, 0).await("INFO clients", "blocked_clients:4\r")
 		g.switchOver()
 		g.awaitNamed(t, "idle", 3)
+	}
+	g.open(t, 0).await("CLIENT UNBLOCK "+waitingID, "1")
+	if got := waiting.read(); strings.HasPrefix(got, "-") {
+		t.Errorf("WAIT got %q", got)
 	}
 	if got := sentinel.read(); !strings.HasPrefix(got, "message +switch-master ") {
 		t.Errorf("a Sentinel client got %q", got)

@@ -71,7 +71,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			s.retry.args = w.args
 			e.stopWaiting(s)
 			return 0
-		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)):
+		case state == stateEnded && w.refusal == errUnblocked && e.reachesPrimary(s):
 			s.retry.args, s.retry.pending = w.args, s.isForwarded
 			e.stopWaiting(s)
 			return 0

@@ -56,7 +56,7 @@ func wait(c *Ctx) {
 // retried. Otherwise the reply is refusal.
 func (c *Ctx) retryWaitOrFail(refusal Error) {
 	s := c.Session
-	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.scheduleRetry(s, s.group()) {
+	if s.multi.running || !c.ex.reachesPrimary(s) || !c.ex.scheduleRetry(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
@@ -120,7 +120,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	switch w.end(noRefusal); {
 	case w.refusal != noRefusal:
 		c.Fail(w.refusal)
-	case !acks.Primary && (s.isForwarded || c.ex.limits.ForwardWrites):
+	case !acks.Primary && c.ex.reachesPrimary(s):
 		s.retry.pending = true // The command is retried on the next primary.
 	case !acks.Primary:
 		c.Fail(errUnblocked)

@@ -100,6 +100,11 @@ func isPrimaryChange(err error) bool {
 	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrPrimaryUnconfirmed)
 }
 
+// reachesPrimary reports whether the session's commands can continue on the next primary if this node steps down.
+func (e *Executor) reachesPrimary(s *Session) bool {
+	return s.isForwarded || e.limits.ForwardWrites || s.followsPrimary(&s.auth.grant)
+}
+
 // scheduleRetry records that the primary of g has refused the session's command, and reports whether the command will
 // be retried.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
