@@ -2,7 +2,6 @@ package store
 
 import (
 	"bytes"
-	"iter"
 	"slices"
 	"sort"
 	"sync"
@@ -236,58 +235,54 @@ func (tx *Tx) publishTombstoneSpans() {
 	}
 }
 
-// scanSubRows yields a collection's rows in [lower, upper). prefix is the common prefix of the collection's row keys.
-// The scan seeks past the key ranges that are known to hold only tombstones, and records any new such ranges that it
-// finds.
-func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
-	return func(yield func(k, v []byte) bool) {
-		known, own := tx.tombstoneSpans(prefix), tx.openWrites(&tx.others)
-		defer own.close()
-		passed, jumps, first := tx.reader.skipped, 0, true
-		// met is called with each live row, and with nil at the end. It records the key range before the row as holding
-		// only tombstones, if the scan skipped many tombstones there, or if that merges or extends known ranges.
-		met := func(row []byte) {
-			if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
-				low, high := lower, upper
-				if row != nil && reverse {
-					low = append(bytes.Clone(row), 0)
-				} else if row != nil {
-					high = row
-				}
-				if first {
-					tx.addTombstoneSpan(prefix, low, high, n)
-				} else {
-					// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to
-					// that row, which records the range as a side effect.
-					for range tx.scanSubRows(prefix, low, high, !reverse) {
-						break
-					}
-				}
+// scanSubRows yields the names and values of a collection's rows in [lower, upper). prefix is the common prefix of the
+// collection's row keys. The scan seeks past the key ranges that are known to hold only tombstones, and records any new
+// such ranges that it finds. It isn't an iterator, because the callers' variables would then escape to the heap.
+func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool, yield func(name, value []byte) bool) {
+	known, own := tx.tombstoneSpans(prefix), tx.openWrites(&tx.others)
+	defer own.close()
+	passed, jumps, first := tx.reader.skipped, 0, true
+	// met is called with each live row, and with nil at the end. It records the key range before the row as holding
+	// only tombstones, if the scan skipped many tombstones there, or if that merges or extends known ranges.
+	met := func(row []byte) {
+		if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
+			low, high := lower, upper
+			if row != nil && reverse {
+				low = append(bytes.Clone(row), 0)
+			} else if row != nil {
+				high = row
 			}
-			passed, jumps, first = tx.reader.skipped, 0, false
-		}
-		for from, to := lower, upper; bytes.Compare(from, to) < 0; jumps++ {
-			low, high := from, to
-			g, more := known.next(from, to, reverse)
-			if more && reverse {
-				low = []byte(g.to)
-			} else if more {
-				high = []byte(g.from)
-			}
-			if bytes.Compare(low, high) < 0 {
-				for k, v := range tx.scan(own, low, high, reverse) {
-					if met(k); !yield(k, v) {
-						return
-					}
-				}
-			}
-			if !more {
-				break
-			}
-			if from = []byte(g.to); reverse {
-				from, to = lower, []byte(g.from)
+			if first {
+				tx.addTombstoneSpan(prefix, low, high, n)
+			} else {
+				// The tombstones begin after the previous live row, whose key wasn't saved. So scan backwards to
+				// that row, which records the range as a side effect.
+				tx.scanSubRows(prefix, low, high, !reverse, func(_, _ []byte) bool { return false })
 			}
 		}
-		met(nil)
+		passed, jumps, first = tx.reader.skipped, 0, false
 	}
+	for from, to := lower, upper; bytes.Compare(from, to) < 0; jumps++ {
+		low, high := from, to
+		g, more := known.next(from, to, reverse)
+		if more && reverse {
+			low = []byte(g.to)
+		} else if more {
+			high = []byte(g.from)
+		}
+		if bytes.Compare(low, high) < 0 {
+			for k, v := range tx.scan(own, low, high, reverse) {
+				if met(k); !yield(k[len(prefix):], v) {
+					return
+				}
+			}
+		}
+		if !more {
+			break
+		}
+		if from = []byte(g.to); reverse {
+			from, to = lower, []byte(g.from)
+		}
+	}
+	met(nil)
 }

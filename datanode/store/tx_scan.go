@@ -21,13 +21,8 @@ func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2
 		if b.To == nil {
 			upper = prefixEnd(prefix)
 		}
-		if bytes.Compare(lower, upper) >= 0 {
-			return
-		}
-		for k, v := range tx.scanSubRows(prefix, lower, upper, b.Reverse) {
-			if !yield(k[n:], v) {
-				return
-			}
+		if bytes.Compare(lower, upper) < 0 {
+			tx.scanSubRows(prefix, lower, upper, b.Reverse, yield)
 		}
 	}
 }
