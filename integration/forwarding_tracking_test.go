@@ -174,3 +174,28 @@ func TestTrackingRedirectQuits(t *testing.T) {
 		}
 	}
 }
+
+// TestReplicaShowsItsForwardedWrites: after a write through a replica, no connection of that node reads the old value,
+// and neither does the writer's own cache.
+func TestReplicaShowsItsForwardedWrites(t *testing.T) {
+	sizetest.LongOnly(t)
+	t.Parallel()
+	_, replica, token := startPair(t)
+	writer, reader, caching := dialPushed(t, replica, token), dialPushed(t, replica, token), dialPushed(t, replica, token)
+	caching.run("CLIENT TRACKING ON")
+	const rounds = 200
+	stale, cached := 0, 0
+	for range rounds {
+		if writer.run("INCR a") != reader.run("GET a") {
+			stale++
+		}
+		caching.run("GET b")
+		caching.pushes = nil
+		if caching.run("INCR b"); len(caching.pushes) == 0 {
+			cached++
+		}
+	}
+	if stale > 0 || cached > 0 {
+		t.Errorf("of %d rounds, %d read the old value on another connection, and %d from the cache", rounds, stale, cached)
+	}
+}
