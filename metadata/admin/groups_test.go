@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -31,7 +32,7 @@ func (w *world) addInSync(id string) {
 // newTrio is newWorld with a third data node; n1 and n2 are in sync, and have written up to these indexes.
 func newTrio(t *testing.T, written ...uint64) *world {
 	w := newWorld(t)
-	w.must(&raftfsm.RegisterNode{NodeID: "n3", Incarnation: "i1", RESPAddr: "h:1", ClusterAddr: "h:2", NewHistoryID: "h1", FormatVersion: 3, Boot: "b1"})
+	w.must(&raftfsm.RegisterNode{NodeID: "n3", Incarnation: "i1", RESPAddr: "h:1", ClusterAddr: "h:2", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest, Boot: "b1"})
 	w.addInSync("n2")
 	for i, index := range written {
 		w.reports = append(w.reports, control.Report{Live: true, NodeReport: &atollpb.NodeReport{
