@@ -1,0 +1,185 @@
+package combination
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// cell is one form and one route under the condition of its run, in a namespace of its own.
+type cell struct {
+	run   *run
+	form  form
+	route route
+	name  string
+	// token is the clients' token. operator is the secret with which the test itself reads and writes.
+	token    atomic.Pointer[adminapi.CreatedToken]
+	operator string
+
+	mu       sync.Mutex
+	requests []*request
+	messages []map[string]int // For each subscriber, how often it has received each message.
+}
+
+func newCell(r *run, f form, via route) *cell {
+	c := &cell{run: r, form: f, route: via, name: strings.ReplaceAll(r.condition.name+"."+f.name+"."+via.name, " ", "-")}
+	c.operator = r.site.home.Meta.CreateNamespaceWith(adminapi.CreateNamespace{Name: c.name, Group: r.site.home.ID, Durability: "replicated", ClusterMode: via.clusterMode})
+	cluster.Must(r.t, c.newToken())
+	for _, args := range [][]string{
+		{"FUNCTION", "LOAD", library},
+		{"EVAL", setupScript, "3", jobs, hash, stable, strconv.Itoa(jobCount), strconv.Itoa(hashFields), strconv.Itoa(stableKeys)},
+	} {
+		_, err := c.operate(args...)
+		cluster.Must(r.t, err)
+	}
+	for _, node := range []*cluster.Process{r.site.primary, r.site.replicas[0]} {
+		c.subscribe(node)
+		// A scan on a replica must find the data.
+		node.Until("having the namespace's data", func(context.Context) error {
+			if reply, err := c.send(node.RESPAddr, []string{"DBSIZE"}); err != nil || reply[0][0] != strconv.Itoa(stableKeys+2) {
+				return fmt.Errorf("DBSIZE: %q, %w", reply, err)
+			}
+			return nil
+		})
+	}
+	return c
+}
+
+func (c *cell) newToken() error {
+	out, err := c.run.site.admin.CreateToken(c.run.t.Context(), c.name, adminapi.CreateToken{}, adminapi.WaitApplied(cluster.ReadyWait))
+	if err == nil {
+		c.token.Store(&out.Token)
+	}
+	return err
+}
+
+func (c *cell) newRequest(by *client, when string, p *pause) *request {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	q := &request{cell: c, client: by, id: strconv.Itoa(len(c.requests)), when: when, pause: p}
+	c.requests = append(c.requests, q)
+	return q
+}
+
+// mayFail reports whether the manual allows the failure in this cell.
+func (c *cell) mayFail(failure string) bool {
+	switch {
+	case strings.HasPrefix(failure, "-MOVED ") && !c.route.clusterMode:
+		return false
+	case failure == closed && c.route.clusterMode && c.form.name == "subscription" && c.run.condition.name == "move":
+		return true // Cluster clients subscribe again by themselves.
+	}
+	return slices.ContainsFunc(c.run.condition.failures, func(prefix string) bool { return strings.HasPrefix(failure, prefix) })
+}
+
+// send sends a pipeline to a node over a new connection of the operator, and returns the replies.
+func (c *cell) send(addr string, commands ...[]string) (replies [][]string, err error) {
+	conn, err := cluster.DialRaw(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	for _, args := range append([][]string{{"AUTH", c.operator}}, commands...) {
+		reply, err := conn.Do(args...)
+		if err == nil && strings.HasPrefix(reply[0], "-") {
+			err = fmt.Errorf("%s: %s", args[0], reply[0])
+		}
+		if err != nil {
+			return nil, err
+		}
+		replies = append(replies, reply)
+	}
+	return replies[1:], nil
+}
+
+// operate sends one command to the primary of the group home, where each condition leaves the namespace.
+func (c *cell) operate(args ...string) ([]string, error) {
+	s := c.run.site
+	status, err := s.admin.Group(c.run.t.Context(), s.home.ID)
+	if err != nil {
+		return nil, err
+	}
+	replies, err := c.send(s.home.Nodes[slices.Index(s.home.IDs, status.Primary)].RESPAddr, args)
+	if err != nil {
+		return nil, err
+	}
+	return replies[0], nil
+}
+
+// persist is like operate for a time at which the cluster may still be recovering. It may execute the command twice.
+func (c *cell) persist(args ...string) (reply []string, err error) {
+	for until := time.Now().Add(cluster.ReadyWait); ; time.Sleep(cluster.PollEvery) {
+		if reply, err = c.operate(args...); err == nil || time.Now().After(until) {
+			return reply, err
+		}
+	}
+}
+
+// check checks the effects of all requests.
+func (c *cell) check() {
+	keys := []string{"{c}"}
+	for _, q := range c.requests {
+		for _, w := range q.writes {
+			keys = append(keys, w.keys...)
+		}
+	}
+	const lengths = "local n = {} for i, key in ipairs(KEYS) do n[i] = redis.call('llen', key) end return n"
+	reply, err := c.persist(append([]string{"EVAL_RO", lengths, strconv.Itoa(len(keys))}, keys...)...)
+	cluster.Must(c.run.t, err)
+	length := map[string]string{}
+	for i, key := range keys {
+		length[key] = reply[i]
+	}
+	for _, q := range c.requests {
+		// Messages may only be lost if something happens to the nodes.
+		if c.run.condition.startSite == nil && q.publishes && q.succeeded() {
+			cluster.WaitFor(c.run.t, func() bool { return c.heard(q.id) > 0 })
+		}
+	}
+	for _, q := range c.requests {
+		q.check(length, c.heard(q.id))
+	}
+}
+
+// subscribe subscribes to the requests' messages on a node, and counts them until the test or the connection ends.
+func (c *cell) subscribe(node *cluster.Process) {
+	conn, err := cluster.DialRaw(node.RESPAddr)
+	cluster.Must(c.run.t, err)
+	for _, args := range [][]string{{"AUTH", c.operator}, {"SUBSCRIBE", channel}} {
+		_, err := conn.Do(args...)
+		cluster.Must(c.run.t, err)
+	}
+	cluster.Must(c.run.t, conn.Conn.SetDeadline(time.Time{}))
+	counts := map[string]int{}
+	c.messages = append(c.messages, counts)
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for m, err := conn.Reply(); err == nil; m, err = conn.Reply() {
+			c.mu.Lock()
+			counts[m[len(m)-1]]++
+			c.mu.Unlock()
+		}
+	})
+	c.run.t.Cleanup(func() {
+		conn.Close()
+		reader.Wait()
+	})
+}
+
+// heard returns the most times that one subscriber has received a message.
+func (c *cell) heard(message string) (n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, counts := range c.messages {
+		n = max(n, counts[message])
+	}
+	return n
+}

@@ -1,0 +1,215 @@
+package combination
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// condition is a state of the server that begins and ends.
+type condition struct {
+	name string
+	// begin brings the condition about, and returns the function that ends it, if there is one.
+	begin func(*run) (end func())
+	// failures are the ways in which the manual lets a request fail: beginnings of error replies, or the constants below.
+	failures []string
+	refuses  func(form) bool // If it is true of a form, no such request may succeed while the condition lasts.
+	holds    bool            // Requests may get no reply until the condition has ended.
+	hangsUp  bool            // Clients disconnect when they have sent half of a request.
+	serial   bool            // The condition changes the test's environment, so no other may run meanwhile.
+	// startSite is set if the condition concerns the whole cluster, and so needs one of its own.
+	startSite func(*testing.T) *site
+}
+
+// These failures are not error replies of the server.
+const (
+	closed        = "-closed"  // The connection has ended, so the outcome is unknown.
+	hungUp        = "-hung up" // The client has disconnected before it completed its request.
+	watchFailed   = "-EXEC answered nil"
+	apiUnable     = "-API " + adminapi.CodeUnavailable
+	invalidCursor = "-ERR invalid cursor"
+)
+
+func conditions() []condition {
+	writes := func(f form) bool { return f.writes }
+	// What a client may see when another node becomes its namespace's primary.
+	newPrimary := []string{watchFailed, invalidCursor, "-MOVED ", apiUnable}
+	// What it may see in addition when nodes lose contact.
+	lostContact := slices.Concat(newPrimary, []string{closed, "-MAYBE ", "-TRYAGAIN ", "-NOREPLICAS "})
+	return []condition{
+		{name: "none", begin: func(*run) func() { return nil }},
+		{name: "at the quota", begin: limit("keys", 1), failures: []string{"-LIMIT keys"}, refuses: writes},
+		{name: "evicting", begin: evict},
+		{name: "rate-limited", begin: limit("commands_per_second", 1), failures: []string{"-LIMIT commands per second", "-API " + adminapi.CodeTooMuch}},
+		{name: "paused", begin: pauseWrites, holds: true},
+		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
+		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized}, refuses: func(form) bool { return true }},
+		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
+		{name: "too few replicas", startSite: startSite, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN "}, refuses: writes},
+		// A group whose primary has a full disk switches over, until it learns that all its disks are full.
+		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: append(slices.Clone(newPrimary), "-MISCONF "), refuses: writes},
+		{name: "switchover", startSite: startSite, begin: switchOver, failures: newPrimary},
+		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
+		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
+		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, failures: append(slices.Clone(lostContact), "-READONLY this node can't reach")},
+	}
+}
+
+// update changes the namespaces of all cells, and waits until the nodes know.
+func (r *run) update(in adminapi.UpdateNamespace) {
+	r.eachCell(func(c *cell) error {
+		_, err := r.site.admin.UpdateNamespace(r.t.Context(), c.name, in, adminapi.WaitApplied(cluster.ReadyWait))
+		return err
+	})
+}
+
+func limit(name string, hard uint64) func(*run) func() {
+	return func(r *run) func() {
+		r.update(adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{name: {Hard: hard}}})
+		return func() { r.update(adminapi.UpdateNamespace{Limits: map[string]*adminapi.SetLimit{name: nil}}) }
+	}
+}
+
+// evict fills each namespace with keys that may be evicted. The requests' own keys may not.
+func evict(r *run) func() {
+	const keys = 4 * raceRequests
+	r.eachCell(func(c *cell) error {
+		_, err := c.operate("EVAL", "for i = 1, ARGV[1] do redis.call('set', '{c}filler' .. i, '', 'ex', 3600) end", "1", "{c}", strconv.Itoa(keys))
+		return err
+	})
+	r.update(adminapi.UpdateNamespace{Eviction: "volatile-lru", Limits: map[string]*adminapi.SetLimit{"keys": {Hard: keys}}})
+	return func() {
+		r.update(adminapi.UpdateNamespace{Eviction: "noeviction", Limits: map[string]*adminapi.SetLimit{"keys": nil}})
+	}
+}
+
+func pauseWrites(r *run) func() {
+	send := func(args ...string) {
+		r.eachCell(func(c *cell) error {
+			_, err := c.operate(args...)
+			return err
+		})
+	}
+	send("CLIENT", "PAUSE", "60000", "WRITE")
+	return func() { send("CLIENT", "UNPAUSE") }
+}
+
+func readOnly(r *run) func() {
+	r.update(adminapi.UpdateNamespace{ReadOnly: new(true)})
+	return func() { r.update(adminapi.UpdateNamespace{ReadOnly: new(false)}) }
+}
+
+// revoke revokes the clients' tokens. The condition ends when the clients get new ones.
+func revoke(r *run) func() {
+	r.eachCell(func(c *cell) error {
+		_, err := r.site.admin.RevokeToken(r.t.Context(), c.name, c.token.Load().ID, adminapi.WaitApplied(cluster.ReadyWait))
+		return err
+	})
+	return func() { r.eachCell((*cell).newToken) }
+}
+
+// awaitRefusal waits until the primary would refuse a write with the given error code.
+func (r *run) awaitRefusal(code string) {
+	r.site.home.Meta.Until("answering "+code, func(context.Context) error {
+		if _, err := r.cells[0].operate("WRITABLE"); err == nil || !strings.Contains(err.Error(), code) {
+			return fmt.Errorf("the error of WRITABLE is %w", err)
+		}
+		return nil
+	})
+}
+
+// loseReplica kills a replica that every write needs, and that no route uses.
+func loseReplica(r *run) func() {
+	extra := r.site.home.Join()
+	r.site.home.AwaitInSync()
+	r.site.home.Update(adminapi.UpdateGroup{MinInSync: 4})
+	extra.Kill()
+	r.awaitRefusal("NOREPLICAS")
+	return extra.Restart
+}
+
+const (
+	memoryDisk = "/dev/shm"
+	// diskRoom is how much the nodes of startSiteInMemory may write before they refuse writes, in bytes.
+	diskRoom = 256 << 20
+)
+
+// startSiteInMemory starts a site on a file system that other tests don't fill or empty meanwhile.
+func startSiteInMemory(t *testing.T) *site {
+	var disk syscall.Statfs_t
+	err := syscall.Statfs(memoryDisk, &disk)
+	free := disk.Bavail * uint64(disk.Bsize)
+	if err == nil && free < 4*diskRoom {
+		err = fmt.Errorf("it has only %d bytes free", free)
+	}
+	cluster.Need(t, memoryDisk, err)
+	t.Setenv("GOTMPDIR", memoryDisk)
+	return startSiteWith(t, "--disk-reserve", fmt.Sprint((free-diskRoom)>>20, "MiB"), "--log-segment", "1MiB")
+}
+
+func fillDisk(r *run) func() {
+	name := filepath.Join(r.t.TempDir(), "ballast")
+	cluster.Must(r.t, os.WriteFile(name, make([]byte, diskRoom*3/2), 0o600))
+	r.awaitRefusal("MISCONF")
+	return func() { cluster.Must(r.t, os.Remove(name)) }
+}
+
+func switchOver(r *run) func() {
+	r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[0]))
+	return func() { r.site.home.Meta.Promote(r.site.idOf(r.site.replicas[1])) }
+}
+
+func move(r *run) func() {
+	to := func(g *cluster.Group) {
+		r.eachCell(func(c *cell) error {
+			_, err := r.site.admin.MoveNamespace(r.t.Context(), c.name, adminapi.MoveNamespace{To: g.ID, Force: true})
+			return err
+		})
+		for _, c := range r.cells {
+			r.site.home.Meta.Until("moving "+c.name, func(ctx context.Context) error {
+				m, err := r.site.admin.Move(ctx, c.name)
+				if err == nil && m.State != "done" {
+					err = fmt.Errorf("the move is %+v", m)
+				}
+				return err
+			})
+		}
+	}
+	to(r.site.other)
+	return func() { to(r.site.home) }
+}
+
+func failOver(r *run) func() {
+	r.site.primary.Kill()
+	return func() {
+		dead := r.site.idOf(r.site.primary)
+		r.site.home.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != dead })
+	}
+}
+
+// isolatePrimary stops the nodes that could extend the primary's lease, until the lease has expired.
+func isolatePrimary(r *run) func() {
+	signal := func(s syscall.Signal) {
+		for _, p := range append([]*cluster.Process{r.site.home.Meta}, r.site.replicas...) {
+			cluster.Must(r.t, p.Cmd.Process.Signal(s))
+		}
+	}
+	signal(syscall.SIGSTOP)
+	r.site.primary.Until("having lost its lease", func(ctx context.Context) error {
+		if _, err := r.site.primary.Do(ctx, "", "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster"); err == nil {
+			return errors.New("it still names a primary")
+		}
+		return nil
+	})
+	return func() { signal(syscall.SIGCONT) }
+}

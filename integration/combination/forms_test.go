@@ -1,0 +1,214 @@
+package combination
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+)
+
+// form is a kind of request.
+type form struct {
+	name string
+	// send sends the request, and records its writes and failures in q.
+	send            func(q *request)
+	writes          bool
+	needsConnection bool // The admin API has no such requests.
+}
+
+func forms() []form {
+	return []form{
+		{name: "command", writes: true, send: command},
+		{name: "pipeline", writes: true, needsConnection: true, send: pipeline},
+		{name: "MULTI", writes: true, needsConnection: true, send: func(q *request) { transaction(q) }},
+		{name: "WATCH", writes: true, needsConnection: true, send: func(q *request) { transaction(q, []string{"WATCH", q.key("a")}) }},
+		{name: "script", writes: true, send: func(q *request) { call(q, "EVAL", scriptBody) }},
+		{name: "function", writes: true, send: func(q *request) { call(q, "FCALL", "both") }},
+		{name: "blocking command", writes: true, needsConnection: true, send: blockingCommand},
+		{name: "subscription", needsConnection: true, send: subscription},
+		{name: "scan", send: scan},
+	}
+}
+
+const (
+	channel    = "events"
+	scriptBody = "redis.call('rpush', KEYS[1], 'x') redis.call('publish', '" + channel + "', ARGV[1]) return redis.call('rpush', KEYS[2], 'x')"
+	library    = "#!lua name=library\nredis.register_function('both', function(KEYS, ARGV) " + scriptBody + " end)"
+
+	// Each namespace has these before its first request. The hash is too large for one page of a scan.
+	jobs, jobCount     = "{c}jobs", 3 * raceRequests
+	hash, hashFields   = "{c}hash", 600
+	stable, stableKeys = "{c}stable", 30
+	setupScript        = `for i = 1, ARGV[1] do redis.call('rpush', KEYS[1], 'x') end
+for i = 1, ARGV[2] do redis.call('hset', KEYS[2], 'field' .. i, '') end
+for i = 1, ARGV[3] do redis.call('set', KEYS[3] .. i, '') end`
+)
+
+func push(key string) []string { return []string{"RPUSH", key, "x"} }
+
+func command(q *request) {
+	reply := q.exchange(push(q.key("a")))[0]
+	q.wrote(q.expect(reply, "1"), q.key("a"))
+}
+
+// pipeline sends independent commands. Each may fail by itself.
+func pipeline(q *request) {
+	a, b := q.key("a"), q.key("b")
+	replies := q.exchange(push(a), []string{"ECHO", q.id}, []string{"LLEN", a}, push(b))
+	failure := q.expect(replies[0], "1")
+	q.wrote(failure, a)
+	q.expect(replies[1], q.id)
+	switch {
+	case failure == "":
+		q.expect(replies[2], "1")
+	case !uncertain(failure):
+		q.expect(replies[2], "0")
+	}
+	q.wrote(q.expect(replies[3], "1"), b)
+}
+
+func transaction(q *request, before ...[]string) {
+	a, b := q.key("a"), q.key("b")
+	replies := q.exchange(append(before, []string{"MULTI"}, push(a), []string{"PUBLISH", channel, q.id}, push(b), []string{"EXEC"})...)
+	exec, refused := replies[len(replies)-1], false
+	for i, reply := range replies[:len(replies)-1] {
+		if i <= len(before) {
+			q.expect(reply, "OK")
+		} else {
+			refused = q.expect(reply, "QUEUED") != "" || refused
+		}
+	}
+	switch reason, aborted := strings.CutPrefix(exec[0], "-EXECABORT Transaction discarded because of: "); {
+	case aborted:
+		exec = []string{"-" + reason}
+	case refused && exec[0] == "-EXECABORT Transaction discarded because of previous errors.":
+		q.wrote(exec[0], a, b)
+		return
+	case len(before) > 0 && exec[0] == "(nil)":
+		exec = []string{watchFailed}
+	}
+	failure := q.expect(exec, "1", anyNumber, "1")
+	q.publishes = true
+	q.wrote(failure, a, b)
+}
+
+func call(q *request, name, script string) {
+	reply := q.exchange([]string{name, script, "2", q.key("a"), q.key("b"), q.id})[0]
+	q.publishes = true
+	q.wrote(q.expect(reply, "1"), q.key("a"), q.key("b"))
+}
+
+// blockingCommand takes a job. A request that straddles the condition's beginning or end blocks, because its job only
+// arrives afterwards.
+func blockingCommand(q *request) {
+	take := []string{"BLMOVE", jobs, q.key("a"), "LEFT", "LEFT", "0"}
+	if q.pause == nil {
+		q.wrote(q.expect(q.exchange(take)[0], "x"), q.key("a"))
+		return
+	}
+	take[1] = q.key("job")
+	q.client.write(encode(take))
+	if q.cell.run.condition.hangsUp {
+		q.awaitBlocked(1)
+	}
+	q.halfway()
+	q.pause.untilEnd()
+	if q.client.hungUp {
+		q.awaitBlocked(0)
+	}
+	if _, err := q.cell.persist(push(take[1])...); err != nil {
+		q.errorf("push the job: %v", err)
+	}
+	q.wrote(q.expect(q.client.read(), "x"), q.key("a"))
+}
+
+// awaitBlocked waits until the primary has no blocked client in the namespace (n = 0), or at least one (n = 1).
+func (q *request) awaitBlocked(n int) {
+	for until := time.Now().Add(cluster.ReadyWait); time.Now().Before(until); time.Sleep(cluster.PollEvery) {
+		if info, err := q.cell.operate("INFO", "clients"); err == nil && strings.Contains(info[0], "blocked_clients:0") == (n == 0) {
+			return
+		}
+	}
+	q.errorf("the number of blocked clients never became %d", n)
+}
+
+// subscription subscribes. If it straddles the condition's beginning or end, it must hear a message afterwards, or lose its
+// connection. It must not stay silent.
+func subscription(q *request) {
+	name := q.key("channel")
+	if q.expect(q.client.do([]string{"SUBSCRIBE", name}), "subscribe", name, "1") != "" {
+		return
+	}
+	if q.pause != nil {
+		q.halfway()
+		q.pause.untilEnd()
+		heard := make(chan []string, 1)
+		go func() { heard <- q.client.read() }()
+		var message []string
+		for message == nil { // Messages may be lost while nodes reconnect. read ends after a minute.
+			_, _ = q.cell.operate("PUBLISH", name, "x")
+			select {
+			case message = <-heard:
+			case <-time.After(racePause):
+			}
+		}
+		if q.expect(message, "message", name, "x") != "" {
+			q.client.close()
+			return
+		}
+	}
+	reply := q.client.do([]string{"UNSUBSCRIBE"})
+	for reply[0] == "message" {
+		reply = q.client.read()
+	}
+	if q.expect(reply, "unsubscribe", name, "0") != "" {
+		q.client.close() // It is still subscribed.
+	}
+}
+
+// scan walks a hash and the keys at the same time. Each walk must return everything that was there all along.
+func scan(q *request) {
+	walks := []*struct {
+		command, options []string
+		prefix           string
+		want             int
+		cursor           string
+		seen             map[string]bool
+	}{
+		{command: []string{"HSCAN", hash}, options: []string{"COUNT", "250", "NOVALUES"}, prefix: "field", want: hashFields},
+		{command: []string{"SCAN"}, options: []string{"COUNT", strconv.Itoa(stableKeys * 2 / 3)}, prefix: stable, want: stableKeys},
+	}
+	for _, w := range walks {
+		w.cursor, w.seen = "0", map[string]bool{}
+	}
+	for page, more := 0, true; more; page++ {
+		if more = false; page == 1 {
+			q.halfway()
+		}
+		for _, w := range walks {
+			if page > 0 && w.cursor == "0" {
+				continue
+			}
+			reply := q.client.do(slices.Concat(w.command, []string{w.cursor}, w.options))
+			if reply[0] == invalidCursor && w.command[0] != "SCAN" {
+				q.errorf("the cursor of %s was lost", w.command[0])
+			}
+			if q.expect(reply[:1], anyNumber) != "" {
+				return
+			}
+			for _, name := range reply[1:] {
+				if strings.HasPrefix(name, w.prefix) {
+					w.seen[name] = true
+				}
+			}
+			w.cursor, more = reply[0], more || reply[0] != "0"
+		}
+	}
+	for _, w := range walks {
+		if len(w.seen) != w.want {
+			q.errorf("%s returned %d of %d names", w.command[0], len(w.seen), w.want)
+		}
+	}
+}

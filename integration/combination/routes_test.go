@@ -1,0 +1,53 @@
+package combination
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// route is a way by which a request reaches its namespace.
+type route struct {
+	name        string
+	addr        func(*site) string
+	clusterMode bool
+	api         bool // Each command is a request of the admin API.
+}
+
+func routes() []route {
+	return []route{
+		{name: "primary", addr: func(s *site) string { return s.primary.RESPAddr }},
+		{name: "replica", addr: func(s *site) string { return s.replicas[0].RESPAddr }},
+		{name: "handed off", addr: func(s *site) string { return s.other.Nodes[0].RESPAddr }},
+		{name: "balancer", addr: func(s *site) string { return s.replicas[1].BalancerAddr }},
+		{name: "cluster mode", addr: func(s *site) string { return s.primary.RESPAddr }, clusterMode: true},
+		{name: "admin API", addr: func(s *site) string { return s.home.Meta.HTTPAddr }, api: true},
+	}
+}
+
+// site is a cluster with two groups. Namespaces begin in the group home.
+type site struct {
+	home, other *cluster.Group
+	admin       *adminapi.Client
+	// primary and replicas are the nodes of home, by their roles at the start.
+	primary  *cluster.Process
+	replicas []*cluster.Process
+}
+
+func startSite(t *testing.T) *site { return startSiteWith(t) }
+
+// startSiteWith starts a site whose data nodes have the flags args.
+func startSiteWith(t *testing.T, args ...string) *site {
+	t.Helper()
+	s := &site{home: cluster.StartBalancedGroup(t, 3, args...)}
+	s.admin, s.other = s.home.Meta.Admin(), s.home.Meta.AddGroup(t, 2, nil)
+	at := s.home.AwaitInSync()
+	s.other.AwaitInSync()
+	s.primary, s.replicas = s.home.Nodes[at], slices.Concat(s.home.Nodes[:at], s.home.Nodes[at+1:])
+	return s
+}
+
+// idOf returns the id of a node of the group home.
+func (s *site) idOf(p *cluster.Process) string { return s.home.IDs[slices.Index(s.home.Nodes, p)] }
