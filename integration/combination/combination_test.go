@@ -108,7 +108,6 @@ func (r *run) play() {
 		r.startClients(c)
 	}
 	r.readyToBegin.Wait()
-	r.t.Log("the condition begins at", time.Now())
 	end := r.condition.begin(r)
 	markBegun()
 	if r.condition.holds {
@@ -116,13 +115,11 @@ func (r *run) play() {
 	} else {
 		r.readyToEnd.Wait()
 	}
-	r.t.Log("the condition ends at", time.Now())
 	if r.ending.Store(true); end != nil {
 		end()
 	}
 	markEnded()
 	r.clients.Wait()
-	r.t.Log("all requests work again at", time.Now())
 	for _, c := range r.cells {
 		c.check()
 	}

@@ -141,7 +141,7 @@ func loseReplica(r *run) func() {
 const (
 	memoryDisk = "/dev/shm"
 	// diskRoom is how much the nodes of startSiteInMemory may write before they refuse writes, in bytes.
-	diskRoom = 256 << 20
+	diskRoom = 128 << 20
 )
 
 // startSiteInMemory starts a site on a file system that other tests don't fill or empty meanwhile.
