@@ -128,13 +128,13 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	if n > 0 {
 		return n, nil
 	}
-	wait = e.waitFunc(s, left, changed)
+	untilChange := e.waitFunc(s, left, changed)
 	if plan[0].flags&family.FlagBlocking == 0 || s.block.onWait == nil {
-		return 0, wait
+		return 0, untilChange
 	}
 	return 0, func(ctx context.Context) { // A client that has gone must not take an element when the pause ends.
 		defer s.block.onWait()()
-		wait(ctx)
+		untilChange(ctx)
 	}
 }
 

@@ -82,3 +82,18 @@ func TestPauseHoldsForwardedScripts(t *testing.T) {
 		t.Error("the script isn't held")
 	}
 }
+
+// A paused blocking command watches its connection once, and runs when the pause has ended.
+func TestPauseHoldsBlockingCommand(t *testing.T) {
+	b := commandtest.New(t)
+	s, watches := b.Session(t, commandtest.AWriteSecret), 0
+	s.OnWait(func() func() {
+		if watches++; watches > 1 {
+			panic("the connection is watched again and again")
+		}
+		return func() {}
+	})
+	if !heldByPause(t, b, s, []string{"RPUSH", "jobs", "job"}, []string{"BLPOP", "jobs", "0"}) || watches != 1 {
+		t.Errorf("BLPOP wasn't held, or watched its connection %d times", watches)
+	}
+}
