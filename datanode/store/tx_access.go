@@ -21,8 +21,9 @@ func (n *Namespace) Track(t *evict.Tracker) { n.tracker.Store(t) }
 // Track sets the tracker for the transaction's accesses, until End.
 func (tx *Tx) Track(t *evict.Tracker) { tx.access.tracker = t }
 
-// BeginAccess starts to collect the keys that a command reads or writes. Track must have been called.
-func (tx *Tx) BeginAccess() { tx.access.recording = true }
+// BeginAccess starts to collect the keys that a command reads or writes. It does nothing without a tracker: a blocked
+// client's command may be served after its namespace has lost its policy.
+func (tx *Tx) BeginAccess() { tx.access.recording = tx.access.tracker != nil }
 
 // EndAccess records one access to each key that was used since BeginAccess and that exists now. A miss therefore leaves
 // no record.
