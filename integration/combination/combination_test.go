@@ -3,6 +3,7 @@ package combination
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -122,6 +123,11 @@ func (r *run) play() {
 	r.clients.Wait()
 	for _, c := range r.cells {
 		c.check()
+	}
+	for _, node := range slices.Concat(r.site.home.Nodes, r.site.other.Nodes) {
+		if strings.Contains(node.Log(), "panic") {
+			r.t.Errorf("the node %s has logged a panic", node.RESPAddr)
+		}
 	}
 }
 
