@@ -125,4 +125,10 @@ var commandBugs = []bug{
 		}
 		if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`},
 	}},
+	{"combination/partial", "EXEC turns a refusal into one element of its reply", "integration/combination TestCombinations", "NOREPLICAS Not enough good replicas to write.\"], want", []edit{
+		{"datanode/command/cmd_multi.go", `case p.kind == kindRefused && !c.ownError && !t.committed():`, `case p.kind == kindRefused && !c.ownError && !t.committed() && !planted:`},
+	}},
+	{"command/nomargin", "workers can't use the margin above a limit", "datanode/command TestWorkersDrainAFullNamespace", "", []edit{
+		{"datanode/command/limits_margin.go", `if sc.margin != marginAllowed ||`, `if sc.margin != marginAllowed || planted ||`},
+	}},
 }
