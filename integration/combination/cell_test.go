@@ -71,11 +71,8 @@ func (c *cell) newRequest(by *client, when string, p *pause) *request {
 
 // mayFail reports whether the manual allows the failure in this cell.
 func (c *cell) mayFail(failure string) bool {
-	switch {
-	case strings.HasPrefix(failure, "-MOVED ") && !c.route.clusterMode:
+	if strings.HasPrefix(failure, "-MOVED ") && !c.route.clusterMode {
 		return false
-	case failure == closed && c.route.clusterMode && c.form.name == "subscription" && c.run.condition.name == "move":
-		return true // Cluster clients subscribe again by themselves.
 	}
 	return slices.ContainsFunc(c.run.condition.failures, func(prefix string) bool { return strings.HasPrefix(failure, prefix) })
 }
