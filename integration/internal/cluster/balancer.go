@@ -36,13 +36,13 @@ func StartHAProxy(t *testing.T, options string, addrs ...string) string {
 	t.Helper()
 	NeedProgram(t, "haproxy")
 	addr := porttest.Addrs(t, 1)[0]
-	config := "defaults\n mode tcp\n maxconn 500\n timeout connect 1m\n timeout client 10m\n timeout server 10m\n retries 5\n option redispatch 1\n" +
-		"listen resp\n bind " + addr + "\n balance roundrobin\n"
+	config := []byte("defaults\n mode tcp\n maxconn 500\n timeout connect 1m\n timeout client 10m\n timeout server 10m\n retries 5\n option redispatch 1\n" +
+		"listen resp\n bind " + addr + "\n balance roundrobin\n")
 	for i, server := range addrs {
-		config += fmt.Sprintf(" server n%d %s %s\n", i, server, options)
+		config = fmt.Appendf(config, " server n%d %s %s\n", i, server, options)
 	}
 	name := filepath.Join(t.TempDir(), "haproxy.cfg")
-	Must(t, os.WriteFile(name, []byte(config), 0o600))
+	Must(t, os.WriteFile(name, config, 0o600))
 	cmd := exec.CommandContext(t.Context(), "haproxy", "-db", "-f", name)
 	cmd.Stderr = t.Output()
 	Must(t, cmd.Start())
