@@ -26,10 +26,7 @@ const (
 
 const (
 	argumentOverhead = 32 // The estimated bytes that storing an argument takes beyond its length.
-	// largeGrowth is the estimate, in bytes, from which a command is checked although its transaction or script is
-	// only judged at its end.
-	largeGrowth = 64 << 10
-	limitBurst  = int64(time.Second)
+	limitBurst       = int64(time.Second)
 	// limitDebt is the longest time for which one large command or reply can exhaust a rate limit.
 	limitDebt = int64(time.Minute)
 	// freeGroup is the command group that is exempt from rate limits, so that clients can still connect when a limit is
@@ -52,6 +49,9 @@ type rules struct {
 // rulesOf returns the rules of a namespace, or nil if it has none. The result is cached, and shared by all sessions of
 // the namespace.
 func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
+	if c := st.marginCeiling.Load(); c != nil && !c.belongsTo(ns.Limits) { // The limits may return, with another usage.
+		st.marginCeiling.Store(nil)
+	}
 	if ns.Limits == nil && !ns.ReadOnly {
 		return nil
 	}
@@ -370,7 +370,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	if sc.reserved.overdrawn {
 		// Large values go to the disk before the commit, so the memory budget doesn't bound them.
-		if !r.evicts && bytes >= largeGrowth && sc.tx.Growth().Bytes+bytes > r.hardLimits().plus(r.margin()).bytes {
+		if !r.evicts && sc.tx.Growth().Bytes+bytes > r.hardLimits().plus(r.margin()).bytes {
 			return family.ErrLimitBytes
 		}
 		return noRefusal

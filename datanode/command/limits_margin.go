@@ -5,6 +5,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 )
 
 // The margin above a namespace's limits on keys and bytes.
@@ -14,8 +15,8 @@ import (
 // full queue would stay full. Redis lets such a script exceed maxmemory without bound. Here a request that begins by
 // removing something, or has the flag allow-oom, may exceed the limits by a margin.
 //
-// A removal that finds nothing doesn't count. Otherwise producers, which often send DEL before they write a key, would
-// use up the workers' margin.
+// A write that leaves the namespace's size as it was doesn't count. Otherwise producers, which often send DEL or LTRIM
+// before they write a key, would use up the workers' margin.
 
 // The margin is a tenth of each limit, and at least marginKeysMin keys and marginBytesMin bytes.
 const (
@@ -24,7 +25,8 @@ const (
 	marginBytesMin = 256 << 10
 )
 
-// marginUse says whether the running transaction or script may use the margin. Its first write decides.
+// marginUse says whether the running transaction or script may use the margin. Its first write that changes
+// anything decides.
 type marginUse uint8
 
 const (
@@ -41,32 +43,29 @@ func (m *marginUse) allow() {
 	}
 }
 
-// noteCall decides by a command that the request has called, and by its reply.
-func (m *marginUse) noteCall(p *planned, reply []byte) {
-	switch {
-	case p.failed || p.cmd.Flags&family.FlagWrite == 0:
-	case *m == marginOpened:
-		*m = marginAllowed
-	case *m != marginUndecided:
-	case !p.cmd.removes():
-		*m = marginDenied
-	case !foundNothing(reply):
-		*m = marginOpened
+// noteMarginUse updates sc.margin after a transaction or script has called a command. A script in a shared batch never
+// needs the margin, because it is restarted by itself if it doesn't fit.
+func (sc *scratch) noteMarginUse(r *rules, p *planned, reply []byte) {
+	if r == nil || !r.counted || sc.ctx.shared || p.kind != kindData || p.failed || p.cmd.Flags&family.FlagWrite == 0 {
+		return
+	}
+	switch moves := p.cmd.moves(); {
+	case sc.margin == marginOpened:
+		sc.margin = marginAllowed
+	case sc.margin != marginUndecided:
+	case moves && len(reply) > 1 && reply[0] == '$' && reply[1] != '-': // LMOVE has taken an element, which may leave the size as it was.
+		sc.margin = marginOpened
+	case sc.tx.Growth() == store.Counters{}:
+	case moves || !p.cmd.adds():
+		sc.margin = marginOpened
+	default:
+		sc.margin = marginDenied
 	}
 }
 
-// removes reports whether a write takes data away, as LPOP and LMOVE do, or at least isn't meant to add any.
-func (c *command) removes() bool {
-	return !c.adds() || slices.ContainsFunc(c.Keys.Uses, func(u family.KeyUse) bool { return slices.Contains(u.Flags, "delete") })
-}
-
-// foundNothing reports whether a reply is zero, null or empty.
-func foundNothing(reply []byte) bool {
-	switch string(reply) {
-	case ":0\r\n", "$-1\r\n", "*-1\r\n", "_\r\n", "*0\r\n", "~0\r\n":
-		return true
-	}
-	return false
+// moves reports whether a command adds data that it takes from another key, as LMOVE does.
+func (c *command) moves() bool {
+	return c.adds() && slices.ContainsFunc(c.Keys.Uses, func(u family.KeyUse) bool { return slices.Contains(u.Flags, "delete") })
 }
 
 // margin returns by how much a request that may use the margin can exceed the limits.
@@ -76,7 +75,15 @@ func (r *rules) margin() usage {
 }
 
 // marginCeiling is the usage up to which requests may use the margin, and the limits to which it belongs.
-type marginCeiling struct{ limit, top usage }
+type marginCeiling struct {
+	keys, bytes tenant.Limit
+	top         usage
+}
+
+// belongsTo reports whether the ceiling was computed for these limits. Both may be nil.
+func (c *marginCeiling) belongsTo(l *tenant.Limits) bool {
+	return c != nil && l != nil && c.keys.Hard == l.Keys.Hard && c.bytes.Hard == l.Bytes.Hard
+}
 
 // ceiling returns the usage up to which requests may use the margin. That is normally the limits plus the margin. If a
 // limit was lowered far below the namespace's usage, the margin begins at that usage instead, and follows it down.
@@ -84,7 +91,7 @@ func (r *rules) ceiling(st *namespaceState, now store.Counters) usage {
 	limit, margin := r.hardLimits(), r.margin()
 	top := usage{max(limit.keys, now.Keys), max(limit.bytes, now.Bytes)}.plus(margin)
 	normal := limit.plus(margin)
-	if last := st.marginCeiling.Load(); last != nil && last.limit == limit {
+	if last := st.marginCeiling.Load(); last.belongsTo(&r.limits) {
 		top = usage{min(top.keys, last.top.keys), min(top.bytes, last.top.bytes)}
 	} else {
 		// Usage within the normal margin may come from before a restart or a failover, and must not raise the ceiling.
@@ -95,7 +102,7 @@ func (r *rules) ceiling(st *namespaceState, now store.Counters) usage {
 			top.bytes = normal.bytes
 		}
 	}
-	st.marginCeiling.Store(&marginCeiling{limit, top})
+	st.marginCeiling.Store(&marginCeiling{r.limits.Keys, r.limits.Bytes, top})
 	return top
 }
 

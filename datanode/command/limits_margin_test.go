@@ -60,7 +60,7 @@ func TestRequestIsJudgedAsAWhole(t *testing.T) {
 		"MULTI", "+OK", "SET b v", queued, "SET c v", queued, "DEL a", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
 		"EVAL redis.call('set','b','v')redis.call('set','c','v')redis.call('del','a') 3 a b c", "-LIMIT keys",
 		// A removal that finds nothing doesn't open the margin.
-		"MULTI", "+OK", "DEL b", queued, "LPOP c", queued, "SET b v", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
+		"MULTI", "+OK", "DEL b", queued, "LTRIM c 0 9", queued, "LMOVE c d LEFT LEFT", queued, "SET b v", queued, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys",
 		"KEYS *", "*1\r\n$1\r\na")
 	// A script's result doesn't depend on the other commands of its batch.
 	got := b.Pipeline(t, s, []string{"EVAL", "#!lua flags=allow-oom\nreturn 1", "0"}, []string{"EVAL", "return redis.call('set','b','v')", "1", "b"}, []string{"EXISTS", "b"})
@@ -73,7 +73,7 @@ func TestRequestIsJudgedAsAWhole(t *testing.T) {
 func TestMarginIsBounded(t *testing.T) {
 	const write = "return redis.call('set', KEYS[1], ARGV[1])"
 	for name, call := range map[string][]string{
-		"removal":   {"EVAL", "redis.call('expire', 'k', 1000) " + write, "1"},
+		"removal":   {"EVAL", "redis.call('lpop', 'k') " + write, "1"},
 		"allow-oom": {"EVAL", "#!lua flags=allow-oom\n" + write, "1"},
 		"function":  {"FCALL", "write", "1"},
 	} {
@@ -89,7 +89,7 @@ func TestMarginIsBounded(t *testing.T) {
 			b := commandtest.New(t)
 			s := b.Session(t, commandtest.AWriteSecret)
 			b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function{function_name='write', flags={'allow-oom'}, callback=function(KEYS, ARGV) "+write+" end}")
-			expect(t, b, s, "SET k v", "+OK")
+			expect(t, b, s, "RPUSH k"+strings.Repeat(" v", 300), ":300")
 			bound(t, b, c.limits)
 			fitted, value := 0, strings.Repeat("v", 50_000)
 			for i := range c.want + 10 {
@@ -111,8 +111,28 @@ func TestOverdraftIsBounded(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{Bytes: hard(1 << 20)})
-	expect(t, b, s, "SET big "+strings.Repeat("v", 500_000), "+OK")
-	if got := b.Do(t, s, "EVAL", "for i = 1, 100 do redis.call('copy', 'big', i) end return redis.call('flushall')", "0"); !strings.HasPrefix(got, "-LIMIT bytes") {
+	before := b.Node.Data.Applied().Index
+	if got := b.Do(t, s, "EVAL", "for i = 1, 500 do redis.call('rpush', KEYS[1], ARGV[1]) end", "1", "list", strings.Repeat("v", 60_000)); !strings.HasPrefix(got, "-LIMIT bytes") {
 		t.Errorf("got %q", got)
+	}
+	if entries := b.Node.Data.Applied().Index - before; entries > 0 {
+		t.Errorf("the refused script has written %d entries to the log", entries)
+	}
+}
+
+// The margin begins anew whenever a limit is lowered, also to a value that it has had before.
+func TestMarginAfterTheLimitReturns(t *testing.T) {
+	b := commandtest.New(t)
+	s, limits := b.Session(t, commandtest.AWriteSecret), &atollpb.Limits{Bytes: hard(1 << 20)}
+	for range 2 {
+		bound(t, b, nil)
+		for range 20 {
+			expect(t, b, s, "RPUSH queue "+strings.Repeat("j", 60_000), ":")
+		}
+		bound(t, b, limits)
+		if got := b.Do(t, s, "EVAL", reserveJob, "2", "queue", "reserved"); got[0] != '$' {
+			t.Errorf("got %q", got)
+		}
+		expect(t, b, s, "DEL reserved", ":1")
 	}
 }

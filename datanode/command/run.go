@@ -317,7 +317,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		}
 	}
 	if part.isMulti {
-		sc.margin.noteCall(p, s.Out.Bytes()[min(at, s.Out.Len()):])
+		sc.noteMarginUse(s.ns.rules, p, s.Out.Bytes()[min(at, s.Out.Len()):])
 	} else {
 		if len(sc.ready) > 0 {
 			e.serveWaiters(sc, s)
@@ -343,7 +343,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) (refus
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
 	}
 	c.Out.Erred() // Reset both, so that only this call's errors count.
-	c.Out.TakeRefusal()
+	_ = c.Out.TakeRefusal()
 	if c.Tx != nil {
 		c.Tx.EndCommand()
 		if len(args) > argsFree {

@@ -120,7 +120,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	from := c.Out.Len()
 	err := h.execute(x)
-	c.Out.TakeRefusal() // An error that the script returns is its own, whatever its code.
+	_ = c.Out.TakeRefusal() // An error that the script returns is its own, whatever its code.
 	h.stats.flush(c)
 	if outermost {
 		if err == nil && h.panicked == nil && !h.restart {
@@ -218,7 +218,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		h.trace.add(c, p.cmd, args)
 	}
 	if s.ns.rules != nil {
-		c.scratch.margin.noteCall(p, out.Bytes()[min(from, out.Len()):])
+		c.scratch.noteMarginUse(s.ns.rules, p, out.Bytes()[min(from, out.Len()):])
 		h.cost.add(ScriptCost{1, uint64(argumentsSize(args, 0)), uint64(max(out.Len()-from, 0))})
 	}
 	switch {
