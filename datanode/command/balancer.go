@@ -18,7 +18,8 @@ import (
 //   - A batch of such a session runs only while the view names this node as the primary and the store has that role.
 //     The store then checks the lease before each reply, so a read sees every write that was acknowledged before it.
 //     The view alone is not enough. A new primary may not have applied its log yet, and one that has stopped for its
-//     successor checks no lease. In both cases the commands wait, and are routed again.
+//     successor checks no lease. In both cases the commands wait, and are routed again. So does a
+//     PUBLISH without a lease, since the subscribers may be on a successor by now.
 //   - A node that is no longer the primary gives its sessions up, also those that send nothing. Otherwise they would
 //     close when the node stops, which is the usual reason for a switchover.
 //   - Open transactions and subscriptions travel (pubsub_move.go). Watched keys count as changed, and connections that
@@ -55,8 +56,8 @@ func isPreviousEpoch(g *atollpb.Group, epoch uint64) bool {
 	return len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == epoch
 }
 
-// holdForPrimary makes a command wait until the store has the role that the view gives this node. It returns false if the
-// command has waited for too long. It is then refused, unless it only concerns the connection.
+// holdForPrimary makes a command wait until the store has the role that the view gives this node, and a lease. It returns
+// false if the command has waited for too long. It is then refused, unless it only concerns the connection.
 func (e *Executor) holdForPrimary(s *Session) bool {
 	if s.retry.gaveUp == "" && !e.scheduleRetry(s, s.group()) {
 		s.retry.gaveUp = errPromotion

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/tidwall/redcon"
 )
@@ -56,5 +57,57 @@ func TestP12NoReadWithoutThePrimaryRole(t *testing.T) {
 				t.Errorf("with another primary: %q, %+v", got, handoff)
 			}
 		})
+	}
+}
+
+// balancedSession opens a session as a listener for balancers does.
+func balancedSession(t *testing.T, b *commandtest.Bench) *command.Session {
+	s := b.Session(t, "")
+	s.AllowHandoff()
+	s.FollowPrimary()
+	expect(t, b, s, "AUTH "+commandtest.AWriteSecret, "+OK")
+	return s
+}
+
+// A session that follows the primary still learns from WAIT that a failover has lost its write.
+func TestWaitAfterFollowingThePrimary(t *testing.T) {
+	for survives, want := range map[uint64]string{0: "-MAYBE a failover", 1: ":0"} {
+		b := commandtest.New(t)
+		s := balancedSession(t, b)
+		expect(t, b, s, "SET order paid", "+OK")
+		written := b.Node.Data.Applied()
+		lead := func(b *commandtest.Bench, primary string) {
+			f := commandtest.FullView(b.Node.Views.Revision() + 1)
+			g := f.Groups[0]
+			g.Primary, g.Epoch = primary, written.Epoch+1
+			g.Epochs = []*atollpb.EpochStart{{Epoch: written.Epoch, StartIndex: 1}, {Epoch: g.Epoch, StartIndex: written.Index + survives}}
+			b.Install(t, f)
+			b.Node.SetReplica(primary != commandtest.NodeID)
+		}
+		lead(b, "next")
+		b.Do(t, s, "WAIT", "0", "0")
+		handoff := s.TakeHandoff()
+		defer handoff.Release()
+
+		b = commandtest.New(t)
+		lead(b, commandtest.NodeID)
+		resumed := b.Session(t, "")
+		if err := b.Executor.Resume(resumed, b.Node.Views.Current(), handoff.Session); err != nil {
+			t.Fatal(err)
+		}
+		expect(t, b, resumed, "WAIT 0 0", want)
+	}
+}
+
+// A primary without a lease may have a successor, whose balanced subscribers wouldn't get its messages.
+func TestP12NoPublishWithoutTheLease(t *testing.T) {
+	b := commandtest.New(t)
+	s, l := balancedSession(t, b), b.Session(t, commandtest.AReadSecret)
+	b.Do(t, l, "SUBSCRIBE", "news")
+	b.Node.Data.KeptBy(unleased{})
+	expect(t, b, s, "PUBLISH news one", "-TRYAGAIN ", "MULTI", "+OK", "PUBLISH news two", queued,
+		"EXEC", "-EXECABORT Transaction discarded because of: TRYAGAIN ", "PING", "+PONG")
+	if got := pushed(l); got != "" {
+		t.Errorf("a subscriber received %q", got)
 	}
 }

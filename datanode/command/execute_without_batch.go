@@ -39,6 +39,13 @@ func (e *Executor) runWithoutBatch(
 		}
 		s.holdForMove(moving)
 		return 0, true
+	case first.kind == kindStandalone && s.isPublish(first) && s.followsPrimary(&s.auth.grant) && lacksLease(handle.Store()):
+		handle.Release()
+		if e.holdForPrimary(s) {
+			return 0, true
+		}
+		s.refuse(&planned{cmd: first.cmd, refusal: string(s.retry.gaveUp)})
+		return 1, true
 	case first.kind == kindStandalone:
 		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
 		return 1, true

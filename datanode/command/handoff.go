@@ -176,6 +176,7 @@ func (s *Session) travelState() *atollpb.HandoffSession {
 		Protocol: uint32(s.Out.Proto()), Db: uint32(s.DB), Name: s.info.name, LibName: s.info.libName, LibVersion: s.info.libVer,
 		ReplyMode: uint32(s.output.mode), NoTouch: s.noTouch.Load(), CapaRedirect: s.info.redirect, Balanced: s.handoff.balanced,
 		WatchLost: s.place.watchLost || s.multi.watched.Len() > 0 || s.primary.watches > 0,
+		Writes:    s.writes.travel(s.place.admission.Placement),
 	}
 	if g := &s.auth.grant; g.TokenID != "" && !g.Admin() {
 		state.TokenId, state.TokenHash = g.TokenID, slices.Clone(g.Hash())
@@ -256,7 +257,7 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 		}
 		e.applyGrant(s, v, g)
 		s.ns.countConnection()
-		e.inheritWrites(s)
+		e.inheritWrites(s, state.GetWrites())
 	}
 	s.setProto(int(state.GetProtocol()))
 	s.selectDB(int(state.GetDb()))
@@ -280,13 +281,35 @@ func (e *Executor) Resume(s *Session, v *tenant.View, state *atollpb.HandoffSess
 	return e.resumeSubscriptions(s, v, state.GetSubscriptions())
 }
 
-// inheritWrites makes WAIT cover the writes that a session made before its namespace moved here. They are part of the
-// log that this node has applied.
-func (e *Executor) inheritWrites(s *Session) {
+// inheritWrites makes WAIT cover the writes that a session has made on other nodes. Writes in the owner's log keep their
+// positions, because a failover may have lost them. Writes from before a move are part of the log that the owner's nodes
+// have applied.
+func (e *Executor) inheritWrites(s *Session, w *atollpb.HandoffWrites) {
+	if w != nil && w.GetPlacedBy() == s.place.admission.Placement.GetPlacedBy() {
+		position := func(p *atollpb.Position) logPosition {
+			return logPosition{p.GetIndex(), p.GetEpoch(), p.GetHistoryId()}
+		}
+		s.writes.last, s.writes.previousEpoch = position(w.GetLast()), position(w.GetPreviousEpoch())
+		return
+	}
+	if s.place.foreign {
+		return
+	}
 	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
 		s.writes.last = appliedPosition(handle)
 		handle.Release()
 	}
+}
+
+// travel returns the positions that the session's next node needs, or nil if there are none.
+func (w *sessionWrites) travel(at *atollpb.Placement) *atollpb.HandoffWrites {
+	if w.last.index == 0 {
+		return nil
+	}
+	position := func(p logPosition) *atollpb.Position {
+		return &atollpb.Position{HistoryId: p.history, Epoch: p.epoch, Index: p.index}
+	}
+	return &atollpb.HandoffWrites{Last: position(w.last), PreviousEpoch: position(w.previousEpoch), PlacedBy: at.GetPlacedBy()}
 }
 
 // requeue puts a command back into a transaction that has come from another node. The client already has its reply.

@@ -182,6 +182,7 @@ type HandoffSession struct {
 	Subscriptions *HandoffSubscriptions `protobuf:"bytes,19,opt,name=subscriptions,proto3" json:"subscriptions,omitempty"`
 	Balanced      bool                  `protobuf:"varint,20,opt,name=balanced,proto3" json:"balanced,omitempty"` // the client came through a balancer, so a tenant's session must follow the primary
 	Tls           bool                  `protobuf:"varint,21,opt,name=tls,proto3" json:"tls,omitempty"`           // the client uses TLS, and is told the addresses of TLS ports
+	Writes        *HandoffWrites        `protobuf:"bytes,22,opt,name=writes,proto3" json:"writes,omitempty"`      // absent if the session has not written since its namespace last moved
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -363,6 +364,74 @@ func (x *HandoffSession) GetTls() bool {
 	return false
 }
 
+func (x *HandoffSession) GetWrites() *HandoffWrites {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+// HandoffWrites are the log positions from which WAIT learns whether a failover has lost a session's writes.
+type HandoffWrites struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Last          *Position              `protobuf:"bytes,1,opt,name=last,proto3" json:"last,omitempty"`
+	PreviousEpoch *Position              `protobuf:"bytes,2,opt,name=previous_epoch,json=previousEpoch,proto3" json:"previous_epoch,omitempty"` // the last write of an earlier epoch
+	PlacedBy      uint64                 `protobuf:"varint,3,opt,name=placed_by,json=placedBy,proto3" json:"placed_by,omitempty"`               // the placement whose group's log the positions are in
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HandoffWrites) Reset() {
+	*x = HandoffWrites{}
+	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HandoffWrites) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HandoffWrites) ProtoMessage() {}
+
+func (x *HandoffWrites) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HandoffWrites.ProtoReflect.Descriptor instead.
+func (*HandoffWrites) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *HandoffWrites) GetLast() *Position {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *HandoffWrites) GetPreviousEpoch() *Position {
+	if x != nil {
+		return x.PreviousEpoch
+	}
+	return nil
+}
+
+func (x *HandoffWrites) GetPlacedBy() uint64 {
+	if x != nil {
+		return x.PlacedBy
+	}
+	return 0
+}
+
 // HandoffSubscriptions are the subscriptions of a session whose namespace has moved, or has a new primary.
 type HandoffSubscriptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -377,7 +446,7 @@ type HandoffSubscriptions struct {
 
 func (x *HandoffSubscriptions) Reset() {
 	*x = HandoffSubscriptions{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +458,7 @@ func (x *HandoffSubscriptions) String() string {
 func (*HandoffSubscriptions) ProtoMessage() {}
 
 func (x *HandoffSubscriptions) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[2]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +471,7 @@ func (x *HandoffSubscriptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoffSubscriptions.ProtoReflect.Descriptor instead.
 func (*HandoffSubscriptions) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{2}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *HandoffSubscriptions) GetChannels() [][]byte {
@@ -451,7 +520,7 @@ type HandoffResponse struct {
 
 func (x *HandoffResponse) Reset() {
 	*x = HandoffResponse{}
-	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -463,7 +532,7 @@ func (x *HandoffResponse) String() string {
 func (*HandoffResponse) ProtoMessage() {}
 
 func (x *HandoffResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_handoff_proto_msgTypes[3]
+	mi := &file_atoll_v1_handoff_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -476,7 +545,7 @@ func (x *HandoffResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandoffResponse.ProtoReflect.Descriptor instead.
 func (*HandoffResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{3}
+	return file_atoll_v1_handoff_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *HandoffResponse) GetRefused() string {
@@ -504,7 +573,7 @@ var File_atoll_v1_handoff_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
-	"\x16atoll/v1/handoff.proto\x12\batoll.v1\"\xc7\x01\n" +
+	"\x16atoll/v1/handoff.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\"\xc7\x01\n" +
 	"\x0eHandoffRequest\x12!\n" +
 	"\fwire_version\x18\x01 \x01(\rR\vwireVersion\x12\x1d\n" +
 	"\n" +
@@ -512,7 +581,7 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\n" +
 	"to_node_id\x18\x03 \x01(\tR\btoNodeId\x12!\n" +
 	"\fmin_revision\x18\x04 \x01(\x04R\vminRevision\x122\n" +
-	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xa0\x05\n" +
+	"\asession\x18\x05 \x01(\v2\x18.atoll.v1.HandoffSessionR\asession\"\xd1\x05\n" +
 	"\x0eHandoffSession\x12\x19\n" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12\x1d\n" +
 	"\n" +
@@ -542,7 +611,12 @@ const file_atoll_v1_handoff_proto_rawDesc = "" +
 	"\x06queued\x18\x12 \x01(\rR\x06queued\x12D\n" +
 	"\rsubscriptions\x18\x13 \x01(\v2\x1e.atoll.v1.HandoffSubscriptionsR\rsubscriptions\x12\x1a\n" +
 	"\bbalanced\x18\x14 \x01(\bR\bbalanced\x12\x10\n" +
-	"\x03tls\x18\x15 \x01(\bR\x03tls\"\xa8\x01\n" +
+	"\x03tls\x18\x15 \x01(\bR\x03tls\x12/\n" +
+	"\x06writes\x18\x16 \x01(\v2\x17.atoll.v1.HandoffWritesR\x06writes\"\x8f\x01\n" +
+	"\rHandoffWrites\x12&\n" +
+	"\x04last\x18\x01 \x01(\v2\x12.atoll.v1.PositionR\x04last\x129\n" +
+	"\x0eprevious_epoch\x18\x02 \x01(\v2\x12.atoll.v1.PositionR\rpreviousEpoch\x12\x1b\n" +
+	"\tplaced_by\x18\x03 \x01(\x04R\bplacedBy\"\xa8\x01\n" +
 	"\x14HandoffSubscriptions\x12\x1a\n" +
 	"\bchannels\x18\x01 \x03(\fR\bchannels\x12\x1a\n" +
 	"\bpatterns\x18\x02 \x03(\fR\bpatterns\x12%\n" +
@@ -572,23 +646,28 @@ func file_atoll_v1_handoff_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_handoff_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_atoll_v1_handoff_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_atoll_v1_handoff_proto_goTypes = []any{
 	(HandoffMulti)(0),            // 0: atoll.v1.HandoffMulti
 	(*HandoffRequest)(nil),       // 1: atoll.v1.HandoffRequest
 	(*HandoffSession)(nil),       // 2: atoll.v1.HandoffSession
-	(*HandoffSubscriptions)(nil), // 3: atoll.v1.HandoffSubscriptions
-	(*HandoffResponse)(nil),      // 4: atoll.v1.HandoffResponse
+	(*HandoffWrites)(nil),        // 3: atoll.v1.HandoffWrites
+	(*HandoffSubscriptions)(nil), // 4: atoll.v1.HandoffSubscriptions
+	(*HandoffResponse)(nil),      // 5: atoll.v1.HandoffResponse
+	(*Position)(nil),             // 6: atoll.v1.Position
 }
 var file_atoll_v1_handoff_proto_depIdxs = []int32{
 	2, // 0: atoll.v1.HandoffRequest.session:type_name -> atoll.v1.HandoffSession
 	0, // 1: atoll.v1.HandoffSession.multi:type_name -> atoll.v1.HandoffMulti
-	3, // 2: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 2: atoll.v1.HandoffSession.subscriptions:type_name -> atoll.v1.HandoffSubscriptions
+	3, // 3: atoll.v1.HandoffSession.writes:type_name -> atoll.v1.HandoffWrites
+	6, // 4: atoll.v1.HandoffWrites.last:type_name -> atoll.v1.Position
+	6, // 5: atoll.v1.HandoffWrites.previous_epoch:type_name -> atoll.v1.Position
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_handoff_proto_init() }
@@ -596,13 +675,14 @@ func file_atoll_v1_handoff_proto_init() {
 	if File_atoll_v1_handoff_proto != nil {
 		return
 	}
+	file_atoll_v1_types_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_handoff_proto_rawDesc), len(file_atoll_v1_handoff_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
