@@ -34,11 +34,15 @@ func TestScansAmongExpiredKeys(t *testing.T) {
 		n.advance(100 * time.Millisecond)
 		expect(t, b, s, "RANDOMKEY", "$-1", "SET volatile v EX 100", "+OK", "RANDOMKEY", "$8\r\nvolatile",
 			"MULTI", "+OK", "DEL volatile", "+QUEUED", "RANDOMKEY", "+QUEUED", "EXEC", "*2\r\n:1\r\n$-1", "SET persistent v", "+OK")
-		// The search gives up among the expired keys, so it returns those too.
+		for range 20 {
+			expect(t, b, s, "RANDOMKEY", "$10\r\npersistent")
+		}
+		// The search gives up if the only other key is hidden among the expired ones, and then returns those.
+		expect(t, b, s, "RENAME persistent k4999x", "+OK")
 		sawExpired := false
 		for range 100 {
 			got := b.Do(t, s, "RANDOMKEY")
-			if sawExpired = sawExpired || strings.Contains(got, "\nk"); got == "$-1\r\n" {
+			if sawExpired = sawExpired || !strings.Contains(got, "k4999x"); got == "$-1\r\n" {
 				t.Fatal("RANDOMKEY takes the database for empty")
 			}
 		}
@@ -51,7 +55,7 @@ func TestScansAmongExpiredKeys(t *testing.T) {
 			reply := strings.SplitN(b.Do(t, s, "SCAN", cursor), "\r\n", 4)
 			cursor, found = reply[2], append(found, bulks(reply[3])...)
 		}
-		if calls < expired/1000 || strings.Join(found, " ") != "persistent" {
+		if calls < expired/1000 || strings.Join(found, " ") != "k4999x" {
 			t.Errorf("%d calls of SCAN find %q", calls, found)
 		}
 		expect(t, b, s, "DBSIZE", ":"+strconv.Itoa(expired+1))

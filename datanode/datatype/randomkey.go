@@ -6,8 +6,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// randomSeeksMax and randomExpiredMax, the expired keys that it passes, bound the work of RandomKey.
-const randomSeeksMax, randomExpiredMax = 1024, 4096
+// These bound the work of RandomKey.
+const (
+	randomSeeksMax   = 1024 // Seeks in one descent.
+	randomExpiredMax = 4096 // Expired keys that the first descent passes.
+	randomTriesMax   = 32   // Further descents, which may end at an expired key.
+)
 
 // RandomKey returns a random key of the database. It treats the keys as a trie and descends it, picking uniformly among
 // the next bytes at each branch. So the choice isn't uniform: a key that shares its prefix with few others is more
@@ -15,7 +19,8 @@ const randomSeeksMax, randomExpiredMax = 1024, 4096
 // a number in [0, n).
 //
 // If it meets only expired keys, it returns the key that expires next. If there is none, but there are keys without an
-// expiry, it returns an expired key, as a replica of Redis does. So it reports no key only if none is left.
+// expiry, it picks among all keys, and after a few tries returns an expired one, as a replica of Redis does. So it
+// reports no key only if none is left.
 func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	d := keyDescent{Space: s}
 	key := d.descend(random)
@@ -23,6 +28,9 @@ func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 		key = s.Tx.UnexpiredKey(s.DB)
 		if c := s.Tx.Counters(s.DB); key == nil && c.Keys > c.Expires {
 			key = s.RandomPosition(random)
+			for try := 1; try < randomTriesMax && key != nil && !s.Exists(key); try++ {
+				key = s.RandomPosition(random)
+			}
 		}
 	}
 	return key, key != nil
