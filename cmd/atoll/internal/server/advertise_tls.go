@@ -20,8 +20,9 @@ func (n *node) advertiseTLS(l *listeners) error {
 	case configured != "":
 		a.respTLS = configured
 	case l.resp != nil && n.config.Text("advertise-resp-addr") != "":
-		// If the plain port is published under another number, the number of the TLS port can't be guessed.
-		if host, port, _ := net.SplitHostPort(a.resp); port == portOf(l.resp) {
+		// If the plain port is published under another number, the number of the TLS port can't be guessed. If it is on
+		// loopback, an address elsewhere may already lead to the TLS port.
+		if host, port, _ := net.SplitHostPort(a.resp); port == portOf(l.resp) && (!isLoopback(l.resp.Addr()) || isLoopback(l.respTLS.Addr())) {
 			a.respTLS = net.JoinHostPort(host, portOf(l.respTLS))
 		}
 	}
