@@ -121,8 +121,13 @@ func (r *run) play() {
 	}
 	markEnded()
 	r.clients.Wait()
+	refused := false
 	for _, c := range r.cells {
 		c.check()
+		refused = refused || slices.ContainsFunc(c.requests, func(q *request) bool { return !q.succeeded() })
+	}
+	if r.condition.refusesSome && !refused {
+		r.t.Error("the condition refused no request")
 	}
 	for _, node := range slices.Concat(r.site.home.Nodes, r.site.other.Nodes) {
 		if strings.Contains(node.Log(), "panic") {
@@ -144,19 +149,27 @@ func (r *run) startClients(c *cell) {
 	r.clients.Go(func() { r.straddle(first, "at the beginning", r.begun, r.readyToBegin.Done, r.readyToEnd.Done) })
 	r.clients.Go(func() {
 		<-r.begun
-		q := during.request("while the condition lasts", nil)
-		if refuses := r.condition.refuses; refuses != nil && refuses(c.form) && q.succeeded() && !r.ending.Load() {
-			q.errorf("the condition didn't refuse it")
-		}
+		r.checkRefused(during.request("while the condition lasts", nil))
 		r.readyToEnd.Done()
 		<-r.ended
 		during.retryUntilSuccess()
 	})
 	r.clients.Go(func() {
+		if r.condition.hangsUp { // The condition has no end, and awaitBlocked can't tell two clients apart.
+			r.readyToEnd.Done()
+			return
+		}
 		<-r.begun
 		r.straddle(last, "at the end", r.ended, r.readyToEnd.Done, func() {})
 	})
 	r.clients.Go(func() { racer.race(r.ended) })
+}
+
+// checkRefused checks a request that has just ended, and whose last part was sent after the condition had begun.
+func (r *run) checkRefused(q *request) {
+	if refuses := r.condition.refuses; refuses != nil && refuses(q.cell.form) && q.succeeded() && !r.ending.Load() {
+		q.errorf("the condition didn't refuse it")
+	}
 }
 
 // straddle sends a request whose second half waits for signal. It calls halfSent after the first half, and idle once it has
@@ -168,7 +181,8 @@ func (r *run) straddle(c *client, when string, signal <-chan struct{}, halfSent,
 		idle()
 		<-r.ended
 	}
-	c.request(when, &pause{halfway: func() { halfSent(); <-signal }, untilEnd: untilEnd})
+	q := c.request(when, &pause{halfway: func() { halfSent(); <-signal }, untilEnd: untilEnd})
+	r.checkRefused(q)
 	untilEnd()
 	c.retryUntilSuccess()
 }

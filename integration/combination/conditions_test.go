@@ -22,11 +22,12 @@ type condition struct {
 	// begin brings the condition about, and returns the function that ends it, if there is one.
 	begin func(*run) (end func())
 	// failures are the ways in which the manual lets a request fail: beginnings of error replies, or the constants below.
-	failures []string
-	refuses  func(form) bool // If it is true of a form, no such request may succeed while the condition lasts.
-	holds    bool            // Requests may get no reply until the condition has ended.
-	hangsUp  bool            // Clients disconnect when they have sent half of a request.
-	serial   bool            // The condition changes the test's environment, so no other may run meanwhile.
+	failures    []string
+	refuses     func(form) bool // If it is true of a form, no such request may succeed while the condition lasts.
+	refusesSome bool            // At least one request must fail.
+	holds       bool            // Requests may get no reply until the condition has ended.
+	hangsUp     bool            // Clients disconnect when they have sent half of a request.
+	serial      bool            // The condition changes the test's environment, so no other may run meanwhile.
 	// startSite is set if the condition concerns the whole cluster, and so needs one of its own.
 	startSite func(*testing.T) *site
 }
@@ -50,8 +51,8 @@ func conditions() []condition {
 		{name: "none", begin: func(*run) func() { return nil }},
 		{name: "at the quota", begin: limit("keys", 1), failures: []string{"-LIMIT keys"}, refuses: writes},
 		{name: "evicting", begin: evict},
-		{name: "rate-limited", begin: limit("commands_per_second", 1), failures: []string{"-LIMIT commands per second", "-API " + adminapi.CodeTooMuch}},
-		{name: "paused", begin: pauseWrites, holds: true},
+		{name: "rate-limited", begin: limit("commands_per_second", 1), refusesSome: true, failures: []string{"-LIMIT commands per second", "-API " + adminapi.CodeTooMuch}},
+		{name: "paused", begin: pauseWrites, holds: true, refuses: writes},
 		{name: "read-only", begin: readOnly, failures: []string{"-NSREADONLY "}, refuses: writes},
 		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized}, refuses: func(form) bool { return true }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
@@ -61,7 +62,8 @@ func conditions() []condition {
 		{name: "switchover", startSite: startSite, begin: switchOver, failures: newPrimary},
 		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
 		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
-		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, failures: append(slices.Clone(lostContact), "-READONLY this node can't reach")},
+		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, refuses: func(f form) bool { return f.name != "subscription" },
+			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach")},
 	}
 }
 
@@ -89,6 +91,12 @@ func evict(r *run) func() {
 	})
 	r.update(adminapi.UpdateNamespace{Eviction: "volatile-lru", Limits: map[string]*adminapi.SetLimit{"keys": {Hard: keys}}})
 	return func() {
+		for _, c := range r.cells {
+			cluster.WaitFor(r.t, func() bool {
+				info, err := c.operate("INFO", "stats")
+				return err == nil && !strings.Contains(info[0], "evicted_keys:0")
+			})
+		}
 		r.update(adminapi.UpdateNamespace{Eviction: "noeviction", Limits: map[string]*adminapi.SetLimit{"keys": nil}})
 	}
 }
@@ -146,8 +154,12 @@ const (
 
 // startSiteInMemory starts a site on a file system that other tests don't fill or empty meanwhile.
 func startSiteInMemory(t *testing.T) *site {
+	dir, err := os.Open(memoryDisk)
+	cluster.Need(t, memoryDisk, err)
+	t.Cleanup(func() { _ = dir.Close() })
+	cluster.Must(t, syscall.Flock(int(dir.Fd()), syscall.LOCK_EX)) // Against other runs of this test.
 	var disk syscall.Statfs_t
-	err := syscall.Statfs(memoryDisk, &disk)
+	err = syscall.Statfs(memoryDisk, &disk)
 	free := disk.Bavail * uint64(disk.Bsize)
 	if err == nil && free < 4*diskRoom {
 		err = fmt.Errorf("it has only %d bytes free", free)

@@ -131,4 +131,10 @@ var commandBugs = []bug{
 	{"command/nomargin", "workers can't use the margin above a limit", "datanode/command TestWorkersDrainAFullNamespace", "", []edit{
 		{"datanode/command/limits_margin.go", `if sc.margin != marginAllowed ||`, `if sc.margin != marginAllowed || planted ||`},
 	}},
+	{"combination/nopause", "CLIENT PAUSE holds nothing", "integration/combination TestCombinations", "the condition didn't refuse it", []edit{
+		{"datanode/command/cmd_client_pause.go", `for n < len(plan) && !plan[n].pausable(all) {`, `for n < len(plan) && (planted || !plan[n].pausable(all)) {`},
+	}},
+	{"command/forgetwrites", "a session that follows the primary forgets where its writes are", "datanode/command TestWaitAfterFollowingThePrimary", "", []edit{
+		{"datanode/command/handoff.go", `if w != nil && w.GetPlacedBy() ==`, `if !planted && w != nil && w.GetPlacedBy() ==`},
+	}},
 }
