@@ -20,7 +20,7 @@ import (
 
 // slotAddresses returns the addresses that a node lists in CLUSTER SLOTS.
 func slotAddresses(ctx context.Context, c *redis.Client) (list []string, err error) {
-	slots, err := c.ClusterSlots(ctx).Result()
+	slots, err := c.ClusterSlots(ctx).Result() //nolint:staticcheck // Most cluster clients still send this command.
 	for _, s := range slots {
 		for _, n := range s.Nodes {
 			list = append(list, n.Addr)

@@ -119,7 +119,7 @@ func (r *Registration) Stay(ctx context.Context) error {
 		at := v.Node(r.Identity.NodeID())
 		moved := at.GetClusterAddr() != r.ClusterAddr
 		if at.GetIncarnation() == r.Identity.Incarnation() && (moved || !r.Enlisted(v)) {
-			r.Log.Warn("the cluster knows this node by another address or boot; joining again", "addr", at.GetClusterAddr())
+			r.Log.Warn("this node's registration is out of date; joining again", "addr", at.GetClusterAddr())
 			if _, err := r.Arrive(ctx, false); err != nil {
 				return err
 			}

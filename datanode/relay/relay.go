@@ -66,8 +66,8 @@ type Config struct {
 }
 
 // Relay forwards the messages that are published on this node to every other node of the group, in order and on one
-// stream per node. In cluster mode they go to other groups too (other_groups.go). It forwards all messages, because only the receiver knows its subscribers. Messages from other nodes
-// are never forwarded again, so there are no loops.
+// stream per node. In cluster mode they go to other groups too (other_groups.go). It forwards all messages, because only
+// the receiver knows its subscribers. Messages from other nodes are never forwarded again, so there are no loops.
 type Relay struct {
 	cfg   Config
 	peers atomic.Pointer[[]*peer] // Nil if the group has no other nodes.

@@ -29,12 +29,12 @@ type expiryCounts struct {
 
 // txExpiry is a transaction's part in expiry.
 type txExpiry struct {
-	keys, fields int   // Expired keys and hash fields that the transaction removes or replaces.
-	added        int   // Expiry times that it sets.
-	batches      int64 // expiryCounts.batches when it began.
+	keys, fields   int   // Expired keys and hash fields that the transaction removes or replaces.
+	added          int   // Expiry times that it sets.
+	batchesAtBegin int64 // expiryCounts.batches when it began.
 	// The namespace and the number of batches for PaceExpiry. They outlast End.
-	debtor *Namespace
-	debt   int64
+	paceNamespace *Namespace
+	paceBatches   int64
 }
 
 // oldestExpiry returns the database's keyspace with the earliest expiry, and a lower bound for that time in Unix
@@ -56,7 +56,7 @@ func (n *Namespace) oldestExpiry() (oldest *keyspace, ms int64) {
 // transaction began.
 func (tx *Tx) CountedExpired() bool {
 	_, ms := tx.ns.oldestExpiry()
-	return ms <= tx.now || tx.ns.expiry.batches.Load() != tx.expired.batches
+	return ms <= tx.now || tx.ns.expiry.batches.Load() != tx.expired.batchesAtBegin
 }
 
 // DeleteExpired deletes one batch of expired keys and hash fields, and returns by how much the counters have fallen. more
@@ -97,8 +97,8 @@ func (tx *Tx) noteExpiries() {
 	}
 	if e.added > 0 {
 		total := tx.ns.expiry.added.Add(int64(e.added))
-		if e.debt = total/expiriesPerBatch - (total-int64(e.added))/expiriesPerBatch; e.debt > 0 {
-			e.debtor = tx.ns
+		if e.paceBatches = total/expiriesPerBatch - (total-int64(e.added))/expiriesPerBatch; e.paceBatches > 0 {
+			e.paceNamespace = tx.ns
 		}
 	}
 }
@@ -106,12 +106,12 @@ func (tx *Tx) noteExpiries() {
 // PaceExpiry slows down a writer whose namespace is behind with expiry. It deletes about two expired keys for each
 // expiry time that the transaction has set. Call it after End and before Leave. waits is as in TxOptions.
 func (tx *Tx) PaceExpiry(waits func()) {
-	n := tx.expired.debtor
+	n := tx.expired.paceNamespace
 	if n == nil {
 		return
 	}
-	tx.expired.debtor = nil
-	for range tx.expired.debt {
+	tx.expired.paceNamespace = nil
+	for range tx.expired.paceBatches {
 		if _, ms := n.oldestExpiry(); ms > tx.clock-expiryLagMax.Milliseconds() || n.store.Awaited() {
 			return
 		}

@@ -170,7 +170,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.now = tx.clock
 	tx.dependsOn = 0
 	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0
-	tx.expired = txExpiry{batches: n.expiry.batches.Load()}
+	tx.expired = txExpiry{batchesAtBegin: n.expiry.batches.Load()}
 	return true
 }
 

@@ -19,7 +19,7 @@ type txReader struct {
 
 	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
 	skipped       int  // Deleted rows that scans have skipped.
-	writesScanned int  // Rows of the write set that were examined other than by their key.
+	writesScanned int  // Rows of the write set that were examined other than by their key. Tests bound this work.
 	slowReads     int  // Reads that have probably waited for the disk.
 }
 

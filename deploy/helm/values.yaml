@@ -84,7 +84,7 @@ clients:
   type: ClusterIP
   port: 6379
   annotations: {}
-  followPrimary: true # tenants' sessions run on the primary; if false, each pod serves the connections that it gets
+  followPrimary: true # tenants' sessions run on the primary; if false, each pod serves the connections that it gets; images without balancer-addr need false
   tlsSecret: "" # a Secret with tls.crt and tls.key; the port then accepts only TLS
 
 # The Service for the admin API and the console.

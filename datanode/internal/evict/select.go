@@ -124,7 +124,8 @@ func (t *Tracker) Select(v *Victims, c Cursor, want int, keys int64) {
 	}
 }
 
-// selectByExpiry takes the first keys of the cursor. If Spares has left none in the last call, it spares none.
+// selectByExpiry takes the first keys of the cursor. If the last call found no victim because all candidates were
+// recently used, this call may take those too.
 func (t *Tracker) selectByExpiry(s *search, c Cursor, keys int64) {
 	if t.sparesLeft = 0; keys > ExactKeys && t.fruitless == 0 {
 		s.protectNewest(keys)
