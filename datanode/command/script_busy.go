@@ -16,6 +16,9 @@ import (
 // errBusy is the reply to a command that needs a lock which a script has held for longer than busy-reply-threshold.
 const errBusy = Error("BUSY Atoll is busy running a script of this namespace, which has locked what the command needs. SCRIPT KILL or FUNCTION KILL ends it.")
 
+// errClosingSoon is the reply to a command that would have to wait for a script, on a connection that is about to be closed.
+const errClosingSoon = Error("TRYAGAIN this connection is about to be closed, and the command was not executed: connect again")
+
 // longScripts lists a namespace's running scripts that have taken more than a millisecond. A command that needs one of
 // their locks must not block a network worker. Instead its session waits, without holding locks, until the script ends
 // or the command is refused with BUSY. Commands on other keys are not affected.
@@ -118,9 +121,9 @@ const lockRetryInterval = 100 * time.Millisecond
 
 // checkBusyScripts returns how many of the planned commands can run without waiting for a long script. If none can, it
 // also returns a function that waits. The first command is instead refused with BUSY if the script has run for longer
-// than busy-reply-threshold, or if waiting would delay the node's shutdown.
+// than busy-reply-threshold, and with TRYAGAIN if its connection is about to be closed.
 func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
-	// The node is shutting down, but still answers the commands it has read.
+	// The node is shutting down or cut off, but still answers the commands it has read.
 	ends := s.conn.hurried.Load() && !s.conn.closed.Load()
 	for ; n < len(plan); n++ {
 		since, changed := e.blockingScript(s, &plan[n], cmds[n].Args)
@@ -131,8 +134,11 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 			return n, nil
 		}
 		left := e.busyAfter() - (e.elapsed() - since)
-		if left <= 0 || ends {
-			return refuseBusy(plan), nil
+		switch {
+		case left <= 0:
+			return refuseFirst(plan, errBusy), nil
+		case ends:
+			return refuseFirst(plan, errClosingSoon), nil
 		}
 		return 0, e.waitFunc(s, left, changed)
 	}
@@ -144,8 +150,10 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 	switch {
 	case s.script.lockFreed == nil:
 		return n, nil
-	case ends, e.elapsed()-s.ns.state.long.oldest(e.elapsed()) >= e.busyAfter():
-		return refuseBusy(plan), nil
+	case e.elapsed()-s.ns.state.long.oldest(e.elapsed()) >= e.busyAfter():
+		return refuseFirst(plan, errBusy), nil
+	case ends:
+		return refuseFirst(plan, errClosingSoon), nil
 	}
 	return 0, e.waitFunc(s, lockRetryInterval, s.script.lockFreed)
 }
@@ -166,10 +174,10 @@ func (ls *longScripts) oldest(now time.Duration) time.Duration {
 	return now
 }
 
-// refuseBusy marks the first planned command as refused with BUSY. It returns 1, so that the command forms a batch of
+// refuseFirst marks the first planned command as refused. It returns 1, so that the command forms a batch of
 // its own, which needs no lock.
-func refuseBusy(plan []planned) int {
-	plan[0].kind, plan[0].refusal = kindRefused, string(errBusy)
+func refuseFirst(plan []planned, refusal Error) int {
+	plan[0].kind, plan[0].refusal = kindRefused, string(refusal)
 	return 1
 }
 

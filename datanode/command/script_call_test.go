@@ -35,3 +35,23 @@ func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
 		t.Errorf("the script answered %q", got)
 	}
 }
+
+// A connection that is about to be closed doesn't wait for a script. BUSY would tell its client to kill a script that is not slow.
+func TestClosingConnectionDoesNotWaitForAScript(t *testing.T) {
+	b := commandtest.New(t)
+	s, closing := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 3600000", "+OK")
+	closing.Hurry()
+	done := make(chan string)
+	go func() { done <- b.Do(t, s, "EVAL", "while true do end", "1", "k") }()
+	got := ":0\r\n"
+	for got == ":0\r\n" {
+		got = b.Do(t, closing, "EXISTS", "k")
+	}
+	if !strings.HasPrefix(got, "-TRYAGAIN ") {
+		t.Errorf("got %q", got)
+	}
+	for b.Do(t, closing, "SCRIPT", "KILL") != "+OK\r\n" {
+	}
+	<-done
+}
