@@ -57,8 +57,7 @@ func conditions() []condition {
 		{name: "token revoked", begin: revoke, failures: []string{"-NOAUTH ", "-WRONGPASS ", closed, "-API " + adminapi.CodeUnauthorized}, refuses: func(form) bool { return true }},
 		{name: "client gone", begin: func(*run) func() { return nil }, hangsUp: true, failures: []string{hungUp}},
 		{name: "too few replicas", startSite: startSite, begin: loseReplica, holds: true, failures: []string{"-NOREPLICAS ", "-MAYBE ", "-TRYAGAIN "}, refuses: writes},
-		// A group whose primary has a full disk switches over, until it learns that all its disks are full.
-		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: append(slices.Clone(newPrimary), "-MISCONF "), refuses: writes},
+		{name: "low disk", startSite: startSiteInMemory, serial: true, begin: fillDisk, failures: []string{"-MISCONF "}, refuses: writes},
 		{name: "switchover", startSite: startSite, begin: switchOver, failures: newPrimary},
 		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
 		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
@@ -169,7 +168,9 @@ func startSiteInMemory(t *testing.T) *site {
 	return startSiteWith(t, "--disk-reserve", fmt.Sprint((free-diskRoom)>>20, "MiB"), "--log-segment", "1MiB")
 }
 
+// fillDisk fills the disk of all nodes. With automatic failover, the group would switch over from one full node to the next.
 func fillDisk(r *run) func() {
+	r.site.home.Meta.DisableFailover()
 	name := filepath.Join(r.t.TempDir(), "ballast")
 	cluster.Must(r.t, os.WriteFile(name, make([]byte, diskRoom*3/2), 0o600))
 	r.awaitRefusal("MISCONF")
