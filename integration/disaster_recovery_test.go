@@ -275,10 +275,13 @@ func TestLogOfAnotherHistory(t *testing.T) {
 	live := b.copyDirectory()
 	// Each history begins an epoch, whose number is a metadata revision. These changes give the first history the
 	// higher epoch.
+	// They must be archived, because no time can be restored within a gap of the archive in which tokens have changed.
 	b.Restart()
+	b.fetchAt(cluster.MomentBetween())
 	for range 10 {
 		b.createToken()
 	}
+	b.fetchAt(cluster.MomentBetween())
 	b.copyDirectory()("a1", "a2", "a3", "a4", "a5", "a6")
 	b.fetchAt(cluster.MomentBetween())
 	b.Stop()
