@@ -160,6 +160,8 @@ func (c *client) callAPI(args []string) []string {
 		return []string{"-MAYBE " + err.Error()}
 	case ok:
 		return []string{"-API " + problem.Code() + ": " + err.Error()}
+	case errors.Is(err, adminapi.ErrMaybe): // The connection broke after the request was sent.
+		return []string{closed}
 	case err != nil:
 		return []string{"-" + err.Error()}
 	}

@@ -62,7 +62,7 @@ func conditions() []condition {
 		{name: "move", startSite: startSite, begin: move, failures: append(slices.Clone(newPrimary), "-TRYAGAIN the namespace has moved")},
 		{name: "failover", startSite: startSite, begin: failOver, holds: true, failures: lostContact},
 		{name: "no lease", startSite: startSite, begin: isolatePrimary, holds: true, refuses: func(f form) bool { return f.name != "subscription" },
-			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach")},
+			failures: append(slices.Clone(lostContact), "-READONLY this node can't reach", "-API "+adminapi.CodeNoLeader)},
 	}
 }
 
