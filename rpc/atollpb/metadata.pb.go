@@ -1844,8 +1844,12 @@ type MoveProgress struct {
 	BytesExpected uint64                 `protobuf:"varint,5,opt,name=bytes_expected,json=bytesExpected,proto3" json:"bytes_expected,omitempty"` // an estimate of the rows; 0: unknown
 	LagBytes      uint64                 `protobuf:"varint,6,opt,name=lag_bytes,json=lagBytes,proto3" json:"lag_bytes,omitempty"`                // of the source's log that the target doesn't have yet
 	PauseMs       int64                  `protobuf:"varint,7,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`                   // since the seal
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Only from the source, and unset if it runs an earlier release.
+	BytesPerSecond uint64 `protobuf:"varint,8,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // the bound on the rate that is in effect; 0: none
+	BehindMs       int64  `protobuf:"varint,9,opt,name=behind_ms,json=behindMs,proto3" json:"behind_ms,omitempty"`                     // for how long the copy has not gained on the namespace's writes
+	DisconnectedMs int64  `protobuf:"varint,10,opt,name=disconnected_ms,json=disconnectedMs,proto3" json:"disconnected_ms,omitempty"`  // for how long the source has been trying to reconnect to the target
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MoveProgress) Reset() {
@@ -1923,6 +1927,27 @@ func (x *MoveProgress) GetLagBytes() uint64 {
 func (x *MoveProgress) GetPauseMs() int64 {
 	if x != nil {
 		return x.PauseMs
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetBehindMs() int64 {
+	if x != nil {
+		return x.BehindMs
+	}
+	return 0
+}
+
+func (x *MoveProgress) GetDisconnectedMs() int64 {
+	if x != nil {
+		return x.DisconnectedMs
 	}
 	return 0
 }
@@ -5076,7 +5101,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\fstray_copies\x18' \x03(\v2\x14.atoll.v1.CopyReportR\vstrayCopies\x120\n" +
 	"\x14stray_copies_pending\x18( \x01(\bR\x12strayCopiesPending\x12\x1f\n" +
 	"\vactivity_ms\x18) \x01(\rR\n" +
-	"activityMs\"\xf7\x01\n" +
+	"activityMs\"\xe7\x02\n" +
 	"\fMoveProgress\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x17\n" +
 	"\amove_id\x18\x02 \x01(\x04R\x06moveId\x12)\n" +
@@ -5084,7 +5109,11 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\fbytes_copied\x18\x04 \x01(\x04R\vbytesCopied\x12%\n" +
 	"\x0ebytes_expected\x18\x05 \x01(\x04R\rbytesExpected\x12\x1b\n" +
 	"\tlag_bytes\x18\x06 \x01(\x04R\blagBytes\x12\x19\n" +
-	"\bpause_ms\x18\a \x01(\x03R\apauseMs\"\xa4\x01\n" +
+	"\bpause_ms\x18\a \x01(\x03R\apauseMs\x12(\n" +
+	"\x10bytes_per_second\x18\b \x01(\x04R\x0ebytesPerSecond\x12\x1b\n" +
+	"\tbehind_ms\x18\t \x01(\x03R\bbehindMs\x12'\n" +
+	"\x0fdisconnected_ms\x18\n" +
+	" \x01(\x03R\x0edisconnectedMs\"\xa4\x01\n" +
 	"\n" +
 	"CopyReport\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x14\n" +

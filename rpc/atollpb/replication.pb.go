@@ -5147,8 +5147,11 @@ type MoveHello struct {
 	MetadataHistoryId string                 `protobuf:"bytes,4,opt,name=metadata_history_id,json=metadataHistoryId,proto3" json:"metadata_history_id,omitempty"`
 	NamespaceId       uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
 	MoveId            uint64                 `protobuf:"varint,6,opt,name=move_id,json=moveId,proto3" json:"move_id,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Since format version 4.
+	Resumable     bool `protobuf:"varint,7,opt,name=resumable,proto3" json:"resumable,omitempty"` // the source numbers its batches, and opens another stream if this one breaks before the seal
+	Resume        bool `protobuf:"varint,8,opt,name=resume,proto3" json:"resume,omitempty"`       // this stream continues the copy that the same two processes have begun
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MoveHello) Reset() {
@@ -5223,7 +5226,21 @@ func (x *MoveHello) GetMoveId() uint64 {
 	return 0
 }
 
-// MoveFrame is sent by the source of a move. The target answers every frame but a batch with a MoveAck.
+func (x *MoveHello) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
+func (x *MoveHello) GetResume() bool {
+	if x != nil {
+		return x.Resume
+	}
+	return false
+}
+
+// MoveFrame is sent by the source of a move. The target answers each frame with a MoveAck, but a batch only if the stream is resumable.
 type MoveFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -5233,6 +5250,7 @@ type MoveFrame struct {
 	//	*MoveFrame_Sync
 	//	*MoveFrame_EndPauseMs
 	Kind          isMoveFrame_Kind `protobuf_oneof:"kind"`
+	BatchNumber   uint64           `protobuf:"varint,5,opt,name=batch_number,json=batchNumber,proto3" json:"batch_number,omitempty"` // of a batch in a resumable stream, counted from 1 over all streams of the move
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5310,12 +5328,19 @@ func (x *MoveFrame) GetEndPauseMs() int64 {
 	return 0
 }
 
+func (x *MoveFrame) GetBatchNumber() uint64 {
+	if x != nil {
+		return x.BatchNumber
+	}
+	return 0
+}
+
 type isMoveFrame_Kind interface {
 	isMoveFrame_Kind()
 }
 
 type MoveFrame_Hello struct {
-	Hello *MoveHello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"` // the first frame; the target deletes any older copy
+	Hello *MoveHello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"` // the first frame; unless it resumes, the target deletes any older copy
 }
 
 type MoveFrame_Batch struct {
@@ -5339,9 +5364,10 @@ func (*MoveFrame_Sync) isMoveFrame_Kind() {}
 func (*MoveFrame_EndPauseMs) isMoveFrame_Kind() {}
 
 type MoveAck struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	BatchesWritten uint64                 `protobuf:"varint,1,opt,name=batches_written,json=batchesWritten,proto3" json:"batches_written,omitempty"` // in a resumable stream: the number of the last batch that the target has written
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MoveAck) Reset() {
@@ -5372,6 +5398,13 @@ func (x *MoveAck) ProtoReflect() protoreflect.Message {
 // Deprecated: Use MoveAck.ProtoReflect.Descriptor instead.
 func (*MoveAck) Descriptor() ([]byte, []int) {
 	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *MoveAck) GetBatchesWritten() uint64 {
+	if x != nil {
+		return x.BatchesWritten
+	}
+	return 0
 }
 
 var File_atoll_v1_replication_proto protoreflect.FileDescriptor
@@ -5815,7 +5848,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\x04R\x04last\x12\x17\n" +
 	"\afrom_ms\x18\x03 \x01(\x03R\x06fromMs\x12\x13\n" +
-	"\x05to_ms\x18\x04 \x01(\x03R\x04toMs\"\xd7\x01\n" +
+	"\x05to_ms\x18\x04 \x01(\x03R\x04toMs\"\x8d\x02\n" +
 	"\tMoveHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5824,15 +5857,19 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\fwire_version\x18\x03 \x01(\rR\vwireVersion\x12.\n" +
 	"\x13metadata_history_id\x18\x04 \x01(\tR\x11metadataHistoryId\x12!\n" +
 	"\fnamespace_id\x18\x05 \x01(\x04R\vnamespaceId\x12\x17\n" +
-	"\amove_id\x18\x06 \x01(\x04R\x06moveId\"\x92\x01\n" +
+	"\amove_id\x18\x06 \x01(\x04R\x06moveId\x12\x1c\n" +
+	"\tresumable\x18\a \x01(\bR\tresumable\x12\x16\n" +
+	"\x06resume\x18\b \x01(\bR\x06resume\"\xb5\x01\n" +
 	"\tMoveFrame\x12+\n" +
 	"\x05hello\x18\x01 \x01(\v2\x13.atoll.v1.MoveHelloH\x00R\x05hello\x12\x16\n" +
 	"\x05batch\x18\x02 \x01(\fH\x00R\x05batch\x12\x14\n" +
 	"\x04sync\x18\x03 \x01(\bH\x00R\x04sync\x12\"\n" +
 	"\fend_pause_ms\x18\x04 \x01(\x03H\x00R\n" +
-	"endPauseMsB\x06\n" +
-	"\x04kind\"\t\n" +
-	"\aMoveAck*\x96\x01\n" +
+	"endPauseMs\x12!\n" +
+	"\fbatch_number\x18\x05 \x01(\x04R\vbatchNumberB\x06\n" +
+	"\x04kind\"2\n" +
+	"\aMoveAck\x12'\n" +
+	"\x0fbatches_written\x18\x01 \x01(\x04R\x0ebatchesWritten*\x96\x01\n" +
 	"\fFollowAction\x12\x1d\n" +
 	"\x19FOLLOW_ACTION_UNSPECIFIED\x10\x00\x12\x1a\n" +
 	"\x16FOLLOW_ACTION_CONTINUE\x10\x01\x12\x15\n" +
