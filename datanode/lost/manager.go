@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/grpc"
 )
 
 // Config configures a Manager. Only Values is optional.
@@ -27,6 +28,8 @@ type Config struct {
 	Store func() *store.Store
 	// Primary returns the node id of the group's primary and a client of it.
 	Primary func() (nodeID string, client atollpb.ReplicationClient, err error)
+	// Conn returns a shared connection to a cluster address. It is used to reach the primaries of other groups.
+	Conn func(address string) (grpc.ClientConnInterface, error)
 	// Saves owns the directory in which the lists of lost writes and the snapshots are stored.
 	Saves *save.Manager
 	// Values is nil if lost writes are preserved only as a snapshot of all data, and not key by key.
